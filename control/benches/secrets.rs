@@ -1,12 +1,14 @@
-//! Measures whether the time of a refused token reveals how much of a secret was correct: `cargo bench -p
-//! callboard-control --bench secrets`.
+//! Measures whether the time of a refused token reveals how much of a secret was correct: `cargo
+//! bench -p callboard-control --bench secrets`.
 //!
-//! The method is dudect (Reparaz, Balasch, Verbauwhede: "Dude, is my code constant time?", 2017): guesses that share
-//! all but the last byte with a real secret, and guesses that share none, are timed in random order. Welch's t-test
-//! decides whether the two classes differ; above 4.5 they do. For control, the bench also measures a comparison that
-//! stops at the first difference, and fails if it does not detect that one.
+//! The method is dudect (Reparaz, Balasch, Verbauwhede: "Dude, is my code constant time?", 2017):
+//! guesses that share all but the last byte with a real secret, and guesses that share none, are
+//! timed in random order. Welch's t-test decides whether the two classes differ; above 4.5 they do.
+//! For control, the bench also measures a comparison that stops at the first difference, and fails
+//! if it does not detect that one.
 //!
-//! `--measurements N` sets the number of measurements per class (400000), `--seed N` repeats the guesses.
+//! `--measurements N` sets the number of measurements per class (400000), `--seed N` repeats the
+//! guesses.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 #![allow(
     clippy::cast_precision_loss,
@@ -39,8 +41,8 @@ const FIRST: u8 = b'!';
 const LETTERS: u8 = b'~' - b'!' + 1;
 /// The number of existing tokens for the measurement of a whole lookup.
 const KNOWN: usize = 64;
-/// The number of measurements before the tokens are replaced, so that their positions in the table do not favour a
-/// class.
+/// The number of measurements before the tokens are replaced, so that their positions in the table
+/// do not favour a class.
 const RENEWED: usize = 2_000;
 
 /// A secret or a guess.
@@ -58,7 +60,9 @@ fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         let mut number = || -> Result<u64> {
-            let text = arguments.next().with_context(|| format!("{argument} requires a number"))?;
+            let text = arguments
+                .next()
+                .with_context(|| format!("{argument} requires a number"))?;
             text.parse().with_context(|| format!("{argument} {text}"))
         };
         match argument.as_str() {
@@ -66,11 +70,19 @@ fn main() -> Result<()> {
             "--bench" => {}
             "--measurements" => measurements = usize::try_from(number()?)?.max(1_000),
             "--seed" => seed = number()?,
-            other => bail!("unknown argument {other:?}; accepted are --measurements N and --seed N"),
+            other => {
+                bail!("unknown argument {other:?}; accepted are --measurements N and --seed N")
+            }
         }
     }
-    println!("seed {seed}, {measurements} measurements of {REPEATED} each, threshold |t| = {THRESHOLD}\n");
-    println!("{:<44} {:>9} {:>9} {:>9}", "measured operation", "near, ns", "far, ns", "t");
+    println!(
+        "seed {seed}, {measurements} measurements of {REPEATED} each, threshold |t| = \
+         {THRESHOLD}\n"
+    );
+    println!(
+        "{:<44} {:>9} {:>9} {:>9}",
+        "measured operation", "near, ns", "far, ns", "t"
+    );
     let mut dice = fastrand::Rng::with_seed(seed);
 
     let naive = times(
@@ -109,16 +121,28 @@ fn main() -> Result<()> {
             let guess = guess(dice, known, class);
             (Rc::clone(&world), guess)
         },
-        |(world, guess)| world.acl.access(&world.registry, Some(&Secret::new(text(guess)))).is_ok(),
+        |(world, guess)| {
+            world
+                .acl
+                .access(&world.registry, Some(&Secret::new(text(guess))))
+                .is_ok()
+        },
     );
     let looked_up = tell("lookup of a token", looked_up);
 
     ensure!(
         naive.abs() > THRESHOLD,
-        "the control comparison was not detected, so the result is not valid; increase --measurements"
+        "the control comparison was not detected, so the result is not valid; increase \
+         --measurements"
     );
-    ensure!(compared.abs() < THRESHOLD, "the time of a comparison depends on the secret");
-    ensure!(looked_up.abs() < THRESHOLD, "the time of a refusal depends on the secret");
+    ensure!(
+        compared.abs() < THRESHOLD,
+        "the time of a comparison depends on the secret"
+    );
+    ensure!(
+        looked_up.abs() < THRESHOLD,
+        "the time of a refusal depends on the secret"
+    );
     println!(
         "
 the control comparison was detected; the refusal of a token takes the same time for every guess"
@@ -135,7 +159,10 @@ struct World {
 
 impl World {
     fn new(dice: &mut fastrand::Rng) -> Result<World> {
-        let acl = Acl::new(AclSettings { enabled: true, ..AclSettings::default() })?;
+        let acl = Acl::new(AclSettings {
+            enabled: true,
+            ..AclSettings::default()
+        })?;
         let mut registry = Registry::default();
         let secrets: Vec<Letters> = (0..KNOWN).map(|_| secret(dice)).collect();
         for (number, secret) in secrets.iter().enumerate() {
@@ -153,11 +180,21 @@ impl World {
                 created: Index::ZERO,
                 modified: Index::ZERO,
             };
-            let command = AclCommand::TokenPut { token: Box::new(token), write: Write::Create };
+            let command = AclCommand::TokenPut {
+                token: Box::new(token),
+                write: Write::Create,
+            };
             let outcome = registry.apply(Command::Acl(command), &mut ChangedTopics::default());
-            ensure!(outcome == Outcome::Done, "creating a token failed: {outcome:?}");
+            ensure!(
+                outcome == Outcome::Done,
+                "creating a token failed: {outcome:?}"
+            );
         }
-        Ok(World { acl, registry, secrets })
+        Ok(World {
+            acl,
+            registry,
+            secrets,
+        })
     }
 }
 
@@ -183,11 +220,12 @@ fn text(letters: &Letters) -> &str {
     std::str::from_utf8(letters).expect("secrets are ASCII")
 }
 
-/// Creates a wrong secret of the same length. Both classes take the same steps, because everything before a measurement
-/// affects caches and branch predictors.
+/// Creates a wrong secret of the same length. Both classes take the same steps, because everything
+/// before a measurement affects caches and branch predictors.
 fn guess(dice: &mut fastrand::Rng, known: &Letters, class: Class) -> Letters {
     // Never the correct character, but another one of the range.
-    let far: Letters = std::array::from_fn(|place| FIRST + (known[place] - FIRST + dice.u8(1..LETTERS)) % LETTERS);
+    let far: Letters =
+        std::array::from_fn(|place| FIRST + (known[place] - FIRST + dice.u8(1..LETTERS)) % LETTERS);
     let shared = match class {
         Class::AllButTheLast => LENGTH - 1,
         Class::Nothing => 0,
@@ -211,13 +249,23 @@ fn times<T>(
     mut prepare: impl FnMut(&mut fastrand::Rng, Class) -> T,
     refuses: impl Fn(&T) -> bool,
 ) -> Times {
-    let mut times = Times { near: Vec::with_capacity(count), far: Vec::with_capacity(count) };
+    let mut times = Times {
+        near: Vec::with_capacity(count),
+        far: Vec::with_capacity(count),
+    };
     for _ in 0..count {
-        let class = if dice.bool() { Class::AllButTheLast } else { Class::Nothing };
+        let class = if dice.bool() {
+            Class::AllButTheLast
+        } else {
+            Class::Nothing
+        };
         let input = prepare(dice, class);
         let begun = Instant::now();
         for _ in 0..REPEATED {
-            assert!(!black_box(refuses(black_box(&input))), "a guess must be refused");
+            assert!(
+                !black_box(refuses(black_box(&input))),
+                "a guess must be refused"
+            );
         }
         let time = begun.elapsed().as_secs_f64() * 1e9 / REPEATED as f64;
         match class {
@@ -252,6 +300,10 @@ impl Moments {
         let count = times.len() as f64;
         let mean = times.iter().sum::<f64>() / count;
         let variance = times.iter().map(|time| (time - mean).powi(2)).sum::<f64>() / (count - 1.0);
-        Self { count, mean, variance }
+        Self {
+            count,
+            mean,
+            variance,
+        }
     }
 }

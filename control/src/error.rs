@@ -54,24 +54,29 @@ pub enum Error {
     /// The list of services from configuration files cannot be read. Nothing was started.
     #[error(transparent)]
     Definitions(#[from] callboard_node::config_services::DefinitionError),
-    /// The directory with the services and checks of this agent cannot be used. Nothing was started.
+    /// The directory with the services and checks of this agent cannot be used. Nothing was
+    /// started.
     #[error("reading the local state")]
     LocalState(#[source] io::Error),
-    /// The Raft log cannot be written any more. Every acknowledged write is on disk; nothing else was acknowledged.
+    /// The Raft log cannot be written any more. Every acknowledged write is on disk; nothing else
+    /// was acknowledged.
     #[error("writing the Raft log failed: {reason}")]
     LogFailed {
         /// The log store's reason.
         reason: String,
     },
-    /// A running member has the identity of this node, or the data directory is older than what this node acknowledged.
-    /// Both happen to copies of data directories.
+    /// A running member has the identity of this node, or the data directory is older than what
+    /// this node acknowledged. Both happen to copies of data directories.
     #[error("{reason}")]
     Identity {
         /// The cause and the remedy.
         reason: String,
     },
     /// The variable `CALLBOARD_LOG` is malformed. Nothing was started.
-    #[error("CALLBOARD_LOG={text:?} is invalid: {reason}; accepted: levels by target, such as info,openraft=debug")]
+    #[error(
+        "CALLBOARD_LOG={text:?} is invalid: {reason}; accepted: levels by target, such as \
+         info,openraft=debug"
+    )]
     LogFilter {
         /// Its value.
         text: String,
@@ -80,8 +85,9 @@ pub enum Error {
     },
     /// The data directory belongs to a Consul server. Nothing was started or changed.
     #[error(
-        "{0} holds the Raft log of a Consul server, which Callboard cannot read; start this server with an empty \
-         data_dir, and copy the data from the running Consul with `callboard bridge consul` or `callboard import consul`"
+        "{0} holds the Raft log of a Consul server, which Callboard cannot read; start this \
+         server with an empty data_dir, and copy the data from the running Consul with `callboard \
+         bridge consul` or `callboard import consul`"
     )]
     ConsulServerData(std::path::PathBuf),
     /// The files of a Consul agent cannot be adopted. They are unchanged.

@@ -1,7 +1,8 @@
 //! The control node: it holds the registry and speaks Consul's HTTP API, DNS and command line.
 //!
-//! This crate reads the settings ([`config`]), starts and stops every part ([`server`]), and completes the command line
-//! ([`cli`]). The parts are crates of their own, which do not see the settings, and are re-exported here:
+//! This crate reads the settings ([`config`]), starts and stops every part ([`server`]), and
+//! completes the command line ([`cli`]). The parts are crates of their own, which do not see the
+//! settings, and are re-exported here:
 //!
 //! | Crate | Contains | Uses |
 //! | --- | --- | --- |
@@ -32,10 +33,13 @@ pub use callboard_cluster::{identity, tls, watch};
 pub use callboard_node::catalog::{explain, gateway};
 pub use callboard_node::host::info as host_info;
 pub use callboard_node::{
-    change_log, check, config_services, connect, dns, event, exec, local_state, log_stream, session, telemetry,
-    watch_handler,
+    change_log, check, config_services, connect, dns, event, exec, local_state, log_stream,
+    session, telemetry, watch_handler,
 };
 pub use callboard_registry::prepared_query as query;
 pub use error::Error;
 pub use server::{listen, reload};
-pub use {callboard_api as http, callboard_cluster as cluster, callboard_registry as registry, callboard_xds as xds};
+pub use {
+    callboard_api as http, callboard_cluster as cluster, callboard_registry as registry,
+    callboard_xds as xds,
+};

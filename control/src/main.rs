@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-// Under many writers this allocator takes less CPU than the system allocator, for some more memory when idle.
+// Under many writers this allocator takes less CPU than the system allocator, for some more memory
+// when idle.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -37,9 +37,14 @@ pub fn read(mut archive: &[u8]) -> Result<Unpacked, SnapshotError> {
     let mut state = Vec::new();
     let meta = snapshot::read(&mut archive, |size, from| {
         if size > STATE_MAX {
-            return Err(std::io::Error::other(format!("the state has more than {STATE_MAX} bytes")).into());
+            return Err(std::io::Error::other(format!(
+                "the state has more than {STATE_MAX} bytes"
+            ))
+            .into());
         }
-        from.read_to_end(&mut state).map(drop).map_err(SnapshotError::Read)
+        from.read_to_end(&mut state)
+            .map(drop)
+            .map_err(SnapshotError::Read)
     })?;
     Registry::read_from(&mut state.as_slice())?;
     Ok(Unpacked { meta, state })

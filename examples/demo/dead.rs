@@ -1,8 +1,8 @@
 //! Measures how long the killed instance still received calls.
 //!
-//! The SDK's statistics contain the number and the time of its calls. A sidecar has no statistics per instance; its
-//! metrics show when it ejected an instance and when it received the change from the registry, after which it sends no
-//! more calls.
+//! The SDK's statistics contain the number and the time of its calls. A sidecar has no statistics
+//! per instance; its metrics show when it ejected an instance and when it received the change from
+//! the registry, after which it sends no more calls.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,7 +52,10 @@ impl Dead {
         let (sdk, sidecar) = (dead.clone(), dead.clone());
         let admin = open.admin.clone();
         let end = stop.clone();
-        tokio::spawn(async move { end.run_until_cancelled(sdk.look(&open, &member, before, killed)).await });
+        tokio::spawn(async move {
+            end.run_until_cancelled(sdk.look(&open, &member, before, killed))
+                .await
+        });
         tokio::spawn(async move { stop.run_until_cancelled(sidecar.ask(&admin, killed)).await });
         dead
     }
@@ -70,7 +73,9 @@ impl Dead {
             pace.tick().await;
             let now = member.stats().calls();
             let snapshot = open.watch.snapshot();
-            let called = snapshot.find(id, node).is_some_and(|member| member.endpoint().weight_effective() > 0);
+            let called = snapshot
+                .find(id, node)
+                .is_some_and(|member| member.endpoint().weight_effective() > 0);
             let mut seen = self.seen.lock();
             let life = &mut seen[0];
             if now > calls {
@@ -91,9 +96,14 @@ impl Dead {
         let mut pace = interval(ASK_EVERY);
         loop {
             pace.tick().await;
-            let Ok((_, page)) = admin.get("/metrics").await else { continue };
+            let Ok((_, page)) = admin.get("/metrics").await else {
+                continue;
+            };
             let page = String::from_utf8_lossy(&page);
-            let (Some(unhealthy), Some(aside)) = (gauge(&page, "unhealthy"), gauge(&page, "aside")) else { continue };
+            let (Some(unhealthy), Some(aside)) = (gauge(&page, "unhealthy"), gauge(&page, "aside"))
+            else {
+                continue;
+            };
             let mut seen = self.seen.lock();
             let life = &mut seen[1];
             if aside > 0 {
@@ -110,5 +120,9 @@ impl Dead {
 /// Reads the number of endpoints in a state.
 fn gauge(page: &str, state: &str) -> Option<usize> {
     let name = format!("callboard_client_endpoints{{service=\"{SERVICE}\",state=\"{state}\"}} ");
-    page.lines().find_map(|line| line.strip_prefix(&name))?.trim().parse().ok()
+    page.lines()
+        .find_map(|line| line.strip_prefix(&name))?
+        .trim()
+        .parse()
+        .ok()
 }

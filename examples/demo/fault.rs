@@ -1,4 +1,5 @@
-//! A fault that an instance's check does not notice, and how the traffic reacts to it. Pure: time is an argument.
+//! A fault that an instance's check does not notice, and how the traffic reacts to it. Pure: time
+//! is an argument.
 //!
 //! The calls that arrive at the faulty instance are compared with those at a healthy one.
 
@@ -18,8 +19,12 @@ pub(crate) struct Arrivals {
 
 impl Arrivals {
     fn since(self, earlier: Self) -> Self {
-        let minus = |now: [u64; 2], then: [u64; 2]| [0, 1].map(|way| now[way].saturating_sub(then[way]));
-        Self { faulty: minus(self.faulty, earlier.faulty), healthy: minus(self.healthy, earlier.healthy) }
+        let minus =
+            |now: [u64; 2], then: [u64; 2]| [0, 1].map(|way| now[way].saturating_sub(then[way]));
+        Self {
+            faulty: minus(self.faulty, earlier.faulty),
+            healthy: minus(self.healthy, earlier.healthy),
+        }
     }
 }
 
@@ -40,8 +45,21 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    pub(crate) fn begin(id: &'static str, behavior: Behavior, calls: Arrivals, now: Instant) -> Self {
-        Self { id, behavior, begun: (now, calls), window: calls, ended: None, left: false, returned: None }
+    pub(crate) fn begin(
+        id: &'static str,
+        behavior: Behavior,
+        calls: Arrivals,
+        now: Instant,
+    ) -> Self {
+        Self {
+            id,
+            behavior,
+            begun: (now, calls),
+            window: calls,
+            ended: None,
+            left: false,
+            returned: None,
+        }
     }
 
     pub(crate) fn end(&mut self, calls: Arrivals, now: Instant) {
@@ -66,7 +84,9 @@ impl Fault {
                 self.left = true;
                 Some(format!("traffic has left {}", self.id))
             }
-            Some((recovered, ..)) if self.awaits_traffic() && (0..2).all(|way| faulty[way] * 2 >= healthy[way]) => {
+            Some((recovered, ..))
+                if self.awaits_traffic() && (0..2).all(|way| faulty[way] * 2 >= healthy[way]) =>
+            {
                 self.returned = Some(now - recovered);
                 Some(format!("traffic has returned to {}", self.id))
             }
@@ -81,15 +101,36 @@ mod tests {
 
     #[test]
     fn traffic_has_moved_when_both_kinds_of_caller_have() {
-        let (now, calls) = (Instant::now(), |faulty, healthy| Arrivals { faulty, healthy: [healthy; 2] });
+        let (now, calls) = (Instant::now(), |faulty, healthy| Arrivals {
+            faulty,
+            healthy: [healthy; 2],
+        });
         let mut fault = Fault::begin("b", Behavior::Hangs, calls([100, 100], 100), now);
-        assert_eq!(fault.observe(calls([100, 100], 110), now), None, "too few calls");
-        assert_eq!(fault.observe(calls([102, 120], 120), now), None, "the sidecar still calls it");
-        assert_eq!(fault.observe(calls([103, 121], 140), now).as_deref(), Some("traffic has left b"));
+        assert_eq!(
+            fault.observe(calls([100, 100], 110), now),
+            None,
+            "too few calls"
+        );
+        assert_eq!(
+            fault.observe(calls([102, 120], 120), now),
+            None,
+            "the sidecar still calls it"
+        );
+        assert_eq!(
+            fault.observe(calls([103, 121], 140), now).as_deref(),
+            Some("traffic has left b")
+        );
         fault.end(calls([103, 121], 150), now);
-        assert_eq!(fault.observe(calls([123, 122], 170), now), None, "the sidecar is not back");
+        assert_eq!(
+            fault.observe(calls([123, 122], 170), now),
+            None,
+            "the sidecar is not back"
+        );
         assert!(fault.awaits_traffic());
-        assert_eq!(fault.observe(calls([143, 140], 190), now).as_deref(), Some("traffic has returned to b"));
+        assert_eq!(
+            fault.observe(calls([143, 140], 190), now).as_deref(),
+            Some("traffic has returned to b")
+        );
         assert!(!fault.awaits_traffic());
     }
 }

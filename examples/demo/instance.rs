@@ -2,7 +2,8 @@
 //!
 //! The demo tells it over HTTP to fail or to hang, which does not affect its heartbeats.
 //!
-//! It prints a line of JSON once it is registered, and drains on SIGTERM or when its parent has exited.
+//! It prints a line of JSON once it is registered, and drains on SIGTERM or when its parent has
+//! exited.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ pub(crate) const HEADER: &str = "x-instance";
 /// The request header that marks the calls of the SDK; the others come through the sidecar.
 pub(crate) const BY_SDK: &str = "x-by-sdk";
 
-/// The TTL. It is shorter than the default, so that a short demo shows the effect of a missing heartbeat.
+/// The TTL. It is shorter than the default, so that a short demo shows the effect of a missing
+/// heartbeat.
 const TTL: Duration = Duration::from_secs(3);
 
 /// What an instance does with a call.
@@ -96,29 +98,52 @@ pub(crate) async fn run(id: &str) -> Result<(), Error> {
         () = orphaned => {}
     }
     // The demo stops its instances after the last call, so there is none to wait for.
-    let _ = me.drain(Drain { settle: Duration::ZERO, grace: Duration::from_secs(1) }).await;
+    let _ = me
+        .drain(Drain {
+            settle: Duration::ZERO,
+            grace: Duration::from_secs(1),
+        })
+        .await;
     client.shutdown().await;
     // The blocked read of standard input would keep the runtime from ending.
     std::process::exit(0);
 }
 
 fn router(id: &str) -> Router {
-    let arrived = async |State(shared): State<Arc<Shared>>| serde_json::json!(*shared.arrived.lock()).to_string();
-    let mut router = Router::new().route("/", get(hello)).route("/arrived", get(arrived));
+    let arrived = async |State(shared): State<Arc<Shared>>| {
+        serde_json::json!(*shared.arrived.lock()).to_string()
+    };
+    let mut router = Router::new()
+        .route("/", get(hello))
+        .route("/arrived", get(arrived));
     for behavior in [Behavior::Works, Behavior::Fails, Behavior::Hangs] {
-        let select = move |State(shared): State<Arc<Shared>>| async move { *shared.behavior.lock() = behavior };
+        let select = move |State(shared): State<Arc<Shared>>| async move {
+            *shared.behavior.lock() = behavior
+        };
         router = router.route(behavior.path(), put(select));
     }
-    let shared = Shared { id: id.to_owned(), behavior: Mutex::new(Behavior::Works), arrived: Mutex::default() };
+    let shared = Shared {
+        id: id.to_owned(),
+        behavior: Mutex::new(Behavior::Works),
+        arrived: Mutex::default(),
+    };
     router.with_state(Arc::new(shared))
 }
 
 async fn hello(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response {
-    let way = if headers.contains_key(BY_SDK) { Way::Sdk } else { Way::Sidecar };
+    let way = if headers.contains_key(BY_SDK) {
+        Way::Sdk
+    } else {
+        Way::Sidecar
+    };
     shared.arrived.lock()[way as usize] += 1;
     let behavior = *shared.behavior.lock();
     match behavior {
-        Behavior::Works => ([(HEADER, shared.id.clone())], format!("hello from {}\n", shared.id)).into_response(),
+        Behavior::Works => (
+            [(HEADER, shared.id.clone())],
+            format!("hello from {}\n", shared.id),
+        )
+            .into_response(),
         Behavior::Fails => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         Behavior::Hangs => std::future::pending().await,
     }

@@ -1,7 +1,9 @@
-//! The callers: several for the SDK and for the sidecar, each with one call at a time at a steady rate.
+//! The callers: several for the SDK and for the sidecar, each with one call at a time at a steady
+//! rate.
 //!
-//! The calls are idempotent, so the SDK and the sidecar repeat them at another instance after a 500 or a try that takes too
-//! long. A failed call is one that failed after these retries. `tally` counts the calls.
+//! The calls are idempotent, so the SDK and the sidecar repeat them at another instance after a 500
+//! or a try that takes too long. A failed call is one that failed after these retries. `tally`
+//! counts the calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,8 +57,13 @@ pub(crate) fn start(
         per_try_timeout: Some(TRY_LIMIT),
         ..RetryPolicy::default()
     };
-    let settings = HttpSettings { retry, ..HttpSettings::default() };
-    let sdk = open.client.http_with(SERVICE, Policy::default(), settings, Arc::default())?;
+    let settings = HttpSettings {
+        retry,
+        ..HttpSettings::default()
+    };
+    let sdk = open
+        .client
+        .http_with(SERVICE, Policy::default(), settings, Arc::default())?;
     let mut tasks = JoinSet::new();
     for caller in 0..callers {
         // Spread over the interval, so that the load is even.
@@ -99,8 +106,14 @@ impl Caller {
     async fn call(&mut self) -> Result<String, Error> {
         match self {
             Caller::Sdk(service) => {
-                let answer =
-                    service.clone().oneshot(Request::get("/").header(BY_SDK, "true").body(Empty::new())?).await?;
+                let answer = service
+                    .clone()
+                    .oneshot(
+                        Request::get("/")
+                            .header(BY_SDK, "true")
+                            .body(Empty::new())?,
+                    )
+                    .await?;
                 let (head, body) = answer.into_parts();
                 body.collect().await?;
                 who(&Response::from_parts(head, ()))
@@ -114,7 +127,10 @@ fn who(answer: &Response<()>) -> Result<String, Error> {
     if !answer.status().is_success() {
         return Err(format!("responded with {}", answer.status()).into());
     }
-    let header = answer.headers().get(HEADER).ok_or("the response does not contain the id of the instance")?;
+    let header = answer
+        .headers()
+        .get(HEADER)
+        .ok_or("the response does not contain the id of the instance")?;
     Ok(header.to_str()?.to_owned())
 }
 
@@ -126,7 +142,10 @@ pub(crate) struct Plain {
 
 impl Plain {
     pub(crate) fn new(address: &str) -> Self {
-        Self { address: address.to_owned(), connection: None }
+        Self {
+            address: address.to_owned(),
+            connection: None,
+        }
     }
 
     pub(crate) async fn get(&mut self, path: &str) -> Result<(Response<()>, Bytes), Error> {
@@ -134,7 +153,11 @@ impl Plain {
     }
 
     /// Sends a request without a body, on the connection of the previous call if it is still open.
-    pub(crate) async fn send(&mut self, method: Method, path: &str) -> Result<(Response<()>, Bytes), Error> {
+    pub(crate) async fn send(
+        &mut self,
+        method: Method,
+        path: &str,
+    ) -> Result<(Response<()>, Bytes), Error> {
         let mut kept = self.connection.take();
         if let Some(sender) = &mut kept
             && sender.ready().await.is_err()
@@ -145,12 +168,17 @@ impl Plain {
         let mut sender = match kept {
             Some(sender) => sender,
             None => {
-                let (sender, connection) = handshake(TokioIo::new(TcpStream::connect(&self.address).await?)).await?;
+                let (sender, connection) =
+                    handshake(TokioIo::new(TcpStream::connect(&self.address).await?)).await?;
                 tokio::spawn(connection);
                 sender
             }
         };
-        let request = Request::builder().method(method).uri(path).header("host", &self.address).body(Empty::new())?;
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("host", &self.address)
+            .body(Empty::new())?;
         let (head, body) = sender.send_request(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();
         self.connection = Some(sender);

@@ -1,9 +1,10 @@
-//! The demo (`cargo demo`): a control node, five instances and a sidecar under constant load. One instance is killed,
-//! one returns 500, one hangs, another one joins, a bad version is released, and failed calls are counted.
+//! The demo (`cargo demo`): a control node, five instances and a sidecar under constant load. One
+//! instance is killed, one returns 500, one hangs, another one joins, a bad version is released,
+//! and failed calls are counted.
 //!
-//! This file parses the command line; `play` defines the sequence of events, `stage` manages the processes, `load`
-//! makes the calls, `tally` counts them, `meter` counts their attempts at the instances, `dead` observes the killed
-//! instance, `fault` the broken ones, and `screen` prints.
+//! This file parses the command line; `play` defines the sequence of events, `stage` manages the
+//! processes, `load` makes the calls, `tally` counts them, `meter` counts their attempts at the
+//! instances, `dead` observes the killed instance, `fault` the broken ones, and `screen` prints.
 
 mod dead;
 mod fault;
@@ -28,13 +29,15 @@ use crate::stage::Stage;
 /// An error that ends the demo.
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Run a control node, five instances of a service and a sidecar, and call the service through the SDK and through the
-/// sidecar. One instance is killed, one returns 500 for a while, one hangs for a while, and another one joins. Then
-/// the release of a bad version aborts itself. Exits with 0 if no call failed after its retries.
+/// Run a control node, five instances of a service and a sidecar, and call the service through the
+/// SDK and through the sidecar. One instance is killed, one returns 500 for a while, one hangs for
+/// a while, and another one joins. Then the release of a bad version aborts itself. Exits with 0 if
+/// no call failed after its retries.
 #[derive(Debug, Parser)]
 #[command(name = "demo")]
 struct Flags {
-    /// How long to make calls, for example 30s, plus up to 30s for traffic to return [default: until Ctrl-C]
+    /// How long to make calls, for example 30s, plus up to 30s for traffic to return [default:
+    /// until Ctrl-C]
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     run_for: Option<Duration>,
     /// Number of SDK callers, and of sidecar callers
@@ -59,7 +62,10 @@ enum Role {
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+    {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.into()),
     };
@@ -115,5 +121,6 @@ fn failed(error: &Error) -> ExitCode {
 /// Parses a positive duration, in the notation of the configuration.
 fn time(text: &str) -> Result<Duration, String> {
     let time = GoDuration::parse(text).map_err(|error| error.to_string())?;
-    time.positive().ok_or_else(|| "must be more than 0".to_owned())
+    time.positive()
+        .ok_or_else(|| "must be more than 0".to_owned())
 }

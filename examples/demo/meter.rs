@@ -1,4 +1,5 @@
-//! Asks the instances how many calls have arrived, failed ones included, and tells them how to behave.
+//! Asks the instances how many calls have arrived, failed ones included, and tells them how to
+//! behave.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -31,7 +32,14 @@ struct Metered {
 impl Meter {
     pub(crate) fn add(&mut self, id: &'static str, address: &str) {
         let samples = [(Instant::now(), [0; 2])].into();
-        self.instances.insert(id, Metered { client: Plain::new(address), behavior: Behavior::Works, samples });
+        self.instances.insert(
+            id,
+            Metered {
+                client: Plain::new(address),
+                behavior: Behavior::Works,
+                samples,
+            },
+        );
     }
 
     pub(crate) fn remove(&mut self, id: &str) {
@@ -40,10 +48,19 @@ impl Meter {
 
     /// Reads the counts of all instances.
     pub(crate) async fn sample(&mut self) -> Result<(), Error> {
-        for (id, Metered { client, samples, .. }) in &mut self.instances {
+        for (
+            id,
+            Metered {
+                client, samples, ..
+            },
+        ) in &mut self.instances
+        {
             let arrived = serde_json::from_slice(&ask(id, client, Method::GET, "/arrived").await?)?;
             samples.push_back((Instant::now(), arrived));
-            while samples.get(1).is_some_and(|(at, _)| at.elapsed() >= RATE_OVER) {
+            while samples
+                .get(1)
+                .is_some_and(|(at, _)| at.elapsed() >= RATE_OVER)
+            {
                 samples.pop_front();
             }
         }
@@ -52,7 +69,10 @@ impl Meter {
 
     /// Changes the behavior of an instance.
     pub(crate) async fn set(&mut self, id: &str, behavior: Behavior) -> Result<(), Error> {
-        let instance = self.instances.get_mut(id).ok_or_else(|| format!("{id} does not run"))?;
+        let instance = self
+            .instances
+            .get_mut(id)
+            .ok_or_else(|| format!("{id} does not run"))?;
         ask(id, &mut instance.client, Method::PUT, behavior.path()).await?;
         instance.behavior = behavior;
         Ok(())
@@ -65,19 +85,36 @@ impl Meter {
 
     /// The calls that have arrived at an instance, by kind of caller.
     pub(crate) fn arrived(&self, id: &str) -> [u64; 2] {
-        self.instances.get(id).and_then(|instance| instance.samples.back()).map_or([0; 2], |(_, calls)| *calls)
+        self.instances
+            .get(id)
+            .and_then(|instance| instance.samples.back())
+            .map_or([0; 2], |(_, calls)| *calls)
     }
 
     /// The calls per second that arrive at an instance.
     pub(crate) fn rate(&self, id: &str) -> f64 {
-        let ends = self.instances.get(id).and_then(|instance| instance.samples.front().zip(instance.samples.back()));
-        let Some(((then, before), (now, after))) = ends else { return 0.0 };
+        let ends = self
+            .instances
+            .get(id)
+            .and_then(|instance| instance.samples.front().zip(instance.samples.back()));
+        let Some(((then, before), (now, after))) = ends else {
+            return 0.0;
+        };
         let calls = after.iter().sum::<u64>() - before.iter().sum::<u64>();
-        if calls == 0 { 0.0 } else { calls as f64 / (*now - *then).as_secs_f64() }
+        if calls == 0 {
+            0.0
+        } else {
+            calls as f64 / (*now - *then).as_secs_f64()
+        }
     }
 }
 
-async fn ask(id: &str, client: &mut Plain, method: Method, path: &str) -> Result<bytes::Bytes, Error> {
+async fn ask(
+    id: &str,
+    client: &mut Plain,
+    method: Method,
+    path: &str,
+) -> Result<bytes::Bytes, Error> {
     match timeout(RESPONSE_LIMIT, client.send(method, path)).await {
         Ok(Ok((head, body))) if head.status().is_success() => Ok(body),
         Ok(Ok((head, _))) => Err(format!("{id} responded to {path} with {}", head.status()).into()),

@@ -1,5 +1,5 @@
-//! The sequence of events under constant calls: one instance is killed, one returns 500 for a while, one hangs for a
-//! while, a new one joins, and the release of a bad version aborts itself.
+//! The sequence of events under constant calls: one instance is killed, one returns 500 for a
+//! while, one hangs for a while, a new one joins, and the release of a bad version aborts itself.
 
 use std::future::Future;
 use std::pin::pin;
@@ -31,8 +31,8 @@ const SCRIPT: [(u32, Event); 7] = [
 ];
 /// The time of the script if the demo runs until Ctrl-C.
 const OPEN_ENDED: Duration = Duration::from_secs(40);
-/// How long the demo goes on after its time while traffic has not returned to a recovered instance, or the release
-/// has not ended: the longest ejection.
+/// How long the demo goes on after its time while traffic has not returned to a recovered instance,
+/// or the release has not ended: the longest ejection.
 const OVERTIME: Duration = Duration::from_secs(30);
 /// The interval between two measurements.
 const TICK: Duration = Duration::from_millis(100);
@@ -62,10 +62,16 @@ struct Play<'a> {
 }
 
 /// Runs until the time is over or `told` completes. Returns whether no call failed.
-pub(crate) async fn run(stage: &mut Stage, flags: &Flags, told: impl Future<Output = ()>) -> Result<bool, Error> {
+pub(crate) async fn run(
+    stage: &mut Stage,
+    flags: &Flags,
+    told: impl Future<Output = ()>,
+) -> Result<bool, Error> {
     let open = stage.ways()?;
     let (screen, mut meter) = (Screen::new(&open.control, flags.run_for), Meter::default());
-    open.instances.iter().for_each(|(id, address)| meter.add(id, address));
+    open.instances
+        .iter()
+        .for_each(|(id, address)| meter.add(id, address));
     let tally = Arc::new(Tally::default());
     let stop = CancellationToken::new();
     let _stop_on_error = stop.clone().drop_guard();
@@ -94,8 +100,11 @@ pub(crate) async fn run(stage: &mut Stage, flags: &Flags, told: impl Future<Outp
             _ = tick.tick() => play.measure().await?,
         }
         let ran = started.elapsed();
-        let overtime =
-            if play.is_releasing || play.faults.iter().any(Fault::awaits_traffic) { OVERTIME } else { Duration::ZERO };
+        let overtime = if play.is_releasing || play.faults.iter().any(Fault::awaits_traffic) {
+            OVERTIME
+        } else {
+            Duration::ZERO
+        };
         if flags.run_for.is_some_and(|time| ran >= time + overtime) {
             break;
         }
@@ -133,7 +142,12 @@ impl Play<'_> {
             }
             Event::Break(id, behavior) => {
                 self.meter.set(id, behavior).await?;
-                self.faults.push(Fault::begin(id, behavior, arrivals(&self.meter, id), Instant::now()));
+                self.faults.push(Fault::begin(
+                    id,
+                    behavior,
+                    arrivals(&self.meter, id),
+                    Instant::now(),
+                ));
                 format!("{id} {}; its check still passes", behavior.words())
             }
             Event::Recover(id) => {
@@ -146,7 +160,10 @@ impl Play<'_> {
             Event::Join => {
                 let begun = Instant::now();
                 let address = self.stage.instance(NEW, &self.open.control).await?;
-                self.joined = Some(Joined { begun, registered: Instant::now() });
+                self.joined = Some(Joined {
+                    begun,
+                    registered: Instant::now(),
+                });
                 self.meter.add(NEW, &address);
                 format!("{NEW} has joined")
             }
@@ -157,7 +174,10 @@ impl Play<'_> {
                 self.meter.set(RELEASED, Behavior::Fails).await?;
                 self.stage.release("start", "-version 2 -detach").await?;
                 self.is_releasing = true;
-                format!("callboard release start {SERVICE} -version 2: {RELEASED} gets 1 % of the calls")
+                format!(
+                    "callboard release start {SERVICE} -version 2: {RELEASED} gets 1 % of the \
+                     calls"
+                )
             }
         };
         Ok(self.screen.say(&news)?)
@@ -165,29 +185,45 @@ impl Play<'_> {
 
     async fn kill(&mut self) -> Result<Dead, Error> {
         let snapshot = self.open.watch.snapshot();
-        let member = snapshot.members().iter().find(|member| member.endpoint().id() == KILLED);
+        let member = snapshot
+            .members()
+            .iter()
+            .find(|member| member.endpoint().id() == KILLED);
         let member = Arc::clone(member.ok_or("the catalog does not contain the instance to kill")?);
         let before = member.stats().calls();
         self.meter.remove(KILLED);
         let killed = self.stage.kill(KILLED).await?;
-        Ok(Dead::watch(self.open.clone(), member, before, killed, self.stop.clone()))
+        Ok(Dead::watch(
+            self.open.clone(),
+            member,
+            before,
+            killed,
+            self.stop.clone(),
+        ))
     }
 
     /// Follows the traffic. Fails if a program exited that was not killed.
     async fn measure(&mut self) -> Result<(), Error> {
-        for name in ["control", "sidecar"].into_iter().chain(FIRST).filter(|name| *name != KILLED) {
+        for name in ["control", "sidecar"]
+            .into_iter()
+            .chain(FIRST)
+            .filter(|name| *name != KILLED)
+        {
             if self.stage.is_alive(name) == Some(false) {
                 return Err(format!("{name} exited unexpectedly").into());
             }
         }
         self.meter.sample().await?;
         if self.is_releasing {
-            let (_, body) = load::Plain::new(&self.open.control).get(&format!("/v1/release/{SERVICE}")).await?;
+            let (_, body) = load::Plain::new(&self.open.control)
+                .get(&format!("/v1/release/{SERVICE}"))
+                .await?;
             let current = &serde_json::from_slice::<serde_json::Value>(&body)?[0]["Current"];
             if current["State"] == "aborted" {
                 self.is_releasing = false;
                 self.aborted = current["Reason"].as_str().map(str::to_owned);
-                self.screen.say("the release has aborted itself; version 2 gets no more calls")?;
+                self.screen
+                    .say("the release has aborted itself; version 2 gets no more calls")?;
             }
         }
         for fault in &mut self.faults {
@@ -201,8 +237,15 @@ impl Play<'_> {
     fn draw(&mut self, ran: Duration, counts: &Counts) -> Result<(), Error> {
         let snapshot = self.open.watch.snapshot();
         let mut rows = Vec::new();
-        for id in FIRST.into_iter().chain([NEW, RELEASED].into_iter().filter(|id| self.meter.behavior(id).is_some())) {
-            let member = snapshot.members().iter().find(|member| member.endpoint().id() == id);
+        for id in FIRST.into_iter().chain(
+            [NEW, RELEASED]
+                .into_iter()
+                .filter(|id| self.meter.behavior(id).is_some()),
+        ) {
+            let member = snapshot
+                .members()
+                .iter()
+                .find(|member| member.endpoint().id() == id);
             let registry = match member.map(|member| member.endpoint().health()) {
                 Some(Health::Passing) => "passing",
                 Some(Health::Warning) => "warning",
@@ -210,12 +253,21 @@ impl Play<'_> {
                 None => "not listed",
             };
             let calls = counts.instances.get(id).map_or([0, 0], |row| row.calls);
-            rows.push(RowShown { id, rate: self.meter.rate(id), calls, registry, behavior: self.meter.behavior(id) });
+            rows.push(RowShown {
+                id,
+                rate: self.meter.rate(id),
+                calls,
+                registry,
+                behavior: self.meter.behavior(id),
+            });
         }
         Ok(self.screen.draw(ran, &rows, counts)?)
     }
 }
 
 fn arrivals(meter: &Meter, id: &str) -> Arrivals {
-    Arrivals { faulty: meter.arrived(id), healthy: meter.arrived(HEALTHY) }
+    Arrivals {
+        faulty: meter.arrived(id),
+        healthy: meter.arrived(HEALTHY),
+    }
 }

@@ -1,6 +1,7 @@
 //! The programs of the demo: building, starting and stopping them.
 //!
-//! They are built with the cargo, profile and target directory of the demo itself. `stage` defines their arguments.
+//! They are built with the cargo, profile and target directory of the demo itself. `stage` defines
+//! their arguments.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command as Build, Stdio};
@@ -20,7 +21,8 @@ const END_LIMIT: Duration = Duration::from_secs(5);
 /// The paths of the binaries.
 pub(crate) struct Programs {
     folder: PathBuf,
-    /// This binary. Its path is read before the build, which replaces the file if a source has changed.
+    /// This binary. Its path is read before the build, which replaces the file if a source has
+    /// changed.
     pub(crate) demo: PathBuf,
 }
 
@@ -34,11 +36,15 @@ impl Programs {
     }
 }
 
-/// Builds the control node and the sidecar into the directory above that of this binary. Without cargo, they must already
-/// be there.
+/// Builds the control node and the sidecar into the directory above that of this binary. Without
+/// cargo, they must already be there.
 pub(crate) fn build() -> Result<Programs, Error> {
     let own = std::env::current_exe()?;
-    let folder = own.ancestors().nth(2).ok_or("the directory of this binary is unknown")?.to_path_buf();
+    let folder = own
+        .ancestors()
+        .nth(2)
+        .ok_or("the directory of this binary is unknown")?
+        .to_path_buf();
     let programs = Programs { folder, demo: own };
     if let Some(cargo) = std::env::var_os("CARGO") {
         build_with(Path::new(&cargo), &programs.folder)?;
@@ -46,7 +52,10 @@ pub(crate) fn build() -> Result<Programs, Error> {
     for path in [programs.control(), programs.sidecar()] {
         if !path.is_file() {
             let path = path.display();
-            return Err(format!("{path} is missing; start the demo with `cargo demo`, which builds it").into());
+            return Err(format!(
+                "{path} is missing; start the demo with `cargo demo`, which builds it"
+            )
+            .into());
         }
     }
     Ok(programs)
@@ -57,24 +66,42 @@ fn build_with(cargo: &Path, folder: &Path) -> Result<(), Error> {
         Some("debug") | None => "dev",
         Some(profile) => profile,
     };
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().ok_or("the workspace of the examples is unknown")?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .ok_or("the workspace of the examples is unknown")?;
     let mut command = Build::new(cargo);
     command
         .current_dir(root)
-        .args(["build", "--profile", profile, "--bin", "callboard", "--bin", "callboard-sidecar"])
-        // These give the dependencies the features of the demo's own build, so that none is compiled again.
+        .args([
+            "build",
+            "--profile",
+            profile,
+            "--bin",
+            "callboard",
+            "--bin",
+            "callboard-sidecar",
+        ])
+        // These give the dependencies the features of the demo's own build, so that none is
+        // compiled again.
         .args(["--workspace", "--example", "demo"])
         .stdin(Stdio::null());
     if let Some(target) = folder.parent() {
         command.arg("--target-dir").arg(target);
     }
-    // `cargo run` sets these for this package; if they reached the build below, cargo would rebuild packages.
+    // `cargo run` sets these for this package; if they reached the build below, cargo would rebuild
+    // packages.
     for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+        if name.to_str().is_some_and(|name| {
+            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+        }) {
             command.env_remove(name);
         }
     }
-    if command.status()?.success() { Ok(()) } else { Err("building the control node and the sidecar failed".into()) }
+    if command.status()?.success() {
+        Ok(())
+    } else {
+        Err("building the control node and the sidecar failed".into())
+    }
 }
 
 /// A running program, killed when dropped.
@@ -94,7 +121,8 @@ impl Program {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
-            // A terminal sends Ctrl-C to the whole process group; the demo stops its programs itself, in order.
+            // A terminal sends Ctrl-C to the whole process group; the demo stops its programs
+            // itself, in order.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
@@ -102,7 +130,12 @@ impl Program {
         let stdin = child.stdin.take();
         let stdout = child.stdout.take().ok_or("standard output is not piped")?;
         let lines = BufReader::new(stdout).lines();
-        Ok(Self { name: name.to_owned(), child, _stdin: stdin, lines })
+        Ok(Self {
+            name: name.to_owned(),
+            child,
+            _stdin: stdin,
+            lines,
+        })
     }
 
     /// Waits for the line of JSON that every program prints when it has started.
@@ -131,11 +164,18 @@ impl Program {
 
     /// Stops the program with SIGTERM, and kills it if that takes too long.
     pub(crate) async fn end(mut self) {
-        if let Some(pid) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+        if let Some(pid) = self
+            .child
+            .id()
+            .and_then(|id| Pid::from_raw(id.cast_signed()))
+        {
             // Fails if the process has already exited.
             let _ = kill_process(pid, Signal::TERM);
         }
-        if tokio::time::timeout(END_LIMIT, self.child.wait()).await.is_err() {
+        if tokio::time::timeout(END_LIMIT, self.child.wait())
+            .await
+            .is_err()
+        {
             let _ = self.child.kill().await;
         }
     }

@@ -1,4 +1,5 @@
-//! The output: a table that is redrawn in a terminal, one line per second elsewhere, and the final report.
+//! The output: a table that is redrawn in a terminal, one line per second elsewhere, and the final
+//! report.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -86,12 +87,23 @@ impl Screen {
     }
 
     /// Prints the current state.
-    pub(crate) fn draw(&mut self, ran: Duration, rows: &[RowShown], counts: &Counts) -> io::Result<()> {
-        if self.terminal { self.table(ran, rows, counts) } else { self.line(ran, rows, counts) }
+    pub(crate) fn draw(
+        &mut self,
+        ran: Duration,
+        rows: &[RowShown],
+        counts: &Counts,
+    ) -> io::Result<()> {
+        if self.terminal {
+            self.table(ran, rows, counts)
+        } else {
+            self.line(ran, rows, counts)
+        }
     }
 
     fn table(&mut self, ran: Duration, rows: &[RowShown], counts: &Counts) -> io::Result<()> {
-        let of = self.run_for.map_or(String::new(), |time| format!(" of {} s", time.as_secs()));
+        let of = self
+            .run_for
+            .map_or(String::new(), |time| format!(" of {} s", time.as_secs()));
         let mut lines = vec![
             format!("console {}    {} s{of}", self.console, ran.as_secs()),
             format!(
@@ -100,12 +112,25 @@ impl Screen {
             ),
         ];
         let busiest = rows.iter().map(|row| row.rate).fold(1.0, f64::max);
-        for RowShown { id, rate, calls: [sdk, sidecar], registry, behavior } in rows {
+        for RowShown {
+            id,
+            rate,
+            calls: [sdk, sidecar],
+            registry,
+            behavior,
+        } in rows
+        {
             let bar = "#".repeat((rate / busiest * BAR).round() as usize);
             let process = behavior.map_or("killed", Behavior::words);
-            lines.push(format!("{id:<8} {rate:>8.0} {bar:<12} {sdk:>8} {sidecar:>11}   {registry:<11} {process}"));
+            lines.push(format!(
+                "{id:<8} {rate:>8.0} {bar:<12} {sdk:>8} {sidecar:>11}   {registry:<11} {process}"
+            ));
         }
-        lines.push(format!("calls {}, failed {}", counts.made_in_all(), counts.failed_in_all()));
+        lines.push(format!(
+            "calls {}, failed {}",
+            counts.made_in_all(),
+            counts.failed_in_all()
+        ));
         lines.extend(self.notes.iter().map(|note| format!("- {note}")));
         let mut text = String::new();
         if self.drawn > 0 {
@@ -125,15 +150,34 @@ impl Screen {
         if std::mem::replace(&mut self.greeted, true) {
             return Ok(());
         }
-        let ids: Vec<String> = FIRST.into_iter().chain([NEW, RELEASED]).map(|id| format!("{id:>10}")).collect();
+        let ids: Vec<String> = FIRST
+            .into_iter()
+            .chain([NEW, RELEASED])
+            .map(|id| format!("{id:>10}"))
+            .collect();
         let legend = "per instance: the calls a second that arrive at it, failed tries included";
-        write(&format!("console {}\n{legend}\n time   calls  failed {}\n", self.console, ids.concat()))
+        write(&format!(
+            "console {}\n{legend}\n time   calls  failed {}\n",
+            self.console,
+            ids.concat()
+        ))
     }
 
     fn line(&mut self, ran: Duration, rows: &[RowShown], counts: &Counts) -> io::Result<()> {
         self.greet()?;
-        let mut text = format!("{:>3} s {:>7} {:>7} ", ran.as_secs(), counts.made_in_all(), counts.failed_in_all());
-        for RowShown { rate, registry, behavior, .. } in rows {
+        let mut text = format!(
+            "{:>3} s {:>7} {:>7} ",
+            ran.as_secs(),
+            counts.made_in_all(),
+            counts.failed_in_all()
+        );
+        for RowShown {
+            rate,
+            registry,
+            behavior,
+            ..
+        } in rows
+        {
             text.push_str(&match behavior {
                 None => format!("{:>10}", "killed"),
                 Some(_) if *registry != "passing" => format!(" {registry:>9}"),
@@ -151,7 +195,8 @@ impl Screen {
         let made = counts.made_in_all();
         let seconds = report.ran_for.as_secs_f64();
         let mut text = format!(
-            "\ncalls made    {made} in {seconds:.1} s: {} by SDK, {} by sidecar\ncalls failed  {}: {} by SDK, {} by sidecar\n",
+            "\ncalls made    {made} in {seconds:.1} s: {} by SDK, {} by sidecar\ncalls failed  \
+             {}: {} by SDK, {} by sidecar\n",
             counts.made[0],
             counts.made[1],
             counts.failed_in_all(),
@@ -167,13 +212,24 @@ impl Screen {
             text.push_str(&format!("  {id}     {sdk} + {sidecar}\n"));
         }
         if let Some([sdk, sidecar]) = report.afterlife {
-            text.push_str(&format!("killed instance {KILLED}: last call after its end\n"));
-            let last = sdk.chosen_last.map_or("never".to_owned(), |last| format!("until {}", since(last)));
-            text.push_str(&format!("  by SDK      {last} ({} calls); {}\n", sdk.calls, fate(&sdk)));
-            let last = sidecar.out.map_or("until the end".to_owned(), |out| format!("at most until {}", since(out)));
+            text.push_str(&format!(
+                "killed instance {KILLED}: last call after its end\n"
+            ));
+            let last = sdk
+                .chosen_last
+                .map_or("never".to_owned(), |last| format!("until {}", since(last)));
+            text.push_str(&format!(
+                "  by SDK      {last} ({} calls); {}\n",
+                sdk.calls,
+                fate(&sdk)
+            ));
+            let last = sidecar.out.map_or("until the end".to_owned(), |out| {
+                format!("at most until {}", since(out))
+            });
             text.push_str(&format!("  by sidecar  {last}; {}\n", fate(&sidecar)));
             text.push_str(
-                "  an ejected instance is probed with single calls; if one fails, it is retried on another instance
+                "  an ejected instance is probed with single calls; if one fails, it is retried \
+                 on another instance
 ",
             );
         }
@@ -184,16 +240,25 @@ impl Screen {
                 "new instance {NEW}: registered {registered} after the start of its process
 "
             ));
-            let first = counts.instances.get(NEW).map_or([None, None], |row| row.first);
+            let first = counts
+                .instances
+                .get(NEW)
+                .map_or([None, None], |row| row.first);
             for (way, first) in ["SDK    ", "sidecar"].into_iter().zip(first) {
                 let first = first.map_or("none".to_owned(), |first| {
-                    format!("{} after its registration", since(first.saturating_duration_since(joined.registered)))
+                    format!(
+                        "{} after its registration",
+                        since(first.saturating_duration_since(joined.registered))
+                    )
                 });
                 text.push_str(&format!("  by {way}  first call {first}\n"));
             }
         }
         text.extend(
-            report.aborted.iter().map(|reason| format!("release of version 2: aborted by itself\n  {reason}\n")),
+            report
+                .aborted
+                .iter()
+                .map(|reason| format!("release of version 2: aborted by itself\n  {reason}\n")),
         );
         write(&text)
     }
@@ -202,21 +267,35 @@ impl Screen {
 /// Describes how the traffic moved during and after a fault.
 fn course(fault: &Fault) -> String {
     let title = format!("instance {} that {}", fault.id, fault.behavior.words());
-    let Some((_, lasted, calls)) = fault.ended else { return format!("{title}: not recovered yet\n") };
+    let Some((_, lasted, calls)) = fault.ended else {
+        return format!("{title}: not recovered yet\n");
+    };
     let mut text = format!("{title}: calls in those {}\n", since(lasted));
     for (way, name) in ["SDK    ", "sidecar"].into_iter().enumerate() {
-        text.push_str(&format!("  by {name}  {}, while {HEALTHY} got {}\n", calls.faulty[way], calls.healthy[way]));
+        text.push_str(&format!(
+            "  by {name}  {}, while {HEALTHY} got {}\n",
+            calls.faulty[way], calls.healthy[way]
+        ));
     }
     text + &match fault.returned {
-        Some(after) => format!("  traffic left it, and was back {} after its recovery\n", since(after)),
+        Some(after) => format!(
+            "  traffic left it, and was back {} after its recovery\n",
+            since(after)
+        ),
         None if fault.left => "  traffic left it, and is not back yet\n".to_owned(),
-        None => "  traffic was not seen to leave it; a longer run has more calls to compare\n".to_owned(),
+        None => "  traffic was not seen to leave it; a longer run has more calls to compare\n"
+            .to_owned(),
     }
 }
 
 fn fate(life: &Afterlife) -> String {
-    let told = |at: Option<Duration>| at.map_or("never".to_owned(), |at| format!("after {}", since(at)));
-    format!("ejected {}, critical in the registry {}", told(life.aside_first), told(life.out))
+    let told =
+        |at: Option<Duration>| at.map_or("never".to_owned(), |at| format!("after {}", since(at)));
+    format!(
+        "ejected {}, critical in the registry {}",
+        told(life.aside_first),
+        told(life.out)
+    )
 }
 
 fn since(time: Duration) -> String {

@@ -1,6 +1,7 @@
 //! The processes of the demo: a control node, a sidecar and instances.
 //!
-//! This file defines their arguments. All files are in one temporary directory, which is removed at the end.
+//! This file defines their arguments. All files are in one temporary directory, which is removed at
+//! the end.
 
 use std::time::{Duration, Instant};
 
@@ -63,16 +64,39 @@ pub(crate) struct Open {
 
 impl Stage {
     pub(crate) fn new(programs: Programs) -> Result<Self, Error> {
-        let folder = tempfile::Builder::new().prefix("callboard-demo-").tempdir()?;
-        Ok(Self { programs, folder, open: None, running: Vec::new() })
+        let folder = tempfile::Builder::new()
+            .prefix("callboard-demo-")
+            .tempdir()?;
+        Ok(Self {
+            programs,
+            folder,
+            open: None,
+            running: Vec::new(),
+        })
     }
 
-    /// Starts everything. Returns when the service is reachable through the SDK and through the sidecar.
+    /// Starts everything. Returns when the service is reachable through the SDK and through the
+    /// sidecar.
     pub(crate) async fn open(&mut self) -> Result<(), Error> {
         let mut command = Command::new(self.programs.control());
         command
-            .args(["agent", "-server", "-bootstrap", "-node", "demo", "-bind", "127.0.0.1"])
-            .args(["-server-port", "0", "-serf-lan-port", "0", "-serf-wan-port", "-1"])
+            .args([
+                "agent",
+                "-server",
+                "-bootstrap",
+                "-node",
+                "demo",
+                "-bind",
+                "127.0.0.1",
+            ])
+            .args([
+                "-server-port",
+                "0",
+                "-serf-lan-port",
+                "0",
+                "-serf-wan-port",
+                "-1",
+            ])
             .args(["-http-port", "0", "-dns-port", "0", "-data-dir"])
             .arg(self.folder.path().join("data"));
         let said = self.start("control", command).await?;
@@ -86,13 +110,25 @@ impl Stage {
         let configuration = self.folder.path().join("sidecar.json");
         std::fs::write(&configuration, load::sidecar_configuration().to_string())?;
         let mut command = Command::new(self.programs.sidecar());
-        command.arg("--config").arg(configuration).env("CALLBOARD_CALLER", "by-sidecar");
-        command.args(["--control", &format!("http://{control}"), "--upstream", &format!("{SERVICE}=127.0.0.1:0")]);
+        command
+            .arg("--config")
+            .arg(configuration)
+            .env("CALLBOARD_CALLER", "by-sidecar");
+        command.args([
+            "--control",
+            &format!("http://{control}"),
+            "--upstream",
+            &format!("{SERVICE}=127.0.0.1:0"),
+        ]);
         command.args(["--admin", "127.0.0.1:0", "--settle", "0s", "--drain", "1s"]);
         let said = self.start("sidecar", command).await?;
         let (admin, upstream) = (text(&said["admin"])?, text(&said["upstreams"][SERVICE])?);
 
-        let client = Client::builder().server(&control).caller("by-sdk").time_calls(true).build()?;
+        let client = Client::builder()
+            .server(&control)
+            .caller("by-sdk")
+            .time_calls(true)
+            .build()?;
         let mut watch = client.watch(SERVICE)?;
         watch.ready(FIRST.len(), READY_LIMIT).await?;
         let ready = async {
@@ -100,30 +136,57 @@ impl Stage {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        tokio::time::timeout(READY_LIMIT, ready).await.map_err(|_| "the sidecar did not become ready")?;
-        self.open = Some(Open { control, upstream, admin, instances, client, watch });
+        tokio::time::timeout(READY_LIMIT, ready)
+            .await
+            .map_err(|_| "the sidecar did not become ready")?;
+        self.open = Some(Open {
+            control,
+            upstream,
+            admin,
+            instances,
+            client,
+            watch,
+        });
         Ok(())
     }
 
     /// Returns what the callers need.
     pub(crate) fn ways(&self) -> Result<Open, Error> {
-        self.open.clone().ok_or_else(|| "the demo has not started".into())
+        self.open
+            .clone()
+            .ok_or_else(|| "the demo has not started".into())
     }
 
     /// Starts an instance. Returns its `host:port` when it is registered.
     pub(crate) async fn instance(&mut self, id: &str, control: &str) -> Result<String, Error> {
         let mut command = Command::new(&self.programs.demo);
-        command.args(["instance", id]).env("CALLBOARD_HTTP_ADDR", control);
-        let port = self.start(id, command).await?["port"].as_u64().ok_or("an instance did not print its port")?;
+        command
+            .args(["instance", id])
+            .env("CALLBOARD_HTTP_ADDR", control);
+        let port = self.start(id, command).await?["port"]
+            .as_u64()
+            .ok_or("an instance did not print its port")?;
         Ok(format!("127.0.0.1:{port}"))
     }
 
     /// Runs `callboard release` for the service.
     pub(crate) async fn release(&self, subcommand: &str, flags: &str) -> Result<(), Error> {
         let mut command = Command::new(self.programs.control());
-        command.args(["release", subcommand, SERVICE, "-http-addr", &self.ways()?.control]).args(flags.split(' '));
+        command
+            .args([
+                "release",
+                subcommand,
+                SERVICE,
+                "-http-addr",
+                &self.ways()?.control,
+            ])
+            .args(flags.split(' '));
         let output = command.env_clear().output().await?;
-        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into())
+        }
     }
 
     async fn start(&mut self, name: &str, command: Command) -> Result<Value, Error> {
@@ -142,15 +205,21 @@ impl Stage {
 
     /// Returns whether a program is running; none if it was not started.
     pub(crate) fn is_alive(&mut self, name: &str) -> Option<bool> {
-        self.running.iter_mut().find(|program| program.name == name).map(Program::is_alive)
+        self.running
+            .iter_mut()
+            .find(|program| program.name == name)
+            .map(Program::is_alive)
     }
 
     /// Prints the end of every log, after a failure.
     pub(crate) fn show_logs(&self) {
         for program in &self.running {
-            let Ok(log) = std::fs::read(log_of(self.folder.path(), &program.name)) else { continue };
+            let Ok(log) = std::fs::read(log_of(self.folder.path(), &program.name)) else {
+                continue;
+            };
             if !log.is_empty() {
-                let shown = String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_SHOWN)..]).into_owned();
+                let shown = String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_SHOWN)..])
+                    .into_owned();
                 screen::print_error(&format!("--- {}\n{}", program.name, shown.trim_end()));
             }
         }
@@ -168,5 +237,8 @@ impl Stage {
 }
 
 fn text(value: &Value) -> Result<String, Error> {
-    value.as_str().map(str::to_owned).ok_or_else(|| "a program did not print its address".into())
+    value
+        .as_str()
+        .map(str::to_owned)
+        .ok_or_else(|| "a program did not print its address".into())
 }

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-/// The pause after a number of failures in a row: `first` after one, and twice as long after each further one, up to `max`.
+/// The pause after a number of failures in a row: `first` after one, and twice as long after each
+/// further one, up to `max`.
 #[must_use]
 pub fn doubling(first: Duration, max: Duration, failures: u32) -> Duration {
-    first.saturating_mul(1 << failures.saturating_sub(1).min(31)).min(max)
+    first
+        .saturating_mul(1 << failures.saturating_sub(1).min(31))
+        .min(max)
 }

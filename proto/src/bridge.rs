@@ -6,13 +6,15 @@ use std::ops::{Index, IndexMut};
 
 use serde::{Deserialize, Serialize};
 
-/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored node or instance.
+/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored
+/// node or instance.
 pub const BRIDGE: &str = "callboard-bridge";
 /// The critical check that hides a node from lookups while another one lists its instances.
 pub const MASK: &str = "callboard-bridge:moving";
 /// The prefix of the bridge's keys, which are neither copied nor forwarded.
 pub const KEYS: &str = "callboard-bridge/";
-/// The prefix of those that need `acl:write`, because they hold secrets or say where tokens are sent.
+/// The prefix of those that need `acl:write`, because they hold secrets or say where tokens are
+/// sent.
 pub const PRIVATE: &str = "callboard-bridge/state/";
 /// The key with the [`Move`].
 pub const STATE: &str = "callboard-bridge/state/move";
@@ -109,7 +111,8 @@ pub struct Move {
     pub agents: Vec<String>,
     /// Whether the servers reach Consul. Otherwise they refuse the writes that belong there.
     pub forwards: bool,
-    /// The accessor id of the bridge's token in Callboard, for which its token in Consul stands in.
+    /// The accessor id of the bridge's token in Callboard, for which its token in Consul stands
+    /// in.
     pub operator: Option<String>,
     /// The ids of the objects that only Callboard has, and that are changed there.
     pub own: BTreeSet<String>,
@@ -132,7 +135,9 @@ pub struct Connection {
 
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection").field("addresses", &self.addresses).finish_non_exhaustive()
+        f.debug_struct("Connection")
+            .field("addresses", &self.addresses)
+            .finish_non_exhaustive()
     }
 }
 

@@ -19,7 +19,8 @@ pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 /// How the output of a heartbeat check begins when no heartbeat arrived in time.
 pub const TTL_EXPIRED: &str = "TTL expired";
-/// The prefix of the id of the passing check by which the leader says that several callers fail at an instance.
+/// The prefix of the id of the passing check by which the leader says that several callers fail at
+/// an instance.
 pub const CALLERS_VERDICT: &str = "_callers_verdict:";
 
 /// The status of a check.
@@ -74,7 +75,8 @@ impl FromStr for CheckStatus {
 /// How the check was registered, which determines what updates its status.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CheckOwner {
-    /// Registered through an agent endpoint: the control node of that node runs it, or waits for its heartbeats.
+    /// Registered through an agent endpoint: the control node of that node runs it, or waits for
+    /// its heartbeats.
     #[default]
     Agent,
     /// Registered through the catalog: the status changes only when it is written.
@@ -106,8 +108,9 @@ pub struct Check {
     pub kind: Text,
     /// How the check is run; none for a check that is not run.
     pub definition: Option<Box<CheckDefinition>>,
-    /// For a check of the catalog, the definition as its client wrote it: a JSON object as text, or empty. For a check of
-    /// an agent, see [`Check::reader`] and [`Check::is_of_application`].
+    /// For a check of the catalog, the definition as its client wrote it: a JSON object as text,
+    /// or empty. For a check of an agent, see [`Check::reader`] and
+    /// [`Check::is_of_application`].
     pub shown_definition: Text,
     /// How it was registered.
     pub owner: CheckOwner,
@@ -117,11 +120,13 @@ pub struct Check {
     pub modified: Index,
 }
 
-// No limit of a valid definition is NaN. With this, two `Arc`s of one row are equal without a look at its fields.
+// No limit of a valid definition is NaN. With this, two `Arc`s of one row are equal without a look
+// at its fields.
 impl Eq for Check {}
 
 impl Check {
-    /// The accessor id of the token that an alias check of an agent reads with; empty if none was recorded.
+    /// The accessor id of the token that an alias check of an agent reads with; empty if none was
+    /// recorded.
     #[must_use]
     pub fn reader(&self) -> &str {
         match self.owner {
@@ -130,15 +135,16 @@ impl Check {
         }
     }
 
-    /// Whether an application registered it on a node named with `?node=`. The application then keeps it registered,
-    /// not the node's agent.
+    /// Whether an application registered it on a node named with `?node=`. The application then
+    /// keeps it registered, not the node's agent.
     #[must_use]
     pub fn is_of_application(&self) -> bool {
         self.owner == CheckOwner::Agent && self.shown_definition.ends_with(OF_APPLICATION)
     }
 
-    /// Records that an application keeps it registered. Does not apply to a check with a [reader](Self::reader),
-    /// because nodes of earlier releases treat the whole text as the token's accessor id.
+    /// Records that an application keeps it registered. Does not apply to a check with a
+    /// [reader](Self::reader), because nodes of earlier releases treat the whole text as the
+    /// token's accessor id.
     pub fn set_of_application(&mut self) {
         if self.owner == CheckOwner::Agent && self.shown_definition.is_empty() {
             self.shown_definition = OF_APPLICATION.into();
@@ -147,14 +153,22 @@ impl Check {
 
     /// Records the token that an alias check of an agent reads with, by its accessor id.
     pub fn set_reader(&mut self, accessor: Text) {
-        debug_assert_eq!(self.owner, CheckOwner::Agent, "a check of the catalog is not run with a token");
+        debug_assert_eq!(
+            self.owner,
+            CheckOwner::Agent,
+            "a check of the catalog is not run with a token"
+        );
         self.shown_definition = accessor;
     }
 
     /// Returns whether the rows are equal apart from their indexes.
     #[must_use]
     pub fn same_as(&self, other: &Check) -> bool {
-        let stamped = Check { created: self.created, modified: self.modified, ..other.clone() };
+        let stamped = Check {
+            created: self.created,
+            modified: self.modified,
+            ..other.clone()
+        };
         *self == stamped
     }
 }
@@ -199,11 +213,15 @@ mod tests {
     #[test]
     fn maintenance_overrides_critical_and_no_checks_are_passing() {
         use CheckStatus::{Critical, Passing, Warning};
-        let of = |checks: &[(&str, CheckStatus)]| AggregatedStatus::of(checks.iter().copied()).as_str();
+        let of =
+            |checks: &[(&str, CheckStatus)]| AggregatedStatus::of(checks.iter().copied()).as_str();
         assert_eq!(of(&[]), "passing");
         assert_eq!(of(&[("a", Passing), ("b", Warning)]), "warning");
         assert_eq!(of(&[("a", Critical), ("b", Warning)]), "critical");
-        assert_eq!(of(&[("a", Critical), ("_service_maintenance:web", Critical)]), "maintenance");
+        assert_eq!(
+            of(&[("a", Critical), ("_service_maintenance:web", Critical)]),
+            "maintenance"
+        );
         assert_eq!(of(&[("_node_maintenance", Critical)]), "maintenance");
     }
 }

@@ -1,8 +1,9 @@
 //! Network coordinates, from which the round trip between two nodes can be estimated.
 //!
-//! A coordinate is a point in eight dimensions plus a height (Dabek et al. 2004, "Vivaldi"), and an adjustment for
-//! effects that such a space cannot express (Ledlie et al. 2007, "Network Coordinates in the Wild"). All numbers are
-//! seconds except the error, which is relative. How a node determines its coordinate is not part of this module.
+//! A coordinate is a point in eight dimensions plus a height (Dabek et al. 2004, "Vivaldi"), and an
+//! adjustment for effects that such a space cannot express (Ledlie et al. 2007, "Network
+//! Coordinates in the Wild"). All numbers are seconds except the error, which is relative. How a
+//! node determines its coordinate is not part of this module.
 
 use serde::{Deserialize, Serialize};
 
@@ -57,8 +58,18 @@ pub(crate) struct Written {
 
 impl From<Coordinate> for Written {
     fn from(from: Coordinate) -> Written {
-        let Coordinate { point, error, adjustment, height } = from;
-        Written { vec: point.to_vec(), error, adjustment, height }
+        let Coordinate {
+            point,
+            error,
+            adjustment,
+            height,
+        } = from;
+        Written {
+            vec: point.to_vec(),
+            error,
+            adjustment,
+            height,
+        }
     }
 }
 
@@ -67,7 +78,10 @@ impl TryFrom<Written> for Coordinate {
 
     fn try_from(from: Written) -> Result<Coordinate, InvalidCoordinate> {
         let length = from.vec.len();
-        let point = from.vec.try_into().map_err(|_| InvalidCoordinate::Dimensions(length))?;
+        let point = from
+            .vec
+            .try_into()
+            .map_err(|_| InvalidCoordinate::Dimensions(length))?;
         Coordinate::new(point, from.error, from.adjustment, from.height)
     }
 }
@@ -75,7 +89,12 @@ impl TryFrom<Written> for Coordinate {
 impl Default for Coordinate {
     /// The origin, with the largest error.
     fn default() -> Coordinate {
-        Coordinate { point: [0.0; DIMENSIONS], error: ERROR_MAX, adjustment: 0.0, height: HEIGHT_MIN }
+        Coordinate {
+            point: [0.0; DIMENSIONS],
+            error: ERROR_MAX,
+            adjustment: 0.0,
+            height: HEIGHT_MIN,
+        }
     }
 }
 
@@ -92,7 +111,12 @@ impl Coordinate {
     ) -> Result<Coordinate, InvalidCoordinate> {
         let mut numbers = point.iter().chain([&error, &adjustment, &height]);
         match numbers.all(|number| number.is_finite() && number.abs() <= NUMBER_MAX) {
-            true => Ok(Coordinate { point, error, adjustment, height }),
+            true => Ok(Coordinate {
+                point,
+                error,
+                adjustment,
+                height,
+            }),
             false => Err(InvalidCoordinate::Number),
         }
     }
@@ -124,7 +148,11 @@ impl Coordinate {
     /// The distance without adjustments, in seconds.
     #[must_use]
     pub fn distance_raw(&self, other: &Coordinate) -> f64 {
-        let squares = self.point.iter().zip(&other.point).map(|(a, b)| (a - b).powi(2));
+        let squares = self
+            .point
+            .iter()
+            .zip(&other.point)
+            .map(|(a, b)| (a - b).powi(2));
         squares.sum::<f64>().sqrt() + (self.height + other.height)
     }
 
@@ -155,15 +183,24 @@ mod tests {
         let a = at(0.003, 0.0, 0.0, 0.001);
         assert!((a.distance(&at(0.0, 0.004, 0.002, 0.002)) - 0.010).abs() < 1e-9);
         let b = at(0.0, 0.004, -1.0, 0.002);
-        assert!((a.distance(&b) - 0.008).abs() < 1e-9, "an estimate is never negative");
+        assert!(
+            (a.distance(&b) - 0.008).abs() < 1e-9,
+            "an estimate is never negative"
+        );
     }
 
     #[test]
     fn it_is_written_as_clients_know_it() {
         let zeros = [0.0; DIMENSIONS];
         let written = json!({"Vec": zeros, "Error": 1.5, "Adjustment": 0.0, "Height": 1e-5});
-        assert_eq!(serde_json::to_value(Coordinate::default()).unwrap(), written);
-        assert_eq!(serde_json::from_value::<Coordinate>(written).unwrap(), Coordinate::default());
+        assert_eq!(
+            serde_json::to_value(Coordinate::default()).unwrap(),
+            written
+        );
+        assert_eq!(
+            serde_json::from_value::<Coordinate>(written).unwrap(),
+            Coordinate::default()
+        );
     }
 
     #[test]
@@ -179,15 +216,28 @@ mod tests {
         for number in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 1e7] {
             let mut point = [0.0; DIMENSIONS];
             point[7] = number;
-            assert_eq!(Coordinate::new(point, 1.0, 0.0, 0.0), Err(InvalidCoordinate::Number));
-            assert_eq!(Coordinate::new([0.0; DIMENSIONS], 1.0, 0.0, number), Err(InvalidCoordinate::Number));
+            assert_eq!(
+                Coordinate::new(point, 1.0, 0.0, 0.0),
+                Err(InvalidCoordinate::Number)
+            );
+            assert_eq!(
+                Coordinate::new([0.0; DIMENSIONS], 1.0, 0.0, number),
+                Err(InvalidCoordinate::Number)
+            );
         }
     }
 
     fn any() -> impl Strategy<Value = Coordinate> {
         let number = || -10.0..10.0;
-        (prop::array::uniform8(number()), 0.0..ERROR_MAX, -0.1..0.1, HEIGHT_MIN..1.0)
-            .prop_map(|(point, error, adjustment, height)| Coordinate::new(point, error, adjustment, height).unwrap())
+        (
+            prop::array::uniform8(number()),
+            0.0..ERROR_MAX,
+            -0.1..0.1,
+            HEIGHT_MIN..1.0,
+        )
+            .prop_map(|(point, error, adjustment, height)| {
+                Coordinate::new(point, error, adjustment, height).unwrap()
+            })
     }
 
     proptest! {

@@ -1,7 +1,7 @@
 //! The definition of a check, from which a runner determines the status.
 //!
-//! These values are valid: `api::check` converts a request body to a definition or names the invalid field. The runner
-//! is part of the SDK.
+//! These values are valid: `api::check` converts a request body to a definition or names the
+//! invalid field. The runner is part of the SDK.
 
 use std::time::Duration;
 
@@ -164,7 +164,8 @@ pub struct Limits {
     pub throughput_min: Option<Limit>,
     /// The maximum share of failed requests (0 to 1), as reported by the application.
     pub error_rate: Option<Limit>,
-    /// The process whose memory and CPU are measured; by default the one that listens on the instance's port.
+    /// The process whose memory and CPU are measured; by default the one that listens on the
+    /// instance's port.
     pub pid: Option<u32>,
 }
 
@@ -172,7 +173,11 @@ impl Limits {
     /// Returns whether no limit is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        *self == Limits { pid: self.pid, ..Limits::default() }
+        *self
+            == Limits {
+                pid: self.pid,
+                ..Limits::default()
+            }
     }
 }
 

@@ -10,7 +10,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Why a text is not a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid duration {text:?}: expected numbers with units such as \"10s\", \"1m30s\" or \"500ms\"")]
+#[error(
+    "invalid duration {text:?}: expected numbers with units such as \"10s\", \"1m30s\" or \
+     \"500ms\""
+)]
 pub struct DurationError {
     /// The given text.
     pub text: String,
@@ -35,9 +38,12 @@ impl GoDuration {
     /// Parses Go's notation.
     ///
     /// # Errors
-    /// When a unit is missing or unknown, a number is malformed, or the sum does not fit (292 years).
+    /// When a unit is missing or unknown, a number is malformed, or the sum does not fit (292
+    /// years).
     pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
-        parse(text).map(GoDuration).ok_or_else(|| DurationError { text: text.chars().take(64).collect() })
+        parse(text).map(GoDuration).ok_or_else(|| DurationError {
+            text: text.chars().take(64).collect(),
+        })
     }
 
     /// The duration; zero if it is negative.
@@ -83,10 +89,16 @@ fn parse(text: &str) -> Option<i64> {
         if (whole.is_empty() && fraction.is_empty()) || whole.len() > 19 {
             return None;
         }
-        let unit_len = after.find(|c: char| c == '.' || c.is_ascii_digit()).unwrap_or(after.len());
+        let unit_len = after
+            .find(|c: char| c == '.' || c.is_ascii_digit())
+            .unwrap_or(after.len());
         let (unit, after) = after.split_at(unit_len);
         let scale = i128::from(UNITS.iter().find(|(name, _)| *name == unit)?.1);
-        let whole: i128 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
+        let whole: i128 = if whole.is_empty() {
+            0
+        } else {
+            whole.parse().ok()?
+        };
         total += whole * scale;
         // Digits after the 18th of a fraction are below a nanosecond for every unit.
         let fraction = &fraction[..fraction.len().min(18)];
@@ -152,8 +164,12 @@ impl<'de> Deserialize<'de> for GoDuration {
     }
 }
 
-/// Serializes a duration as a number of nanoseconds, for fields that Consul's clients read in no other form.
-pub(crate) fn as_nanos<S: Serializer>(duration: &GoDuration, serializer: S) -> Result<S::Ok, S::Error> {
+/// Serializes a duration as a number of nanoseconds, for fields that Consul's clients read in no
+/// other form.
+pub(crate) fn as_nanos<S: Serializer>(
+    duration: &GoDuration,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.serialize_i64(duration.0)
 }
 
@@ -186,14 +202,18 @@ impl serde::de::Visitor<'_> for Visitor {
     }
 
     fn visit_u64<E: serde::de::Error>(self, nanos: u64) -> Result<GoDuration, E> {
-        i64::try_from(nanos).map(GoDuration).map_err(|_| E::custom("duration is longer than 292 years"))
+        i64::try_from(nanos)
+            .map(GoDuration)
+            .map_err(|_| E::custom("duration is longer than 292 years"))
     }
 
     fn visit_f64<E: serde::de::Error>(self, nanos: f64) -> Result<GoDuration, E> {
         if nanos.fract() == 0.0 && nanos.abs() < 9e18 {
             Ok(GoDuration(nanos as i64))
         } else {
-            Err(E::custom("a duration in nanoseconds must be a whole number"))
+            Err(E::custom(
+                "a duration in nanoseconds must be a whole number",
+            ))
         }
     }
 }
@@ -206,7 +226,11 @@ mod tests {
     #[test]
     fn go_notation_is_read() {
         let check = |text: &str, nanos: Option<i64>| {
-            assert_eq!(GoDuration::parse(text).ok().map(|duration| duration.0), nanos, "{text:?}");
+            assert_eq!(
+                GoDuration::parse(text).ok().map(|duration| duration.0),
+                nanos,
+                "{text:?}"
+            );
         };
         check("10s", Some(10_000_000_000));
         check("1h30m", Some(5_400_000_000_000));
@@ -218,7 +242,19 @@ mod tests {
         check("0", Some(0));
         check("-1s", Some(-1_000_000_000));
         check("+1s", Some(1_000_000_000));
-        for bad in ["", "-", "10", "s", "1x", "1 s", ".s", "1.2.3s", "99999999999999999999s", "300000000h", "1s-1s"] {
+        for bad in [
+            "",
+            "-",
+            "10",
+            "s",
+            "1x",
+            "1 s",
+            ".s",
+            "1.2.3s",
+            "99999999999999999999s",
+            "300000000h",
+            "1s-1s",
+        ] {
             check(bad, None);
         }
     }

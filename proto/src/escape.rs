@@ -1,14 +1,19 @@
-//! Escape sequences in quoted text, as in Go (The Go Programming Language Specification, "Rune literals").
+//! Escape sequences in quoted text, as in Go (The Go Programming Language Specification, "Rune
+//! literals").
 //!
 //! Shared by filters and HCL.
 
-/// Parses the escape whose backslash precedes the byte `offset`, appends its bytes, and returns the offset after it.
-/// The result is bytes, not text: `\xe2\x82\xac` is one character in three escapes, so only the complete text can be
-/// checked for valid UTF-8.
+/// Parses the escape whose backslash precedes the byte `offset`, appends its bytes, and returns the
+/// offset after it. The result is bytes, not text: `\xe2\x82\xac` is one character in three
+/// escapes, so only the complete text can be checked for valid UTF-8.
 ///
 /// # Errors
 /// What was expected instead. Nothing was appended.
-pub(crate) fn unescape(text: &str, offset: usize, bytes: &mut Vec<u8>) -> Result<usize, &'static str> {
+pub(crate) fn unescape(
+    text: &str,
+    offset: usize,
+    bytes: &mut Vec<u8>,
+) -> Result<usize, &'static str> {
     let byte = *text.as_bytes().get(offset).ok_or("an escaped character")?;
     let plain = match byte {
         b'a' => 0x07,
@@ -43,7 +48,12 @@ fn escaped_byte(
     Ok(offset + length)
 }
 
-fn escaped_char(text: &str, offset: usize, length: usize, bytes: &mut Vec<u8>) -> Result<usize, &'static str> {
+fn escaped_char(
+    text: &str,
+    offset: usize,
+    length: usize,
+    bytes: &mut Vec<u8>,
+) -> Result<usize, &'static str> {
     let code = code(text, offset, length, 16)?;
     let letter = char::from_u32(code).ok_or("an escaped Unicode character")?;
     bytes.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());

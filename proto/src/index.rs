@@ -1,8 +1,8 @@
 //! The registry's index, and the rules by which clients and servers use it.
 //!
-//! Every command that changes the registry increments the index. A reader sends the last index that it saw, and the
-//! response waits until the data may have changed. Used by the registry (to stamp rows), the HTTP API (to respond) and
-//! the SDK (to interpret responses).
+//! Every command that changes the registry increments the index. A reader sends the last index that
+//! it saw, and the response waits until the data may have changed. Used by the registry (to stamp
+//! rows), the HTTP API (to respond) and the SDK (to interpret responses).
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,7 +11,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// A position in the history of writes. It never decreases.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct Index(pub u64);
@@ -54,8 +56,8 @@ pub const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 /// The maximum time that a blocking query may wait.
 pub const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// How long a blocking query waits: the requested time within the limits, plus a random share of up to a sixteenth, so
-/// that many clients do not return at the same time.
+/// How long a blocking query waits: the requested time within the limits, plus a random share of up
+/// to a sixteenth, so that many clients do not return at the same time.
 ///
 /// `dice` is a random number. The result never exceeds `wait + wait/16`, which clients expect.
 #[must_use]
@@ -65,7 +67,12 @@ pub fn wait_for(wish: Option<Duration>, dice: u64) -> Duration {
 
 /// Like [`wait_for`], with limits set by the operator.
 #[must_use]
-pub fn wait_within(wish: Option<Duration>, default: Duration, max: Duration, dice: u64) -> Duration {
+pub fn wait_within(
+    wish: Option<Duration>,
+    default: Duration,
+    max: Duration,
+    dice: u64,
+) -> Duration {
     let wait = match wish {
         None | Some(Duration::ZERO) => default.min(max),
         Some(wish) => wish.min(max),

@@ -6,12 +6,13 @@ use crate::index::Index;
 use crate::name::{InstanceId, ServiceName};
 use crate::text::{Map, Meta, Tags, Text};
 
-/// The metadata key for the time at which the instance's process first registered, in seconds since 1970. Set by the
-/// SDK; callers use it for a slow start.
+/// The metadata key for the time at which the instance's process first registered, in seconds
+/// since 1970. Set by the SDK; callers use it for a slow start.
 pub const STARTED_META: &str = "callboard-started";
 
-/// The suffix of [`Instance::proxy`] and `Check::shown_definition` of rows that an application registered on a node
-/// that it named. Nodes of every release read these texts with white space at the end, and no client sees it.
+/// The suffix of [`Instance::proxy`] and `Check::shown_definition` of rows that an application
+/// registered on a node that it named. Nodes of every release read these texts with white space at
+/// the end, and no client sees it.
 pub(crate) const OF_APPLICATION: &str = " ";
 
 /// How often an instance is selected, relative to the other instances.
@@ -28,7 +29,10 @@ pub struct Weights {
 
 impl Default for Weights {
     fn default() -> Weights {
-        Weights { passing: 1, warning: 1 }
+        Weights {
+            passing: 1,
+            warning: 1,
+        }
     }
 }
 
@@ -69,8 +73,9 @@ pub struct Instance {
     pub weights: Weights,
     /// Whether other clients may change the tags.
     pub enable_tag_override: bool,
-    /// The proxy settings as the client wrote them: a JSON object as text, or empty. Stored as text because the
-    /// registry does not interpret them. For a space at the end, see [`Instance::is_of_application`].
+    /// The proxy settings as the client wrote them: a JSON object as text, or empty. Stored as
+    /// text because the registry does not interpret them. For a space at the end, see
+    /// [`Instance::is_of_application`].
     pub proxy: Text,
     /// Whether it supports mutual TLS natively.
     pub connect_native: bool,
@@ -81,8 +86,8 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Whether an application registered it on a node named with `?node=`. The application then keeps it registered,
-    /// not the node's agent.
+    /// Whether an application registered it on a node named with `?node=`. The application then
+    /// keeps it registered, not the node's agent.
     #[must_use]
     pub fn is_of_application(&self) -> bool {
         self.proxy.ends_with(OF_APPLICATION)
@@ -98,7 +103,9 @@ impl Instance {
     /// The port with a name, if the instance has it; without a name, the default port.
     #[must_use]
     pub fn port_of(&self, name: Option<&str>) -> Option<u16> {
-        name.map_or(Some(self.port), |name| crate::ports::find(self.meta.get(crate::ports::PORTS_META)?, name))
+        name.map_or(Some(self.port), |name| {
+            crate::ports::find(self.meta.get(crate::ports::PORTS_META)?, name)
+        })
     }
 
     /// The service for which it accepts mutual TLS: its own, natively, or the one that it proxies.
@@ -108,14 +115,20 @@ impl Instance {
             return self.connect_native.then(|| self.service.clone());
         }
         let proxy: serde_json::Value = serde_json::from_str(&self.proxy).ok()?;
-        let destination = ["DestinationServiceName", "destination_service_name"].iter().find_map(|key| proxy.get(key));
+        let destination = ["DestinationServiceName", "destination_service_name"]
+            .iter()
+            .find_map(|key| proxy.get(key));
         ServiceName::parse(destination?.as_str()?).ok()
     }
 
     /// Returns whether the rows are equal apart from their indexes.
     #[must_use]
     pub fn same_as(&self, other: &Instance) -> bool {
-        let stamped = Instance { created: self.created, modified: self.modified, ..other.clone() };
+        let stamped = Instance {
+            created: self.created,
+            modified: self.modified,
+            ..other.clone()
+        };
         *self == stamped
     }
 }
@@ -129,13 +142,20 @@ mod tests {
     #[test]
     fn no_client_sees_who_keeps_an_instance_registered() {
         for proxy in ["", r#"{"DestinationServiceName":"web"}"#] {
-            let plain = Instance { kind: "connect-proxy".into(), proxy: proxy.into(), ..Instance::default() };
+            let plain = Instance {
+                kind: "connect-proxy".into(),
+                proxy: proxy.into(),
+                ..Instance::default()
+            };
             let mut marked = plain.clone();
             marked.set_of_application();
             let once = marked.clone();
             marked.set_of_application();
             assert!(marked == once && marked.is_of_application() && !plain.is_of_application());
-            assert_eq!(AgentService::of(&marked, &"".into()), AgentService::of(&plain, &"".into()));
+            assert_eq!(
+                AgentService::of(&marked, &"".into()),
+                AgentService::of(&plain, &"".into())
+            );
             assert_eq!(NodeService::of(&marked), NodeService::of(&plain));
             assert_eq!(marked.mesh_service(), plain.mesh_service());
         }

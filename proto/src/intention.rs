@@ -1,8 +1,9 @@
 //! Intentions: which of them applies to a call.
 //!
-//! An intention names a source (the caller) and a destination (the called service); `*` matches any. Of the intentions
-//! that match a call, the most specific one applies, where an exact destination outranks an exact source. Without a
-//! match the default applies. Used by the HTTP API, and by services that authorize calls.
+//! An intention names a source (the caller) and a destination (the called service); `*` matches
+//! any. Of the intentions that match a call, the most specific one applies, where an exact
+//! destination outranks an exact source. Without a match the default applies. Used by the HTTP API,
+//! and by services that authorize calls.
 
 use std::fmt::Write as _;
 
@@ -35,10 +36,15 @@ fn covers(pattern: &str, name: &str) -> bool {
 
 impl<'a> Intention<'a> {
     /// The intentions of several entries, in any order.
-    pub fn all(entries: impl IntoIterator<Item = &'a ServiceIntentions>) -> impl Iterator<Item = Intention<'a>> {
-        entries
-            .into_iter()
-            .flat_map(|entry| entry.sources.iter().map(|source| Intention { destination: &entry.name, source }))
+    pub fn all(
+        entries: impl IntoIterator<Item = &'a ServiceIntentions>,
+    ) -> impl Iterator<Item = Intention<'a>> {
+        entries.into_iter().flat_map(|entry| {
+            entry.sources.iter().map(|source| Intention {
+                destination: &entry.name,
+                source,
+            })
+        })
     }
 
     /// Its precedence.
@@ -64,7 +70,11 @@ impl<'a> Intention<'a> {
 
     /// The sort key: precedence, then the order in lists.
     fn rank(&self) -> (std::cmp::Reverse<u8>, &'a str, &'a str) {
-        (std::cmp::Reverse(self.precedence()), self.destination, &self.source.name)
+        (
+            std::cmp::Reverse(self.precedence()),
+            self.destination,
+            &self.source.name,
+        )
     }
 }
 
@@ -91,7 +101,10 @@ impl Verdict<'_> {
     /// Returns whether every request is allowed.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
-        matches!(self, Verdict::Matched(_, Action::Allow) | Verdict::Default(Action::Allow))
+        matches!(
+            self,
+            Verdict::Matched(_, Action::Allow) | Verdict::Default(Action::Allow)
+        )
     }
 
     /// The reason, as readable text.
@@ -133,7 +146,9 @@ pub fn decide<'a>(
     destination: &str,
     default: Action,
 ) -> Verdict<'a> {
-    let fitting = all.into_iter().filter(|intention| intention.fits(source, destination));
+    let fitting = all
+        .into_iter()
+        .filter(|intention| intention.fits(source, destination));
     match fitting.min_by(|one, other| one.rank().cmp(&other.rank())) {
         None => Verdict::Default(default),
         Some(intention) => match intention.source.action {
@@ -153,21 +168,34 @@ pub struct ServiceId {
 }
 
 impl ServiceId {
-    /// Parses `spiffe://DOMAIN/ns/NAMESPACE/dc/DATACENTER/svc/SERVICE`, optionally with `/ap/PARTITION` in front.
+    /// Parses `spiffe://DOMAIN/ns/NAMESPACE/dc/DATACENTER/svc/SERVICE`, optionally with
+    /// `/ap/PARTITION` in front.
     #[must_use]
     pub fn parse(uri: &str) -> Option<ServiceId> {
         let (trust_domain, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
         let parts: Vec<&str> = path.split('/').collect();
         let (namespace, service) = match parts[..] {
-            ["ns", namespace, "dc", datacenter, "svc", service] if !datacenter.is_empty() => (namespace, service),
-            ["ap", "default", "ns", namespace, "dc", datacenter, "svc", service] if !datacenter.is_empty() => {
+            ["ns", namespace, "dc", datacenter, "svc", service] if !datacenter.is_empty() => {
                 (namespace, service)
             }
+            [
+                "ap",
+                "default",
+                "ns",
+                namespace,
+                "dc",
+                datacenter,
+                "svc",
+                service,
+            ] if !datacenter.is_empty() => (namespace, service),
             _ => return None,
         };
         let service = percent_decode_str(service).decode_utf8().ok()?.into_owned();
         let known = namespace == "default" && !trust_domain.is_empty() && !service.is_empty();
-        known.then(|| ServiceId { trust_domain: trust_domain.to_owned(), service })
+        known.then(|| ServiceId {
+            trust_domain: trust_domain.to_owned(),
+            service,
+        })
     }
 }
 
@@ -189,17 +217,31 @@ mod tests {
         });
         let sources = proptest::collection::btree_map(name(), source, 0..4);
         proptest::collection::btree_map(name(), sources, 0..4).prop_map(|entries| {
-            let entry = |(name, sources): (String, std::collections::BTreeMap<String, SourceIntention>)| {
-                let sources = sources.into_iter().map(|(name, source)| SourceIntention { name, ..source }).collect();
-                ServiceIntentions { name, sources, ..ServiceIntentions::default() }
-            };
+            let entry =
+                |(name, sources): (String, std::collections::BTreeMap<String, SourceIntention>)| {
+                    let sources = sources
+                        .into_iter()
+                        .map(|(name, source)| SourceIntention { name, ..source })
+                        .collect();
+                    ServiceIntentions {
+                        name,
+                        sources,
+                        ..ServiceIntentions::default()
+                    }
+                };
             entries.into_iter().map(entry).collect()
         })
     }
 
-    /// A literal implementation: look for the two names, then for each with `*` in place of one, then for two `*`.
+    /// A literal implementation: look for the two names, then for each with `*` in place of one,
+    /// then for two `*`.
     fn naive(entries: &[ServiceIntentions], source: &str, destination: &str) -> Option<Action> {
-        for (to, from) in [(destination, source), (destination, ANY), (ANY, source), (ANY, ANY)] {
+        for (to, from) in [
+            (destination, source),
+            (destination, ANY),
+            (ANY, source),
+            (ANY, ANY),
+        ] {
             for entry in entries.iter().filter(|entry| entry.name == to) {
                 if let Some(found) = entry.sources.iter().find(|found| found.name == from) {
                     return found.action;
@@ -237,8 +279,14 @@ mod tests {
     #[test]
     fn ids_are_read() {
         let service = |uri: &str| ServiceId::parse(uri).map(|id| id.service);
-        assert_eq!(service("spiffe://x/ns/default/dc/dc1/svc/a").as_deref(), Some("a"));
-        assert_eq!(service("spiffe://x/ap/default/ns/default/dc/dc1/svc/a%2Fb").as_deref(), Some("a/b"));
+        assert_eq!(
+            service("spiffe://x/ns/default/dc/dc1/svc/a").as_deref(),
+            Some("a")
+        );
+        assert_eq!(
+            service("spiffe://x/ap/default/ns/default/dc/dc1/svc/a%2Fb").as_deref(),
+            Some("a/b")
+        );
         for bad in [
             "",
             "a",
@@ -265,7 +313,8 @@ mod tests {
             ..ServiceIntentions::default()
         };
         let verdict = decide(Intention::all([&entry]), "a", "web", Action::Allow);
-        let expected = "Matched L4 intention: default/a => default/web (Precedence: 9, Action: DENY)";
+        let expected =
+            "Matched L4 intention: default/a => default/web (Precedence: 9, Action: DENY)";
         assert_eq!(verdict.reason(), expected);
         assert!(decide(Intention::all([&entry]), "b", "web", Action::Allow).is_allowed());
     }

@@ -5,13 +5,18 @@ use serde_json::Value;
 /// The maximum nesting of objects and lists. `serde_json` enforces it.
 pub const DEPTH_MAX: usize = 127;
 
-/// Why a text is not valid JSON, with line and column. Names the limit if the text is nested too deeply.
+/// Why a text is not valid JSON, with line and column. Names the limit if the text is nested too
+/// deeply.
 #[must_use]
 pub fn reason(error: &serde_json::Error) -> String {
-    error.to_string().replace("recursion limit exceeded", &format!("nested deeper than {DEPTH_MAX} levels"))
+    error.to_string().replace(
+        "recursion limit exceeded",
+        &format!("nested deeper than {DEPTH_MAX} levels"),
+    )
 }
 
-/// Parses the body of a request. Editors and shells begin files with a byte-order mark, which is no part of the JSON.
+/// Parses the body of a request. Editors and shells begin files with a byte-order mark, which is no
+/// part of the JSON.
 ///
 /// # Errors
 /// Names the reason with line and column, or the encoding.
@@ -29,8 +34,14 @@ mod tests {
 
     #[test]
     fn a_byte_order_mark_is_no_part_of_the_body() {
-        assert_eq!(parse("\u{feff}{\"a\": 1}".as_bytes()), Ok(serde_json::json!({"a": 1})));
-        assert_eq!(parse(b"\xff\xfe{\0}\0"), Err("the body is UTF-16 text; expected UTF-8".to_owned()));
+        assert_eq!(
+            parse("\u{feff}{\"a\": 1}".as_bytes()),
+            Ok(serde_json::json!({"a": 1}))
+        );
+        assert_eq!(
+            parse(b"\xff\xfe{\0}\0"),
+            Err("the body is UTF-16 text; expected UTF-8".to_owned())
+        );
     }
 
     #[test]
@@ -38,6 +49,9 @@ mod tests {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         serde_json::from_str::<Value>(&nested(DEPTH_MAX)).unwrap();
         let error = serde_json::from_str::<Value>(&nested(DEPTH_MAX + 1)).unwrap_err();
-        assert_eq!(reason(&error), "nested deeper than 127 levels at line 1 column 128");
+        assert_eq!(
+            reason(&error),
+            "nested deeper than 127 levels at line 1 column 128"
+        );
     }
 }

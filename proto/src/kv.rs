@@ -53,6 +53,9 @@ impl KvEntry {
     /// The row with an empty value.
     #[must_use]
     pub fn without_value(&self) -> Arc<KvEntry> {
-        Arc::new(KvEntry { value: Arc::from([]), ..self.clone() })
+        Arc::new(KvEntry {
+            value: Arc::from([]),
+            ..self.clone()
+        })
     }
 }

@@ -2,21 +2,23 @@
 //!
 //! No module here does I/O, reads a clock or uses random numbers. The modules:
 //!
-//! - rows as the registry stores them: [`name`], [`index`], [`node`], [`instance`], [`check`], [`definition`], [`kv`],
-//!   [`session`], [`text`];
+//! - rows as the registry stores them: [`name`], [`index`], [`node`], [`instance`], [`check`],
+//!   [`definition`], [`kv`], [`session`], [`text`];
 //! - [`prepared`]: prepared queries;
-//! - [`config_entry`]: the rules by which clients reach services; [`intention`]: which intention applies to a call;
+//! - [`config_entry`]: the rules by which clients reach services; [`intention`]: which intention
+//!   applies to a call;
 //! - [`enforce`]: intentions as conditions on requests, for every enforcer;
 //! - [`coordinate`]: network coordinates and distances of nodes;
 //! - [`acl`]: access control: resources, rules, and how they are evaluated;
-//! - [`api`]: Consul's HTTP API: query parameters, headers and bodies, exactly as clients know them;
+//! - [`api`]: Consul's HTTP API: query parameters, headers and bodies, exactly as clients know
+//!   them;
 //! - [`duration`]: durations in Go's notation; [`backoff`]: pauses between attempts;
 //! - [`filter`]: the `?filter=` language;
 //! - [`hcl`]: the language of configuration files and rules;
 //! - [`dns`]: from a DNS question to its records.
 //!
-//! The same structs serve both sides: a control node writes what the SDK reads. Without the feature `server`, which is
-//! on by default, the modules that only a control node needs are left out.
+//! The same structs serve both sides: a control node writes what the SDK reads. Without the feature
+//! `server`, which is on by default, the modules that only a control node needs are left out.
 
 #[cfg(feature = "server")]
 pub mod acl;

@@ -1,7 +1,8 @@
 //! The names of services, nodes, instances and checks.
 //!
-//! A name is parsed once, where it enters, and then passed on as a cheap shared value. Service and node names are
-//! compared without regard to ASCII case, as in DNS, so tables use the folded form as the key.
+//! A name is parsed once, where it enters, and then passed on as a cheap shared value. Service and
+//! node names are compared without regard to ASCII case, as in DNS, so tables use the folded form
+//! as the key.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -172,7 +173,10 @@ mod tests {
 
     #[test]
     fn invalid_names_are_refused() {
-        assert_eq!(ServiceName::parse(""), Err(NameError::Empty("service name")));
+        assert_eq!(
+            ServiceName::parse(""),
+            Err(NameError::Empty("service name"))
+        );
         assert!(ServiceName::parse(&"x".repeat(NAME_MAX)).is_ok());
         assert!(ServiceName::parse(&"x".repeat(NAME_MAX + 1)).is_err());
         assert!(NodeName::parse("a\nb").is_err());

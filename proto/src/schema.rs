@@ -36,7 +36,10 @@ macro_rules! inline {
 
 /// Adds a field that the type maps to its other fields.
 fn add(schema: &mut Schema, name: &str, field: serde_json::Value) {
-    if let Some(fields) = schema.get_mut("properties").and_then(serde_json::Value::as_object_mut) {
+    if let Some(fields) = schema
+        .get_mut("properties")
+        .and_then(serde_json::Value::as_object_mut)
+    {
         fields.insert(name.to_owned(), field);
     }
 }

@@ -24,8 +24,8 @@ pub enum SessionBehavior {
     Delete,
 }
 
-/// A stored session. It ends when it is destroyed, when its TTL expires, or when a node or check that it depends on is
-/// removed or becomes critical.
+/// A stored session. It ends when it is destroyed, when its TTL expires, or when a node or check
+/// that it depends on is removed or becomes critical.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRow {
     /// A UUID in lower case.
@@ -54,7 +54,9 @@ impl SessionRow {
     /// The TTL: the time until it expires without a renewal, if it has one.
     #[must_use]
     pub fn ttl(&self) -> Option<Duration> {
-        crate::duration::GoDuration::parse(&self.ttl).ok()?.positive()
+        crate::duration::GoDuration::parse(&self.ttl)
+            .ok()?
+            .positive()
     }
 
     /// The effective lock delay, at most [`LOCK_DELAY_MAX`].

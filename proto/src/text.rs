@@ -1,7 +1,7 @@
 //! Shared texts, lists and maps that are cheap to clone, for the fields of rows.
 //!
-//! Every response clones the rows that it contains. With these types a clone only counts references, and an empty list
-//! or map needs no heap memory.
+//! Every response clones the rows that it contains. With these types a clone only counts
+//! references, and an empty list or map needs no heap memory.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,7 +82,11 @@ impl<V> From<BTreeMap<Text, V>> for Map<V> {
 
 impl<K: Into<Text>, V> FromIterator<(K, V)> for Map<V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(items: I) -> Map<V> {
-        items.into_iter().map(|(key, value)| (key.into(), value)).collect::<BTreeMap<_, _>>().into()
+        items
+            .into_iter()
+            .map(|(key, value)| (key.into(), value))
+            .collect::<BTreeMap<_, _>>()
+            .into()
     }
 }
 

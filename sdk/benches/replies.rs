@@ -1,8 +1,10 @@
-//! What a pick by probe results costs, and what a result costs: `cargo bench -p callboard --bench replies`.
+//! What a pick by probe results costs, and what a result costs: `cargo bench -p callboard --bench
+//! replies`.
 //!
-//! The pool is filled between blocks of picks, outside the measured time, as a prober fills it beside the calls. Each block
-//! uses half of what the pool allows, so that every pick finds results. "3 + pick" is a pick together with the three results
-//! that arrive per call as long as there are enough of them. "threads" is a pick by several threads at once, beside one atomic
+//! The pool is filled between blocks of picks, outside the measured time, as a prober fills it
+//! beside the calls. Each block uses half of what the pool allows, so that every pick finds
+//! results. "3 + pick" is a pick together with the three results that arrive per call as long as
+//! there are enough of them. "threads" is a pick by several threads at once, beside one atomic
 //! counter that they share. Medians of rounds, in CPU time of the thread.
 
 #![allow(clippy::print_stdout)]
@@ -22,7 +24,10 @@ const BLOCK: u64 = 400;
 const THREADS: usize = 8;
 
 fn main() {
-    println!("{:>8} {:>9} {:>10} {:>10}", "n", "pick ns", "result ns", "3 + pick");
+    println!(
+        "{:>8} {:>9} {:>10} {:>10}",
+        "n", "pick ns", "result ns", "3 + pick"
+    );
     for size in [10, 1000, 100_000] {
         let balancer = balancer(size);
         let (mut picks, mut results, mut calls) = (Vec::new(), Vec::new(), Vec::new());
@@ -33,7 +38,12 @@ fn main() {
         for round in 0..ROUNDS {
             calls.push(per(BLOCK, || call(&balancer, round)));
         }
-        println!("{size:>8} {:>9.1} {:>10.1} {:>10.1}", median(&mut picks), median(&mut results), median(&mut calls));
+        println!(
+            "{size:>8} {:>9.1} {:>10.1} {:>10.1}",
+            median(&mut picks),
+            median(&mut results),
+            median(&mut calls)
+        );
     }
     let balancer = balancer(1000);
     let counter = AtomicU64::new(0);
@@ -66,7 +76,10 @@ fn balancer(size: usize) -> Balancer {
         let host = format!("10.{}.{}.{}", n >> 16, (n >> 8) & 255, n & 255);
         Endpoint::new(&format!("web-{n:06}"), &host, 8080).probed_on(4000)
     });
-    Balancer::new(Policy::PREQUAL, Arc::new(Snapshot::empty("web").next(rows, 1)))
+    Balancer::new(
+        Policy::PREQUAL,
+        Arc::new(Snapshot::empty("web").next(rows, 1)),
+    )
 }
 
 /// Fills the pool with results of endpoints all over the set; returns nanoseconds per result.
@@ -76,13 +89,21 @@ fn fill(balancer: &Balancer, round: usize) -> f64 {
     let now = snapshot.ejections().clock().exact();
     per(16, || {
         for nth in 0..16 {
-            note(&snapshot, (round * 7919 + nth * size / 16) % size, nth as u32, now);
+            note(
+                &snapshot,
+                (round * 7919 + nth * size / 16) % size,
+                nth as u32,
+                now,
+            );
         }
     })
 }
 
 fn note(snapshot: &Snapshot, position: usize, nth: u32, now: u64) {
-    let load = Load { in_flight: nth, latency: 1_000 * (nth + 1) };
+    let load = Load {
+        in_flight: nth,
+        latency: 1_000 * (nth + 1),
+    };
     if let Some(stats) = snapshot.stats(position) {
         snapshot.probe_pool().note(position, stats, load, now);
     }
@@ -90,7 +111,9 @@ fn note(snapshot: &Snapshot, position: usize, nth: u32, now: u64) {
 
 fn block(balancer: &Balancer) {
     for _ in 0..BLOCK {
-        let _ = black_box(balancer.choose(&PickRequest::any(), |member| std::ptr::from_ref(member) as usize));
+        let _ = black_box(balancer.choose(&PickRequest::any(), |member| {
+            std::ptr::from_ref(member) as usize
+        }));
     }
 }
 
@@ -101,9 +124,16 @@ fn call(balancer: &Balancer, round: usize) {
     let now = snapshot.ejections().clock().exact();
     for number in 0..BLOCK as usize {
         for nth in 0..3 {
-            note(&snapshot, (round * 7919 + (number * 3 + nth) * 31) % size, (number * 7 + nth) as u32 % 16, now);
+            note(
+                &snapshot,
+                (round * 7919 + (number * 3 + nth) * 31) % size,
+                (number * 7 + nth) as u32 % 16,
+                now,
+            );
         }
-        let _ = black_box(balancer.choose(&PickRequest::any(), |member| std::ptr::from_ref(member) as usize));
+        let _ = black_box(balancer.choose(&PickRequest::any(), |member| {
+            std::ptr::from_ref(member) as usize
+        }));
     }
 }
 
@@ -111,7 +141,10 @@ fn call(balancer: &Balancer, round: usize) {
 fn together(measure: impl Fn() -> f64 + Sync) -> f64 {
     let sum: f64 = thread::scope(|scope| {
         let running: Vec<_> = (0..THREADS).map(|_| scope.spawn(&measure)).collect();
-        running.into_iter().map(|thread| thread.join().unwrap_or(f64::NAN)).sum()
+        running
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or(f64::NAN))
+            .sum()
     });
     sum / THREADS as f64
 }

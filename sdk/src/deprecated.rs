@@ -1,7 +1,8 @@
-//! Former public names, by the module in which they stood. Programs written against version 0.3 compile with them.
+//! Former public names, by the module in which they stood. Programs written against version 0.3
+//! compile with them.
 //!
-//! An enum keeps its former name as a re-export without a warning, because variants cannot be imported through a type
-//! alias.
+//! An enum keeps its former name as a re-export without a warning, because variants cannot be
+//! imported through a type alias.
 
 #![allow(missing_docs, reason = "each note names the documented item")]
 #![allow(deprecated, reason = "the former items refer to one another")]
@@ -67,8 +68,8 @@ pub(crate) mod watch {
     use crate::config::ClientBuilder;
     use crate::net::Dialer;
     use crate::watch::{
-        BlockingQuery, BlockingQuerySettings, DialCounts, MassRemovalGuard, MassRemovalSettings, QueryParameters,
-        WatchedValue, WithheldUpdate,
+        BlockingQuery, BlockingQuerySettings, DialCounts, MassRemovalGuard, MassRemovalSettings,
+        QueryParameters, WatchedValue, WithheldUpdate,
     };
 
     #[deprecated(since = "0.3.1", note = "renamed to `BlockingQuery`")]
@@ -130,8 +131,8 @@ pub(crate) mod balance {
     use std::sync::Arc;
 
     use crate::balance::{
-        Balancer, EndpointFilter, EndpointSet, NoEndpoint, PickContext, PickCounter, PickGuard, PickRequest,
-        ProbeTargets, ZoneSpillover,
+        Balancer, EndpointFilter, EndpointSet, NoEndpoint, PickContext, PickCounter, PickGuard,
+        PickRequest, ProbeTargets, ZoneSpillover,
     };
     use crate::catalog::Member;
     use crate::endpoint::EndpointLoad;
@@ -333,7 +334,10 @@ pub(crate) mod endpoint {
         #[must_use]
         pub fn take_tally(&self) -> Tally {
             let (successes, failures) = self.take_counts();
-            Tally { successes, failures }
+            Tally {
+                successes,
+                failures,
+            }
         }
 
         /// Returns the part that picks read.
@@ -361,7 +365,10 @@ pub(crate) mod peers {
     use crate::ClientBuilder;
 
     /// Has no effect.
-    #[deprecated(since = "0.6.0", note = "the registry shares its verdict on failing instances with all callers")]
+    #[deprecated(
+        since = "0.6.0",
+        note = "the registry shares its verdict on failing instances with all callers"
+    )]
     #[derive(Clone, Debug, PartialEq)]
     pub struct SharedEjection {
         pub reporters_min: u32,
@@ -374,13 +381,22 @@ pub(crate) mod peers {
     impl Default for SharedEjection {
         fn default() -> Self {
             let vote_max = Duration::from_secs(300);
-            Self { reporters_min: 2, reporters_share: 20, share_max: 20, vote_max, votes_max: 16 }
+            Self {
+                reporters_min: 2,
+                reporters_share: 20,
+                share_max: 20,
+                vote_max,
+                votes_max: 16,
+            }
         }
     }
 
     impl ClientBuilder {
         /// Has no effect: every client follows the registry's verdicts.
-        #[deprecated(since = "0.6.0", note = "the registry shares its verdict on failing instances with all callers")]
+        #[deprecated(
+            since = "0.6.0",
+            note = "the registry shares its verdict on failing instances with all callers"
+        )]
         pub fn shared_ejection(self, _: SharedEjection) -> Self {
             self
         }

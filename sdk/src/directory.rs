@@ -16,16 +16,25 @@ const SUFFIX: &str = ".service.consul";
 
 /// Finds the balancer of a service by host name.
 ///
-/// A host is a service if it is a single label (`users`) except `localhost`, or names a service or a prepared
-/// query as the registry's DNS does.
+/// A host is a service if it is a single label (`users`) except `localhost`, or names a service or
+/// a prepared query as the registry's DNS does.
 ///
 /// ```
 /// use callboard::directory::Directory;
 ///
 /// assert_eq!(Directory::service_of("users"), Some("users"));
 /// assert_eq!(Directory::service_of("users.service.consul"), Some("users"));
-/// assert_eq!(Directory::service_of("v2.users.service.consul"), Some("v2.users.service.consul"));
-/// for other in ["localhost", "127.0.0.1", "[::1]", "example.com", "web-1.node.consul"] {
+/// assert_eq!(
+///     Directory::service_of("v2.users.service.consul"),
+///     Some("v2.users.service.consul")
+/// );
+/// for other in [
+///     "localhost",
+///     "127.0.0.1",
+///     "[::1]",
+///     "example.com",
+///     "web-1.node.consul",
+/// ] {
 ///     assert_eq!(Directory::service_of(other), None);
 /// }
 /// ```
@@ -60,7 +69,11 @@ impl From<&Catalog> for Directory {
 
 impl Directory {
     fn new(source: Source) -> Self {
-        Self { source, settings: BalancerSettings::default(), own: HashMap::new() }
+        Self {
+            source,
+            settings: BalancerSettings::default(),
+            own: HashMap::new(),
+        }
     }
 
     /// Sets the default policy or complete settings.
@@ -71,7 +84,8 @@ impl Directory {
 
     /// Sets the policy or complete settings of one service.
     pub fn settings_of(mut self, service: &str, settings: impl Into<BalancerSettings>) -> Self {
-        self.own.insert(service.to_ascii_lowercase(), settings.into());
+        self.own
+            .insert(service.to_ascii_lowercase(), settings.into());
         self
     }
 
@@ -82,22 +96,26 @@ impl Directory {
         if callboard_proto::ports::split(host).1.is_some() {
             return Some(host);
         }
-        let label = Some(host.strip_suffix(SUFFIX).unwrap_or(host)).filter(|label| is_single_label(label));
+        let label =
+            Some(host.strip_suffix(SUFFIX).unwrap_or(host)).filter(|label| is_single_label(label));
         label.or_else(|| (!host.contains(':') && parse_host(host, DOMAIN).is_ok()).then_some(host))
     }
 
     /// Refuses hash policies for an adapter that opens shared connections, which have no key.
     pub(crate) fn refuse_hashing(&self, adapter: &str) -> Result<(), Error> {
-        let Some(hashing) = self
-            .own
-            .values()
-            .chain([&self.settings])
-            .find(|settings| settings.policy.may_hash() && !matches!(settings.policy, Policy::Custom { .. }))
-        else {
+        let Some(hashing) = self.own.values().chain([&self.settings]).find(|settings| {
+            settings.policy.may_hash() && !matches!(settings.policy, Policy::Custom { .. })
+        }) else {
             return Ok(());
         };
-        let reason = format!("{adapter} does not support hashing ({}): it sees no requests", hashing.policy.name());
-        Err(Error::Config { setting: "policy", reason })
+        let reason = format!(
+            "{adapter} does not support hashing ({}): it sees no requests",
+            hashing.policy.name()
+        );
+        Err(Error::Config {
+            setting: "policy",
+            reason,
+        })
     }
 
     /// Returns the balancer of a service. The balancer of an unknown service has no endpoint.
@@ -106,8 +124,13 @@ impl Directory {
     /// As [`Client::watch`].
     pub fn balancer(&self, service: &str) -> Result<Balancer, Error> {
         let selector = Selector::parse(service)?;
-        let own = [service, &selector.service].into_iter().find_map(|name| self.own.get(&name.to_ascii_lowercase()));
-        let (service, settings) = (&*selector.service, selector.narrow(own.unwrap_or(&self.settings).clone()));
+        let own = [service, &selector.service]
+            .into_iter()
+            .find_map(|name| self.own.get(&name.to_ascii_lowercase()));
+        let (service, settings) = (
+            &*selector.service,
+            selector.narrow(own.unwrap_or(&self.settings).clone()),
+        );
         match &self.source {
             Source::Client(client) => client.balancer(service, settings),
             Source::Fixed(catalog) => Ok(catalog

@@ -1,8 +1,10 @@
-//! An endpoint that can be dialled, as the registry described it, and this process's statistics for it.
+//! An endpoint that can be dialled, as the registry described it, and this process's statistics for
+//! it.
 //!
-//! [`Endpoint`] is the immutable half: identity, address, weight. [`EndpointStats`] is the live half: calls in flight,
-//! failures in a row, ejection. A pick reads only its [`EndpointLoad`]. This module knows neither the wire format nor
-//! snapshots nor policies; `catalog` holds endpoints and `balance` picks among them.
+//! [`Endpoint`] is the immutable half: identity, address, weight. [`EndpointStats`] is the live
+//! half: calls in flight, failures in a row, ejection. A pick reads only its [`EndpointLoad`]. This
+//! module knows neither the wire format nor snapshots nor policies; `catalog` holds endpoints and
+//! `balance` picks among them.
 
 mod clock;
 mod ejection;
@@ -61,7 +63,9 @@ pub enum Health {
 ///
 /// ```
 /// use callboard::endpoint::{Endpoint, Health};
-/// let endpoint = Endpoint::new("web-1", "10.0.0.7", 8080).on_node("n1").weighted(3, 1);
+/// let endpoint = Endpoint::new("web-1", "10.0.0.7", 8080)
+///     .on_node("n1")
+///     .weighted(3, 1);
 /// assert_eq!(endpoint.authority(), "10.0.0.7:8080");
 /// assert_eq!(endpoint.weight_effective(), 3);
 /// assert_eq!(endpoint.with_health(Health::Critical).weight_effective(), 0);
@@ -84,7 +88,8 @@ pub struct Endpoint {
     tags: Vec<String>,
     meta: BTreeMap<String, String>,
     pub(crate) proxied: Option<Box<Proxied>>,
-    /// The service in its certificate, if it is registered as accepting the mutual TLS of the mesh.
+    /// The service in its certificate, if it is registered as accepting the mutual TLS of the
+    /// mesh.
     pub(crate) mesh_service: Option<Box<str>>,
     /// Whether the registry says that several callers fail at it.
     pub(crate) is_suspect: bool,
@@ -100,11 +105,14 @@ pub(crate) enum Proxied {
 }
 
 impl Endpoint {
-    /// Builds a passing endpoint of weight 1. `host` is an IP literal (IPv6 with or without brackets) or a name that is
-    /// resolved when it is dialled.
+    /// Builds a passing endpoint of weight 1. `host` is an IP literal (IPv6 with or without
+    /// brackets) or a name that is resolved when it is dialled.
     #[must_use]
     pub fn new(id: &str, host: &str, port: u16) -> Self {
-        let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+        let bare = host
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'))
+            .unwrap_or(host);
         let ip = bare.parse::<IpAddr>().ok();
         let host = match ip {
             Some(IpAddr::V6(_)) => format!("[{bare}]"),
@@ -148,10 +156,20 @@ impl Endpoint {
 
     /// Returns the same instance at a named port, if it has one.
     pub(crate) fn at_port(&self, name: &str) -> Option<Self> {
-        let port = self.named_port(name).filter(|_| self.host_len < self.authority.len())?;
-        let Self { authority, socket, .. } = Self::new("", &self.authority[..self.host_len], port);
+        let port = self
+            .named_port(name)
+            .filter(|_| self.host_len < self.authority.len())?;
+        let Self {
+            authority, socket, ..
+        } = Self::new("", &self.authority[..self.host_len], port);
         let mesh_service = self.mesh_service.clone().filter(|_| port == self.port);
-        Some(Self { authority, port, socket, mesh_service, ..self.clone() })
+        Some(Self {
+            authority,
+            port,
+            socket,
+            mesh_service,
+            ..self.clone()
+        })
     }
 
     /// Names the node that carries the instance; part of its identity.
@@ -182,8 +200,8 @@ impl Endpoint {
         self
     }
 
-    /// Sets the slot that the registry assigned: a small number, unique within the service, that stays with the
-    /// instance over restarts, so that all clients place it alike.
+    /// Sets the slot that the registry assigned: a small number, unique within the service, that
+    /// stays with the instance over restarts, so that all clients place it alike.
     #[must_use]
     pub fn in_slot(mut self, slot: u32) -> Self {
         self.slot = Some(slot);
@@ -248,7 +266,8 @@ impl Endpoint {
         self.port
     }
 
-    /// Returns `host:port`, ready for a `Host` header and for the hash ring, or `unix:` and the path of a Unix socket.
+    /// Returns `host:port`, ready for a `Host` header and for the hash ring, or `unix:` and the
+    /// path of a Unix socket.
     #[must_use]
     pub fn authority(&self) -> &str {
         &self.authority
@@ -294,8 +313,8 @@ impl Endpoint {
         self.started
     }
 
-    /// Returns the UDP port for load probes, if there is one and the host is an IP literal: names are not resolved for
-    /// probes.
+    /// Returns the UDP port for load probes, if there is one and the host is an IP literal: names
+    /// are not resolved for probes.
     #[must_use]
     pub fn probe_port(&self) -> Option<u16> {
         self.probe_port.filter(|_| self.socket.is_some())

@@ -1,5 +1,4 @@
 //! Service registration, discovery and client-side load balancing.
-//!
 #![doc = include_str!("../README.md")]
 //!
 //! | Task | Page |
@@ -19,19 +18,20 @@
 //!
 //! The modules, each importing only those above it:
 //!
-//! - [`endpoint`], [`catalog`] and [`balance`]: the instances of a service, the local copy of what the registry lists, and
-//!   the choice among them. No I/O.
+//! - [`endpoint`], [`catalog`] and [`balance`]: the instances of a service, the local copy of what
+//!   the registry lists, and the choice among them. No I/O.
 //! - [`route`]: the registry's rules for calls (routes, splits, resolvers). No I/O.
 //! - [`load`]: how busy a server is, reported and probed.
 //! - [`http`]: connection settings, TLS, and raw responses of the registry.
-//! - [`watch`], [`registration`], [`lock`] and `check` (feature): live copies of the registry, the registration of this
-//!   process, locks and elections, health checks.
-//! - [`call`]: calls to services, with retries, deadlines, hedging and limits; [`connect`] for plain TCP; `mesh`
-//!   (feature `tls`) for mutual TLS with certificates from the registry's CA.
+//! - [`watch`], [`registration`], [`lock`] and `check` (feature): live copies of the registry, the
+//!   registration of this process, locks and elections, health checks.
+//! - [`call`]: calls to services, with retries, deadlines, hedging and limits; [`connect`] for
+//!   plain TCP; `mesh` (feature `tls`) for mutual TLS with certificates from the registry's CA.
 //! - [`request`]: the request builder.
-//! - [`client`] and [`config`]: the handle from which all of it is obtained, and its settings; [`blocking`] wraps it.
-//! - [`tower`], `axum`, `hyper`, `reqwest`, `tonic` and `metrics` (features): adapters; `testing` (feature): a registry in
-//!   memory for the tests of applications.
+//! - [`client`] and [`config`]: the handle from which all of it is obtained, and its settings;
+//!   [`blocking`] wraps it.
+//! - [`tower`], `axum`, `hyper`, `reqwest`, `tonic` and `metrics` (features): adapters; `testing`
+//!   (feature): a registry in memory for the tests of applications.
 
 // Marks each item with the features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -104,17 +104,18 @@ pub mod http {
     #[cfg(feature = "tls")]
     pub use crate::net::Tls;
     pub use crate::net::{
-        Address, ConnectError, Dialer, Memory, MemoryListener, PoolSettings, Protocol, RequestBody, TlsOptions,
-        UploadStalled, memory,
+        Address, ConnectError, Dialer, Memory, MemoryListener, PoolSettings, Protocol, RequestBody,
+        TlsOptions, UploadStalled, memory,
     };
     pub use crate::registry::{ApiResponse, StreamedResponse};
 
-    // Internals, public for the other crates of this workspace and for programs written for earlier releases.
+    // Internals, public for the other crates of this workspace and for programs written for earlier
+    // releases.
     #[doc(hidden)]
     pub use crate::{
         net::{
-            Bounds, Chunk, Pool, PooledConnection, ReplayBody, SendError, Stream, UpgradedStream, discard, find_header,
-            has_header, poll_write_joined, remove_header,
+            Bounds, Chunk, Pool, PooledConnection, ReplayBody, SendError, Stream, UpgradedStream,
+            discard, find_header, has_header, poll_write_joined, remove_header,
         },
         registry::{Transport, TransportSettings},
     };

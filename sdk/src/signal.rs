@@ -4,10 +4,10 @@
 
 use tracing::{error, info};
 
-/// Completes when the process is asked to stop. The signal handlers are installed when this function returns, not when
-/// the future is first polled, so that no signal is missed; from then on these signals do not end the process by
-/// themselves. Must be called within a tokio runtime with I/O. If a handler cannot be installed, that is logged and
-/// only the other signal counts.
+/// Completes when the process is asked to stop. The signal handlers are installed when this
+/// function returns, not when the future is first polled, so that no signal is missed; from then on
+/// these signals do not end the process by themselves. Must be called within a tokio runtime with
+/// I/O. If a handler cannot be installed, that is logged and only the other signal counts.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), callboard::Error> {
@@ -16,7 +16,9 @@ use tracing::{error, info};
 /// let shutdown = callboard::signal::shutdown();
 /// let client = Client::from_env()?;
 /// let registered = client.register(Service::new("web").port(8080)).await?;
-/// let drained = registered.run_until_drained(shutdown, Drain::default()).await;
+/// let drained = registered
+///     .run_until_drained(shutdown, Drain::default())
+///     .await;
 /// # let _ = drained;
 /// # Ok(())
 /// # }
@@ -45,7 +47,10 @@ pub fn shutdown() -> impl Future<Output = ()> + Send + 'static {
 }
 
 #[cfg(unix)]
-fn signal(kind: tokio::signal::unix::SignalKind, name: &'static str) -> Option<tokio::signal::unix::Signal> {
+fn signal(
+    kind: tokio::signal::unix::SignalKind,
+    name: &'static str,
+) -> Option<tokio::signal::unix::Signal> {
     match tokio::signal::unix::signal(kind) {
         Ok(signal) => Some(signal),
         Err(error) => {

@@ -18,11 +18,21 @@ impl TokenBucket {
     /// Builds a full bucket. A burst of zero stands for the requests of one second.
     #[must_use]
     pub fn new(per_second: f64, burst: u32) -> Self {
-        let burst = if burst == 0 { per_second.max(1.0) } else { burst.into() };
-        Self { per_second, burst, used: 0.0, refilled: None }
+        let burst = if burst == 0 {
+            per_second.max(1.0)
+        } else {
+            burst.into()
+        };
+        Self {
+            per_second,
+            burst,
+            used: 0.0,
+            refilled: None,
+        }
     }
 
-    /// Builds the limit of one watch. A server may legitimately respond at once many times in a row.
+    /// Builds the limit of one watch. A server may legitimately respond at once many times in a
+    /// row.
     pub(crate) fn queries() -> Self {
         Self::new(10.0, 10)
     }

@@ -1,6 +1,7 @@
 //! The errors of the sidecar process, each with the state that it leaves behind.
 //!
-//! They occur at the start or end the process. A failed request is reported to its client instead (`forward::answer`).
+//! They occur at the start or end the process. A failed request is reported to its client instead
+//! (`forward::answer`).
 
 use std::io;
 use std::path::PathBuf;
@@ -37,8 +38,8 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// The sockets of the process that this one replaces could not be taken, or the instances of an upstream are not
-    /// known. That process continues.
+    /// The sockets of the process that this one replaces could not be taken, or the instances of an
+    /// upstream are not known. That process continues.
     #[error("replacing the running sidecar")]
     Replace(#[source] io::Error),
     /// The control node gave no certificate for calls between services; nothing was started.
@@ -77,7 +78,8 @@ pub enum Error {
         #[source]
         source: callboard::Error,
     },
-    /// The control node refused the registration of the local application; it is not in the catalog.
+    /// The control node refused the registration of the local application; it is not in the
+    /// catalog.
     #[error("registering service {service}")]
     Register {
         /// The service.
@@ -91,7 +93,10 @@ pub enum Error {
 impl Error {
     /// Creates a usage error without a hint.
     pub(crate) fn usage(message: impl Into<String>) -> Error {
-        Error::Usage { message: message.into(), hint: None }
+        Error::Usage {
+            message: message.into(),
+            hint: None,
+        }
     }
 
     /// The exit code of the process: 2 for invalid settings, otherwise 1.
@@ -106,7 +111,13 @@ impl Error {
     /// Returns whether another start with the same settings may succeed.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        !matches!(self, Error::Usage { .. } | Error::Client(_) | Error::Upstream { .. } | Error::Register { .. })
+        !matches!(
+            self,
+            Error::Usage { .. }
+                | Error::Client(_)
+                | Error::Upstream { .. }
+                | Error::Register { .. }
+        )
     }
 
     /// A suggestion for the user, if there is one.

@@ -18,13 +18,19 @@ pub(crate) fn at(member: &Member, line: &str) -> CommandOutput {
 
 /// All output, with single spaces between its words.
 pub(crate) fn words(output: &CommandOutput) -> String {
-    format!("{} {}", output.stdout, output.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
+    format!("{} {}", output.stdout, output.stderr)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[track_caller]
 pub(crate) fn check(member: &Member, line: &str, code: i32, part: &str) {
     let output = at(member, line);
-    assert!(output.code == code && words(&output).contains(part), "{line}: {output:?}");
+    assert!(
+        output.code == code && words(&output).contains(part),
+        "{line}: {output:?}"
+    );
 }
 
 pub(crate) fn until_printed(member: &Member, line: &str, parts: &[&str]) {
@@ -38,7 +44,13 @@ pub(crate) fn until_printed(member: &Member, line: &str, parts: &[&str]) {
 pub(crate) fn server(datacenter: &str, folder: &Path, primary: &str) -> WanServer {
     let folder = folder.join(datacenter);
     std::fs::create_dir_all(&folder).unwrap();
-    let server = WanServer::start(datacenter, "s1", &folder, &["-bootstrap"], &json!({"primary_datacenter": primary}));
+    let server = WanServer::start(
+        datacenter,
+        "s1",
+        &folder,
+        &["-bootstrap"],
+        &json!({"primary_datacenter": primary}),
+    );
     member::wait_for_leader(&server.member);
     server
 }
@@ -51,29 +63,73 @@ fn an_operator_at_a_client_agent_sees_an_outage_and_promotes() {
     agent.join(&two.member);
     member::wait_for_leader(&agent);
     check(&agent, "status", 8, "none of its servers has been joined");
-    check(&two.member, &format!("join -wan {}", one.wan), 0, "Successfully joined");
+    check(
+        &two.member,
+        &format!("join -wan {}", one.wan),
+        0,
+        "Successfully joined",
+    );
     two.until_reached("dc1");
     check(&two.member, "members -wan", 0, "s1.dc1");
     check(&agent, "catalog datacenters", 0, "dc2 dc1");
-    assert_eq!(agent.http.get("/v1/health/service/consul?dc=dc1&stale").status, 200);
+    assert_eq!(
+        agent
+            .http
+            .get("/v1/health/service/consul?dc=dc1&stale")
+            .status,
+        200
+    );
     for line in ["operator datacenter list", "status"] {
-        until_printed(&agent, line, &["dc2 secondary local", "dc1 primary up", "ms 1 current"]);
+        until_printed(
+            &agent,
+            line,
+            &["dc2 secondary local", "dc1 primary up", "ms 1 current"],
+        );
     }
-    until_printed(&agent, "doctor", &["the link to dc1 is up", "replication from dc1 is current"]);
+    until_printed(
+        &agent,
+        "doctor",
+        &["the link to dc1 is up", "replication from dc1 is current"],
+    );
     let metrics = || two.member.http.get("/metrics").ok().text();
     let page = std::fs::read_to_string(workspace().join("control/docs/metrics.md")).unwrap();
     let names = |text: &str, start: &str| -> Vec<String> {
-        text.lines().filter_map(|line| Some(line.strip_prefix(start)?.split([' ', '`']).next()?.to_owned())).collect()
+        text.lines()
+            .filter_map(|line| {
+                Some(
+                    line.strip_prefix(start)?
+                        .split([' ', '`'])
+                        .next()?
+                        .to_owned(),
+                )
+            })
+            .collect()
     };
-    assert_eq!(names(&metrics(), "# TYPE callboard_datacenter_"), names(&page, "- `callboard_datacenter_"));
+    assert_eq!(
+        names(&metrics(), "# TYPE callboard_datacenter_"),
+        names(&page, "- `callboard_datacenter_")
+    );
     assert!(metrics().contains(r#"link_up{remote="dc1"} 1"#));
 
     one.member.process.kill();
-    until_printed(&agent, "status", &["dc1 primary down", "1 stale", "behind dc1"]);
+    until_printed(
+        &agent,
+        "status",
+        &["dc1 primary down", "1 stale", "behind dc1"],
+    );
     check(&agent, "doctor", 8, "operator datacenter promote -force");
     assert!(metrics().contains(r#"link_up{remote="dc1"} 0"#));
-    assert!(at(&agent, "operator datacenter promote").stderr.contains("did not hand over"));
-    check(&agent, "operator datacenter promote -force", 0, "is the primary");
+    assert!(
+        at(&agent, "operator datacenter promote")
+            .stderr
+            .contains("did not hand over")
+    );
+    check(
+        &agent,
+        "operator datacenter promote -force",
+        0,
+        "is the primary",
+    );
     check(&agent, "operator datacenter list", 0, "dc2 primary local");
 
     check(&two.member, "force-leave -wan s1.dc1", 0, "");
@@ -96,11 +152,29 @@ fn commands_with_a_datacenter_act_there_and_not_here() {
     check(here, "kv get -datacenter dc2 a", 0, "far");
     assert_eq!(here.http.get("/v1/kv/a").status, 404);
     check(here, "catalog nodes -datacenter dc2", 0, "dc2");
-    check(here, "operator raft list-peers -datacenter dc2", 0, &member::leader_of(there));
-    check(here, "operator datacenter list -datacenter dc2", 0, "dc2 secondary local");
+    check(
+        here,
+        "operator raft list-peers -datacenter dc2",
+        0,
+        &member::leader_of(there),
+    );
+    check(
+        here,
+        "operator datacenter list -datacenter dc2",
+        0,
+        "dc2 secondary local",
+    );
     check(here, "event -datacenter dc2 -name deploy", 0, "Event ID");
     check(here, "lock -datacenter dc1 job echo held", 0, "held");
-    check(here, &format!("snapshot save -datacenter dc2 {}/a.snap", folder.path().display()), 0, "Saved");
+    check(
+        here,
+        &format!(
+            "snapshot save -datacenter dc2 {}/a.snap",
+            folder.path().display()
+        ),
+        0,
+        "Saved",
+    );
     for line in [
         "status -datacenter dc2",
         "leave -datacenter dc2",
@@ -111,8 +185,21 @@ fn commands_with_a_datacenter_act_there_and_not_here() {
     ] {
         check(here, line, 2, "name an agent of dc2");
     }
-    check(here, "services drain -datacenter dc2 -yes -wait 0s web", 0, "web is drained");
-    let usable = |member: &Member| member.http.get("/v1/health/service/web?passing").json().as_array().unwrap().len();
+    check(
+        here,
+        "services drain -datacenter dc2 -yes -wait 0s web",
+        0,
+        "web is drained",
+    );
+    let usable = |member: &Member| {
+        member
+            .http
+            .get("/v1/health/service/web?passing")
+            .json()
+            .as_array()
+            .unwrap()
+            .len()
+    };
     assert_eq!([usable(here), usable(there)], [1, 0]);
 }
 
@@ -120,13 +207,35 @@ fn commands_with_a_datacenter_act_there_and_not_here() {
 fn own_entries_are_discarded_only_on_request() {
     let folder = tempfile::tempdir().unwrap();
     let entry = json!({"Kind": "service-defaults", "Name": "own"});
-    server("dc2", folder.path(), "dc2").member.http.put_json("/v1/config", &entry);
+    server("dc2", folder.path(), "dc2")
+        .member
+        .http
+        .put_json("/v1/config", &entry);
     let [one, two] = ["dc1", "dc2"].map(|name| server(name, folder.path(), "dc1"));
-    assert!(at(&two.member, &format!("join -wan {}", one.wan)).stderr.contains("would erase"));
+    assert!(
+        at(&two.member, &format!("join -wan {}", one.wan))
+            .stderr
+            .contains("would erase")
+    );
     until_printed(&two.member, "operator datacenter list", &["would erase"]);
-    assert!(at(&two.member, "operator datacenter follow").stderr.contains("would erase"));
-    check(&two.member, "operator datacenter follow -discard", 0, "follows the primary");
-    assert_eq!(two.member.http.get("/v1/config/service-defaults/own").status, 404);
+    assert!(
+        at(&two.member, "operator datacenter follow")
+            .stderr
+            .contains("would erase")
+    );
+    check(
+        &two.member,
+        "operator datacenter follow -discard",
+        0,
+        "follows the primary",
+    );
+    assert_eq!(
+        two.member
+            .http
+            .get("/v1/config/service-defaults/own")
+            .status,
+        404
+    );
 }
 
 #[test]
@@ -135,13 +244,28 @@ fn init_adds_a_datacenter_with_a_name_and_hosts_of_its_own() {
     for (line, code, part) in [
         ("init -primary cluster", 1, "-primary names the directory"),
         ("init", 0, "Created"),
-        ("init -primary cluster two", 2, "dc1 is the name of the primary"),
-        ("init -primary cluster -datacenter dc2 two", 2, "the address of a server of dc1"),
-        ("init -primary cluster -datacenter dc2 -server t1=127.0.0.2 two", 0, "port 8302"),
+        (
+            "init -primary cluster two",
+            2,
+            "dc1 is the name of the primary",
+        ),
+        (
+            "init -primary cluster -datacenter dc2 two",
+            2,
+            "the address of a server of dc1",
+        ),
+        (
+            "init -primary cluster -datacenter dc2 -server t1=127.0.0.2 two",
+            0,
+            "port 8302",
+        ),
         ("validate two/t1", 0, "is valid"),
     ] {
         let output = finish(command(&node, line).current_dir(folder.path()));
-        assert!(output.code == code && words(&output).contains(part), "{line}: {output:?}");
+        assert!(
+            output.code == code && words(&output).contains(part),
+            "{line}: {output:?}"
+        );
     }
     let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
     assert_eq!(read("two/t1/ca.pem"), read("cluster/s1/ca.pem"));

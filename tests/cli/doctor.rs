@@ -10,37 +10,63 @@ use serde_json::{Value, json};
 use crate::facade::{Change, Facade};
 use crate::run::{CommandOutput, command, command_at, finish, run};
 
-/// A fault: its changes to the responses of a healthy node, the arguments of `doctor`, a part of what it must say about the
-/// fault, and of what to do.
-type Fault = (&'static [&'static str], Vec<Change>, &'static str, &'static str);
+/// A fault: its changes to the responses of a healthy node, the arguments of `doctor`, a part of
+/// what it must say about the fault, and of what to do.
+type Fault = (
+    &'static [&'static str],
+    Vec<Change>,
+    &'static str,
+    &'static str,
+);
 
 /// The findings with an outcome, each with its remedy.
 #[track_caller]
 fn findings(output: &CommandOutput, outcome: &[&str]) -> Vec<(String, String)> {
-    let found: Value = serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("{error} in {output:?}"));
+    let found: Value = serde_json::from_str(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error} in {output:?}"));
     let text = |finding: &Value, name: &str| finding[name].as_str().unwrap_or_default().to_owned();
     let all = found["Findings"].as_array().expect("a list").iter();
-    let bad = all.filter(|finding| finding["Outcome"].as_str().is_some_and(|found| outcome.contains(&found)));
-    bad.map(|finding| (text(finding, "Text"), text(finding, "Remedy"))).collect()
+    let bad = all.filter(|finding| {
+        finding["Outcome"]
+            .as_str()
+            .is_some_and(|found| outcome.contains(&found))
+    });
+    bad.map(|finding| (text(finding, "Text"), text(finding, "Remedy")))
+        .collect()
 }
 
 /// Checks that a fault is found, and that the exit code says so.
 #[track_caller]
 fn check(output: &CommandOutput, text: &str, remedy: &str) {
     let found = findings(output, &["failed", "warning"]);
-    assert!(found.iter().any(|found| found.0.contains(text) && found.1.contains(remedy)), "{text} in {found:#?}");
+    assert!(
+        found
+            .iter()
+            .any(|found| found.0.contains(text) && found.1.contains(remedy)),
+        "{text} in {found:#?}"
+    );
     let failed = !findings(output, &["failed"]).is_empty();
-    assert_eq!(output.code, if failed { 8 } else { 0 }, "{text}: {output:?}");
+    assert_eq!(
+        output.code,
+        if failed { 8 } else { 0 },
+        "{text}: {output:?}"
+    );
 }
 
 /// A port of this machine on which nothing listens.
 fn closed_port() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-    listener.local_addr().expect("a bound listener has an address").port()
+    listener
+        .local_addr()
+        .expect("a bound listener has an address")
+        .port()
 }
 
 fn register(node: &Node, service: &Value) {
-    let _ = node.http.put_json("/v1/agent/service/register", service).ok();
+    let _ = node
+        .http
+        .put_json("/v1/agent/service/register", service)
+        .ok();
 }
 
 #[test]
@@ -48,14 +74,21 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     let node = Node::dev();
     let facade = Facade::of(node.http);
     // The machine that runs the test may be short of both.
-    let enough = [("/v1/agent/host", "/Disk/total", json!(0)), ("/v1/agent/host", "/Memory/total", json!(0))];
+    let enough = [
+        ("/v1/agent/host", "/Disk/total", json!(0)),
+        ("/v1/agent/host", "/Memory/total", json!(0)),
+    ];
     facade.alter(&enough);
     let at_facade = |line: &str| finish(&mut command_at(&facade.address.to_string(), line));
     let healthy = at_facade("doctor -o json");
-    assert_eq!((findings(&healthy, &["failed", "warning"]), healthy.code), (Vec::new(), 0));
+    assert_eq!(
+        (findings(&healthy, &["failed", "warning"]), healthy.code),
+        (Vec::new(), 0)
+    );
     let backend = Backend::start("hello");
     let open = backend.address.port();
-    let service = |name: &str, port: u16| json!({"Name": name, "Address": "127.0.0.1", "Port": port});
+    let service =
+        |name: &str, port: u16| json!({"Name": name, "Address": "127.0.0.1", "Port": port});
     register(&node, &service("web", open));
     assert_eq!(at_facade("doctor web").code, 0);
     register(&node, &service("closed", closed_port()));
@@ -64,10 +97,19 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
         &json!({"Name": "failing", "Address": "127.0.0.1", "Port": open, "Check": {"TTL": "1h", "Name": "disk"}}),
     );
     for id in ["twin-1", "twin-2"] {
-        register(&node, &json!({"ID": id, "Name": "twin", "Address": "127.0.0.1", "Port": open}));
+        register(
+            &node,
+            &json!({"ID": id, "Name": "twin", "Address": "127.0.0.1", "Port": open}),
+        );
     }
     register(&node, &service("paused", open));
-    let _ = node.http.put_json("/v1/agent/service/maintenance/paused?enable=true&reason=upgrade", &json!({})).ok();
+    let _ = node
+        .http
+        .put_json(
+            "/v1/agent/service/maintenance/paused?enable=true&reason=upgrade",
+            &json!({}),
+        )
+        .ok();
     let remote = json!({"Node": "far", "Address": "10.0.0.1", "Service": service("local", open)});
     let mut remote = remote;
     remote["Service"]["Service"] = "local".into();
@@ -103,7 +145,11 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
         ),
         (
             &[],
-            vec![("/v1/agent/self", "/DebugConfig/DNSPort", json!(closed_port()))],
+            vec![(
+                "/v1/agent/self",
+                "/DebugConfig/DNSPort",
+                json!(closed_port()),
+            )],
             "does not respond",
             "open the port",
         ),
@@ -117,16 +163,28 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
             "1 of 3 voters are alive and 2 are needed",
             "start the missing servers",
         ),
-        (&[], vec![("/v1/agent/members", "", members([1, 1, 4]))], "server n3: down", "callboard force-leave n3"),
         (
             &[],
-            vec![("/v1/agent/members", "", members([1, 1, 1])), ("/v1/operator/autopilot/health", "", health)],
+            vec![("/v1/agent/members", "", members([1, 1, 4]))],
+            "server n3: down",
+            "callboard force-leave n3",
+        ),
+        (
+            &[],
+            vec![
+                ("/v1/agent/members", "", members([1, 1, 1])),
+                ("/v1/operator/autopilot/health", "", health),
+            ],
             "800 log entries behind the leader",
             "disk",
         ),
         (
             &[],
-            vec![("/v1/agent/members", "", json!([member("n1", 1, "0.3.0"), member("n2", 1, "0.2.0")]))],
+            vec![(
+                "/v1/agent/members",
+                "",
+                json!([member("n1", 1, "0.3.0"), member("n2", 1, "0.2.0")]),
+            )],
             "different releases: 0.2.0, 0.3.0",
             "finish the upgrade",
         ),
@@ -136,21 +194,65 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
             "lost is registered with the agent, but missing",
             "service:write",
         ),
-        (&[], vec![("/v1/agent/host", "/Disk/free", json!(1))], "disk: 0.0 GiB of", "free some space"),
-        (&[], vec![("/v1/agent/host", "/Memory/available", json!(1))], "memory: 0.0 GiB of", "add memory"),
         (
             &[],
-            vec![("/metrics", "", json!("callboard_process_open_fds 1000\ncallboard_process_max_fds 1024\n"))],
+            vec![("/v1/agent/host", "/Disk/free", json!(1))],
+            "disk: 0.0 GiB of",
+            "free some space",
+        ),
+        (
+            &[],
+            vec![("/v1/agent/host", "/Memory/available", json!(1))],
+            "memory: 0.0 GiB of",
+            "add memory",
+        ),
+        (
+            &[],
+            vec![(
+                "/metrics",
+                "",
+                json!("callboard_process_open_fds 1000\ncallboard_process_max_fds 1024\n"),
+            )],
             "1000 of 1024 are open",
             "LimitNOFILE",
         ),
         (&["wbe"], vec![], "wbe has no instance", "did you mean web?"),
-        (&["closed"], vec![], "connection refused", "start the application"),
-        (&["failing"], vec![], "check disk is critical", "correct the check"),
-        (&["twin"], vec![], "twin-1, twin-2 have the same address", "deregister"),
-        (&["paused"], vec![], "in maintenance", "maint -disable -service paused"),
-        (&["local"], vec![], "only its own host reaches this address", "Address"),
-        (&["ruled"], vec![], "rules of ruled cannot be followed", "callboard config write"),
+        (
+            &["closed"],
+            vec![],
+            "connection refused",
+            "start the application",
+        ),
+        (
+            &["failing"],
+            vec![],
+            "check disk is critical",
+            "correct the check",
+        ),
+        (
+            &["twin"],
+            vec![],
+            "twin-1, twin-2 have the same address",
+            "deregister",
+        ),
+        (
+            &["paused"],
+            vec![],
+            "in maintenance",
+            "maint -disable -service paused",
+        ),
+        (
+            &["local"],
+            vec![],
+            "only its own host reaches this address",
+            "Address",
+        ),
+        (
+            &["ruled"],
+            vec![],
+            "rules of ruled cannot be followed",
+            "callboard config write",
+        ),
     ];
     for (arguments, changes, text, remedy) in faults {
         facade.alter(&changes);
@@ -159,8 +261,15 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     }
     facade.alter(&[]);
     let other = Node::dev();
-    let both = format!("doctor -o json -http-addr {},{}", node.http.address, other.http.address);
-    check(&run(&node, &both), "belong to different clusters", "callboard join");
+    let both = format!(
+        "doctor -o json -http-addr {},{}",
+        node.http.address, other.http.address
+    );
+    check(
+        &run(&node, &both),
+        "belong to different clusters",
+        "callboard join",
+    );
     let shown = run(&node, "doctor closed");
     for part in [
         "Connection\n  ok    127.0.0.1:",
@@ -193,40 +302,94 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
     let node = Node::dev_with(&["-hcl", &secure(folder.path())]);
     let create = |line: &str| {
         let made = finish(
-            command(&node, &format!("acl token create -format json {line}")).env("CONSUL_HTTP_TOKEN", MANAGEMENT),
+            command(&node, &format!("acl token create -format json {line}"))
+                .env("CONSUL_HTTP_TOKEN", MANAGEMENT),
         );
-        let made: Value = serde_json::from_str(&made.stdout).unwrap_or_else(|error| panic!("{error} in {made:?}"));
+        let made: Value = serde_json::from_str(&made.stdout)
+            .unwrap_or_else(|error| panic!("{error} in {made:?}"));
         made["SecretID"].as_str().expect("a secret").to_owned()
     };
-    let (weak, short) = (create("-description weak"), create("-expires-ttl 5m -policy-name global-management"));
-    let (http, https) = (node.http.address, format!("127.0.0.1:{}", node.https_port()));
+    let (weak, short) = (
+        create("-description weak"),
+        create("-expires-ttl 5m -policy-name global-management"),
+    );
+    let (http, https) = (
+        node.http.address,
+        format!("127.0.0.1:{}", node.https_port()),
+    );
     let (closed, other) = (closed_port(), Backend::start("hello"));
-    let authority = folder.path().join("consul-agent-ca.pem").display().to_string();
+    let authority = folder
+        .path()
+        .join("consul-agent-ca.pem")
+        .display()
+        .to_string();
     let faults = [
-        (format!("-http-addr 127.0.0.1:{closed}"), "refused", "callboard agent"),
-        (format!("-http-addr {}", other.address), "does not respond: ", "another program"),
-        (format!("-http-addr {https}"), "expects TLS", "use https://"),
-        (format!("-http-addr https://{http}"), "does not respond over TLS", "use http://"),
-        (format!("-http-addr https://{https}"), "is not trusted", "-ca-file"),
         (
-            format!("-http-addr https://{https} -ca-file {authority} -tls-server-name other.example"),
+            format!("-http-addr 127.0.0.1:{closed}"),
+            "refused",
+            "callboard agent",
+        ),
+        (
+            format!("-http-addr {}", other.address),
+            "does not respond: ",
+            "another program",
+        ),
+        (format!("-http-addr {https}"), "expects TLS", "use https://"),
+        (
+            format!("-http-addr https://{http}"),
+            "does not respond over TLS",
+            "use http://",
+        ),
+        (
+            format!("-http-addr https://{https}"),
+            "is not trusted",
+            "-ca-file",
+        ),
+        (
+            format!(
+                "-http-addr https://{https} -ca-file {authority} -tls-server-name other.example"
+            ),
             "is made for other names: server.dc1.consul, localhost, 127.0.0.1",
             "-tls-server-name",
         ),
-        ("-ca-file /nowhere/ca.pem -http-addr https://localhost:1".to_owned(), "/nowhere/ca.pem", "correct the flag"),
+        (
+            "-ca-file /nowhere/ca.pem -http-addr https://localhost:1".to_owned(),
+            "/nowhere/ca.pem",
+            "correct the flag",
+        ),
         ("-token unknown".to_owned(), "is not accepted", "expired"),
         (String::new(), "no token is set", "CONSUL_HTTP_TOKEN"),
-        (format!("-token {weak}"), "operator:read", "add the permission"),
-        (format!("-token {short}"), "(set by -token) expires in ", "log in again"),
-        (format!("-token {MANAGEMENT}"), "responds to consul.service.consul with: ", "set-agent-token dns"),
+        (
+            format!("-token {weak}"),
+            "operator:read",
+            "add the permission",
+        ),
+        (
+            format!("-token {short}"),
+            "(set by -token) expires in ",
+            "log in again",
+        ),
+        (
+            format!("-token {MANAGEMENT}"),
+            "responds to consul.service.consul with: ",
+            "set-agent-token dns",
+        ),
     ];
     for (flags, text, remedy) in faults {
-        check(&run(&node, format!("doctor -o json {flags}").trim()), text, remedy);
+        check(
+            &run(&node, format!("doctor -o json {flags}").trim()),
+            text,
+            remedy,
+        );
     }
-    let trusted = format!("doctor -o json -http-addr https://{https} -ca-file {authority} -token {MANAGEMENT}");
+    let trusted = format!(
+        "doctor -o json -http-addr https://{https} -ca-file {authority} -token {MANAGEMENT}"
+    );
     let found = findings(&run(&node, &trusted), &["ok"]);
     assert!(
-        found.iter().any(|found| found.0.contains("the certificate of") && found.0.contains("valid until")),
+        found
+            .iter()
+            .any(|found| found.0.contains("the certificate of") && found.0.contains("valid until")),
         "{found:#?}"
     );
 }
@@ -238,12 +401,27 @@ fn dns_on_loopback_is_examined_from_another_address() {
     );
     let node = Node::dev_with(&["-hcl", &acl, "-hcl", r#"addresses { dns = "127.0.0.2" }"#]);
     let as_manager = |line: &str| finish(command(&node, line).env("CONSUL_HTTP_TOKEN", MANAGEMENT));
-    check(&as_manager("doctor -o json"), "responds to consul.service.consul with: ", "set-agent-token dns");
-    assert_eq!(as_manager(&format!("acl set-agent-token dns {MANAGEMENT}")).code, 0);
+    check(
+        &as_manager("doctor -o json"),
+        "responds to consul.service.consul with: ",
+        "set-agent-token dns",
+    );
+    assert_eq!(
+        as_manager(&format!("acl set-agent-token dns {MANAGEMENT}")).code,
+        0
+    );
     let passed = findings(&as_manager("doctor -o json"), &["ok"]);
     assert!(
-        passed.iter().any(|(text, _)| text.ends_with("consul.service.consul, for its own host only")),
+        passed
+            .iter()
+            .any(|(text, _)| text.ends_with("consul.service.consul, for its own host only")),
         "{passed:?}"
     );
-    assert_eq!(node.http.with_token(MANAGEMENT).get("/v1/agent/dns/web.db").status, 400);
+    assert_eq!(
+        node.http
+            .with_token(MANAGEMENT)
+            .get("/v1/agent/dns/web.db")
+            .status,
+        400
+    );
 }

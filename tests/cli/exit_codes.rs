@@ -54,9 +54,14 @@ fn a_link_named_consul_behaves_like_consul() {
     let link = folder.path().join("consul");
     std::os::unix::fs::symlink(binaries::control(), &link).expect("a link can be made");
     let mut command = Command::new(&link);
-    command.args(["kv", "get", "missing"]).env("CONSUL_HTTP_ADDR", node.http.address.to_string());
+    command
+        .args(["kv", "get", "missing"])
+        .env("CONSUL_HTTP_ADDR", node.http.address.to_string());
     let found = finish(&mut command);
-    assert_eq!((found.code, found.stderr.as_str()), (1, "Error! No key exists at: missing\n"));
+    assert_eq!(
+        (found.code, found.stderr.as_str()),
+        (1, "Error! No key exists at: missing\n")
+    );
     let found = finish(Command::new(&link).arg("-version"));
     assert!(found.stdout.starts_with("Consul v1."), "{found:?}");
 }
@@ -67,14 +72,27 @@ fn a_log_folder_gets_the_json_log_of_the_program_that_was_called() {
         let folder = tempfile::tempdir().expect("a temporary directory can be made");
         let link = folder.path().join(called);
         std::os::unix::fs::symlink(binaries::control(), &link).expect("a link can be made");
-        let flags = ["-log-json".to_owned(), "-log-file".to_owned(), folder.path().display().to_string()];
+        let flags = [
+            "-log-json".to_owned(),
+            "-log-file".to_owned(),
+            folder.path().display().to_string(),
+        ];
         let mut command = Command::new(&link);
         command.args(Node::command(None, &flags).get_args());
         let process = Process::start(&mut command);
         let _ = addresses(&process);
         let log = std::fs::read_to_string(folder.path().join(name)).expect("the file exists");
-        let line: Value = serde_json::from_str(log.lines().next().expect("a line")).expect("a line is JSON");
-        for field in ["@timestamp", "@level", "@message", "@module", "timestamp", "level", "target"] {
+        let line: Value =
+            serde_json::from_str(log.lines().next().expect("a line")).expect("a line is JSON");
+        for field in [
+            "@timestamp",
+            "@level",
+            "@message",
+            "@module",
+            "timestamp",
+            "level",
+            "target",
+        ] {
             assert!(line[field].is_string(), "{field} in {line}");
         }
     }

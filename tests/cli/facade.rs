@@ -1,5 +1,5 @@
-//! An agent whose responses are altered, for faults that a healthy node cannot show: it passes reads on to a node, and
-//! changes some of them.
+//! An agent whose responses are altered, for faults that a healthy node cannot show: it passes
+//! reads on to a node, and changes some of them.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -8,8 +8,9 @@ use std::sync::{Arc, Mutex};
 use callboard_tests::http::Http;
 use serde_json::Value;
 
-/// A change of a response: its path, the place in its JSON (RFC 6901), and the new value there. The path `date` stands for
-/// the header `Date` of every response, and an empty place for the whole response, which is 404 if it is null.
+/// A change of a response: its path, the place in its JSON (RFC 6901), and the new value there. The
+/// path `date` stands for the header `Date` of every response, and an empty place for the whole
+/// response, which is 404 if it is null.
 pub(crate) type Change = (&'static str, &'static str, Value);
 
 /// The altered agent.
@@ -24,7 +25,9 @@ impl Facade {
     /// Starts it in front of a node. It runs until the test ends.
     pub(crate) fn of(node: Http) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-        let address = listener.local_addr().expect("a bound listener has an address");
+        let address = listener
+            .local_addr()
+            .expect("a bound listener has an address");
         let changes = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&changes);
         std::thread::spawn(move || {
@@ -45,20 +48,33 @@ impl Facade {
 fn answer(mut stream: TcpStream, node: Http, changes: &Mutex<Vec<Change>>) -> io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let request = lines.next().transpose()?.unwrap_or_default();
-    while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
+    while lines
+        .next()
+        .transpose()?
+        .is_some_and(|line| !line.is_empty())
+    {}
     let mut words = request.split(' ');
-    let (Some(method), Some(target)) = (words.next(), words.next()) else { return Ok(()) };
+    let (Some(method), Some(target)) = (words.next(), words.next()) else {
+        return Ok(());
+    };
     let reply = node.request(method, target, b"")?;
     let (mut status, mut body) = (reply.status, reply.body);
-    let mut date =
-        reply.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("date")).map(|(_, value)| value.clone());
+    let mut date = reply
+        .headers
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case("date"))
+        .map(|(_, value)| value.clone());
     let path = target.split('?').next().unwrap_or_default();
     for (changed, place, value) in changes.lock().expect("no thread panics").iter() {
         match value {
             Value::String(text) if *changed == "date" => date = Some(text.clone()),
             // Metrics are no JSON.
-            Value::String(text) if *changed == path && path == "/metrics" => body = text.clone().into_bytes(),
-            Value::Null if *changed == path && place.is_empty() => (status, body) = (404, Vec::new()),
+            Value::String(text) if *changed == path && path == "/metrics" => {
+                body = text.clone().into_bytes()
+            }
+            Value::Null if *changed == path && place.is_empty() => {
+                (status, body) = (404, Vec::new())
+            }
             value if *changed == path => {
                 let mut answer = serde_json::from_slice(&body).unwrap_or_default();
                 set(&mut answer, place, value.clone());

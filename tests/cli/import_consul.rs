@@ -1,4 +1,5 @@
-//! What a real Consul leaves behind: its data for `import`, its snapshots, and the directory of a server.
+//! What a real Consul leaves behind: its data for `import`, its snapshots, and the directory of a
+//! server.
 
 use std::fs;
 
@@ -15,28 +16,69 @@ const ANONYMOUS: &str = "/v1/acl/token/00000000-0000-0000-0000-000000000002";
 #[test]
 #[ignore = "needs Consul: cargo verify"]
 fn import_keeps_all_rights_and_lists_what_it_cannot_copy() {
-    let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MANAGEMENT}" }} }}"#);
+    let acl = format!(
+        r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MANAGEMENT}" }} }}"#
+    );
     let (consul, node) = (Consul::dev_with(&[&acl]), Node::dev_with(&[&acl]));
-    let (from, to) = (consul.http.with_token(MANAGEMENT), node.http.with_token(MANAGEMENT));
+    let (from, to) = (
+        consul.http.with_token(MANAGEMENT),
+        node.http.with_token(MANAGEMENT),
+    );
     wait::until_true("access control", LONG, || from.get(ANONYMOUS).status == 200);
-    let post =
-        |path, body: Value| from.request("POST", path, body.to_string().as_bytes()).expect("a reply").ok().json();
+    let post = |path, body: Value| {
+        from.request("POST", path, body.to_string().as_bytes())
+            .expect("a reply")
+            .ok()
+            .json()
+    };
     let rules = "node_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"read\" }";
-    let policy = from.put_json("/v1/acl/policy", &json!({"Name": "dns", "Rules": rules})).json();
-    let role = from.put_json("/v1/acl/role", &json!({"Name": "app", "Policies": [{"Name": "dns"}]})).json();
+    let policy = from
+        .put_json("/v1/acl/policy", &json!({"Name": "dns", "Rules": rules}))
+        .json();
+    let role = from
+        .put_json(
+            "/v1/acl/role",
+            &json!({"Name": "app", "Policies": [{"Name": "dns"}]}),
+        )
+        .json();
     from.put_json(ANONYMOUS, &json!({"Policies": [{"Name": "dns"}]}));
-    from.put_json("/v1/acl/policy", &json!({"Name": "audit", "Rules": "acl = \"read\""}));
-    let weak = from.put_json("/v1/acl/token", &json!({"Policies": [{"Name": "audit"}], "ExpirationTTL": "1h"})).json();
+    from.put_json(
+        "/v1/acl/policy",
+        &json!({"Name": "audit", "Rules": "acl = \"read\""}),
+    );
+    let weak = from
+        .put_json(
+            "/v1/acl/token",
+            &json!({"Policies": [{"Name": "audit"}], "ExpirationTTL": "1h"}),
+        )
+        .json();
     let weak = weak["SecretID"].as_str().expect("a secret");
     from.put_json(
         "/v1/acl/create",
         &json!({"ID": "old", "Type": "client", "Rules": "key \"a\" { policy = \"read\" }"}),
     );
-    wait::until_true("an accessor id", LONG, || !from.get("/v1/acl/tokens").text().contains(r#""AccessorID": """#));
-    let query = post("/v1/query", json!({"Name": "near", "Service": {"Service": "db"}}));
-    post("/v1/connect/intentions", json!({"SourceName": "*", "DestinationName": "db", "Action": "allow"}));
-    post("/v1/connect/intentions", json!({"SourceName": "web", "DestinationName": "db", "Action": "deny"}));
-    from.put_json("/v1/config", &json!({"Kind": "service-resolver", "Name": "db", "ConnectTimeout": "90s"}));
+    wait::until_true("an accessor id", LONG, || {
+        !from
+            .get("/v1/acl/tokens")
+            .text()
+            .contains(r#""AccessorID": """#)
+    });
+    let query = post(
+        "/v1/query",
+        json!({"Name": "near", "Service": {"Service": "db"}}),
+    );
+    post(
+        "/v1/connect/intentions",
+        json!({"SourceName": "*", "DestinationName": "db", "Action": "allow"}),
+    );
+    post(
+        "/v1/connect/intentions",
+        json!({"SourceName": "web", "DestinationName": "db", "Action": "deny"}),
+    );
+    from.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-resolver", "Name": "db", "ConnectTimeout": "90s"}),
+    );
     for (name, id, status) in [("up", "db", "passing"), ("dead", "serfHealth", "critical")] {
         let check = json!({"CheckID": id, "Name": id, "Status": status});
         from.put_json(
@@ -48,38 +90,90 @@ fn import_keeps_all_rights_and_lists_what_it_cannot_copy() {
         let _ = from.put(&format!("/v1/kv/{key}"), "theirs").ok();
     }
     let session = to.put("/v1/session/create", "").ok().json();
-    let _ = to.put(&format!("/v1/kv/held?acquire={}", session["ID"].as_str().expect("an id")), "ours").ok();
+    let _ = to
+        .put(
+            &format!(
+                "/v1/kv/held?acquire={}",
+                session["ID"].as_str().expect("an id")
+            ),
+            "ours",
+        )
+        .ok();
 
     let import = |token: &str| {
-        run(&node, &format!("import consul -from {} -from-token {token} -token {MANAGEMENT}", from.address))
+        run(
+            &node,
+            &format!(
+                "import consul -from {} -from-token {token} -token {MANAGEMENT}",
+                from.address
+            ),
+        )
     };
     let first = import(weak);
-    assert!(first.code == 9 && first.stderr.contains("secret is not readable"), "{first:?}");
+    assert!(
+        first.code == 9 && first.stderr.contains("secret is not readable"),
+        "{first:?}"
+    );
     let second = import(MANAGEMENT);
-    assert!(second.code == 9 && second.stderr.contains("refused: key held: locked"), "{second:?}");
-    assert!(second.stderr.contains("0 not imported, 1 refused, 0 changed"), "{second:?}");
+    assert!(
+        second.code == 9 && second.stderr.contains("refused: key held: locked"),
+        "{second:?}"
+    );
+    assert!(
+        second
+            .stderr
+            .contains("0 not imported, 1 refused, 0 changed"),
+        "{second:?}"
+    );
     assert_eq!(to.get("/v1/kv/held?raw").text(), "ours");
-    let status = |token, path| to.request_as(Some(token), "GET", path, b"").expect("a reply").status;
+    let status = |token, path| {
+        to.request_as(Some(token), "GET", path, b"")
+            .expect("a reply")
+            .status
+    };
     assert_eq!(
-        [status("old", "/v1/kv/a/1"), status("old", "/v1/kv/held"), status(weak, "/v1/acl/roles")],
+        [
+            status("old", "/v1/kv/a/1"),
+            status("old", "/v1/kv/held"),
+            status(weak, "/v1/acl/roles")
+        ],
         [200, 403, 200]
     );
-    assert_eq!(node.dns().services("db.service.consul").len(), 1, "the living host, for the anonymous token");
+    assert_eq!(
+        node.dns().services("db.service.consul").len(),
+        1,
+        "the living host, for the anonymous token"
+    );
     for (path, object) in [("acl/policy", policy), ("acl/role", role), ("query", query)] {
-        let _ = to.get(&format!("/v1/{path}/{}", object["ID"].as_str().expect("an id"))).ok();
+        let _ = to
+            .get(&format!(
+                "/v1/{path}/{}",
+                object["ID"].as_str().expect("an id")
+            ))
+            .ok();
     }
     for (source, allowed) in [("web", false), ("api", true)] {
         assert_eq!(
-            to.get(&format!("/v1/connect/intentions/check?source={source}&destination=db")).json()["Allowed"],
+            to.get(&format!(
+                "/v1/connect/intentions/check?source={source}&destination=db"
+            ))
+            .json()["Allowed"],
             allowed
         );
     }
     let _ = to.delete("/v1/kv/held").ok();
     let third = import(MANAGEMENT);
-    assert!(third.code == 0 && third.stderr.contains("\n1 rows were written"), "{third:?}");
+    assert!(
+        third.code == 0 && third.stderr.contains("\n1 rows were written"),
+        "{third:?}"
+    );
 
     let refusal = to.put("/v1/snapshot", from.get("/v1/snapshot").ok().body);
-    assert!(refusal.status != 200 && refusal.text().contains("callboard import consul"), "{}", refusal.text());
+    assert!(
+        refusal.status != 200 && refusal.text().contains("callboard import consul"),
+        "{}",
+        refusal.text()
+    );
 }
 
 #[test]
@@ -89,6 +183,13 @@ fn a_server_refuses_the_directory_of_a_consul_server() {
     fs::write(folder.path().join("raft/raft.db"), "").expect("a file can be written");
     let mut server = Process::start(&mut Node::command(Some(folder.path()), &[]));
     assert!(!server.wait(LONG).success());
-    wait::until_true("the advice", LONG, || server.stderr().contains("callboard bridge consul"));
-    assert_eq!(fs::read_dir(folder.path()).expect("the directory exists").count(), 1);
+    wait::until_true("the advice", LONG, || {
+        server.stderr().contains("callboard bridge consul")
+    });
+    assert_eq!(
+        fs::read_dir(folder.path())
+            .expect("the directory exists")
+            .count(),
+        1
+    );
 }

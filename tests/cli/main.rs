@@ -1,7 +1,7 @@
 //! The command line against a running control node: output and exit codes.
 //!
-//! `run` runs a command and checks what it prints; the other files are grouped by commands. `page` runs every command
-//! once for the conformance page.
+//! `run` runs a command and checks what it prints; the other files are grouped by commands. `page`
+//! runs every command once for the conformance page.
 
 mod acl;
 mod agent_watches;

@@ -1,4 +1,5 @@
-//! What operators get wrong: each mistake has its exit code, says what is wrong and what to do, and changes nothing.
+//! What operators get wrong: each mistake has its exit code, says what is wrong and what to do, and
+//! changes nothing.
 
 use crate::shop::Shop;
 
@@ -39,14 +40,23 @@ const MISTAKES: [(&str, i32, &str, &str); 28] = [
 #[test]
 fn each_mistake_has_a_code_a_reason_and_a_hint() {
     let shop = Shop::open();
-    let state = || shop.run("callboard kv export; callboard services list; callboard services get web; ls -A").stdout;
+    let state = || {
+        shop.run("callboard kv export; callboard services list; callboard services get web; ls -A")
+            .stdout
+    };
     let before = state();
     let is_wrong = |(line, code, error, hint): (&str, i32, &str, &str)| {
         let found = shop.run(&format!("timeout 30 callboard {line}"));
         let has = |start: &str, part: &str| {
-            found.stderr.lines().any(|line| line.to_lowercase().starts_with(start) && line.contains(part))
+            found
+                .stderr
+                .lines()
+                .any(|line| line.to_lowercase().starts_with(start) && line.contains(part))
         };
-        let is_right = found.code == code && found.stdout.is_empty() && has("error", error) && has("hint: ", hint);
+        let is_right = found.code == code
+            && found.stdout.is_empty()
+            && has("error", error)
+            && has("hint: ", hint);
         (!is_right).then(|| format!("{line}: {found:?}"))
     };
     let wrong: Vec<String> = MISTAKES.into_iter().filter_map(is_wrong).collect();
@@ -57,9 +67,15 @@ fn each_mistake_has_a_code_a_reason_and_a_hint() {
 #[test]
 fn an_edit_loses_neither_the_text_nor_the_write_of_another_client() {
     let shop = Shop::open();
-    let found = shop.run("EDITOR='callboard kv put app/limit theirs; echo mine >' callboard kv edit app/limit");
+    let found = shop
+        .run("EDITOR='callboard kv put app/limit theirs; echo mine >' callboard kv edit app/limit");
     assert_eq!(found.code, 5, "{found:?}");
-    let kept = found.stderr.split_once('@').expect("the hint names the file").1.trim();
+    let kept = found
+        .stderr
+        .split_once('@')
+        .expect("the hint names the file")
+        .1
+        .trim();
     shop.check(
         &format!("callboard kv get app/limit; cat {kept}; stat -c %a {kept}; rm {kept}"),
         &["theirs", "mine", "600"],
@@ -74,6 +90,19 @@ fn an_edit_loses_neither_the_text_nor_the_write_of_another_client() {
 fn a_locked_key_is_not_moved() {
     let shop = Shop::open();
     let session = shop.node.http.put("/v1/session/create", "").ok().json();
-    let _ = shop.node.http.put(&format!("/v1/kv/app/lock?acquire={}", session["ID"].as_str().expect("an id")), "").ok();
-    shop.check("callboard kv move -recurse app/ shop/ || echo $?; callboard kv get -keys", &["5", "app/", "test/"]);
+    let _ = shop
+        .node
+        .http
+        .put(
+            &format!(
+                "/v1/kv/app/lock?acquire={}",
+                session["ID"].as_str().expect("an id")
+            ),
+            "",
+        )
+        .ok();
+    shop.check(
+        "callboard kv move -recurse app/ shop/ || echo $?; callboard kv get -keys",
+        &["5", "app/", "test/"],
+    );
 }

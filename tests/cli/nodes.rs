@@ -25,19 +25,35 @@ fn nodes_join_are_listed_and_leave() {
         &format!("join {at_two} {}", gossip_address(&one)),
         "Successfully joined cluster by contacting 1 nodes.",
     );
-    wait::until_true("both members", LONG, || run(&one, "members").stdout.lines().count() == 3);
+    wait::until_true("both members", LONG, || {
+        run(&one, "members").stdout.lines().count() == 3
+    });
     let members = run(&one, "members").stdout;
-    let row = members.lines().find(|line| line.starts_with("n2")).expect("a row");
+    let row = members
+        .lines()
+        .find(|line| line.starts_with("n2"))
+        .expect("a row");
     for part in ["alive", "client", "dc1"] {
         assert!(row.contains(part), "{part} in {row}");
     }
     assert_eq!(run(&one, "members -status=failed").code, 2);
-    check_error(&one, &format!("join {at_two} 127.0.0.1:1"), 1, "127.0.0.1:1");
-    wait::until_true("the node in the catalog", LONG, || run(&one, "catalog nodes").stdout.contains("n2"));
+    check_error(
+        &one,
+        &format!("join {at_two} 127.0.0.1:1"),
+        1,
+        "127.0.0.1:1",
+    );
+    wait::until_true("the node in the catalog", LONG, || {
+        run(&one, "catalog nodes").stdout.contains("n2")
+    });
     check(&one, &format!("leave {at_two}"), "Graceful leave complete");
-    wait::until_true("the node to leave", LONG, || run(&one, "members -status=left").stdout.contains("n2"));
+    wait::until_true("the node to leave", LONG, || {
+        run(&one, "members -status=left").stdout.contains("n2")
+    });
     check(&one, "force-leave -prune n2", "");
-    wait::until_true("the node to be removed", LONG, || !run(&one, "members").stdout.contains("n2"));
+    wait::until_true("the node to be removed", LONG, || {
+        !run(&one, "members").stdout.contains("n2")
+    });
     check_error(&one, "force-leave unknown", 1, "unknown");
 }
 
@@ -46,12 +62,26 @@ fn raft_commands_list_the_servers_and_refuse_to_remove_the_only_one() {
     let node = Node::dev();
     let listed = run(&node, "operator raft list-peers").stdout;
     let row = listed.lines().nth(1).expect("a row");
-    assert!(listed.starts_with("Node") && row.starts_with("n1") && row.contains("leader"), "{listed}");
+    assert!(
+        listed.starts_with("Node") && row.starts_with("n1") && row.contains("leader"),
+        "{listed}"
+    );
     let detailed = run(&node, "operator raft list-peers -detailed").stdout;
-    let (head, row) = (detailed.lines().next().expect("a head"), detailed.lines().nth(1).expect("a row"));
-    assert!(head.ends_with("Healthy") && row.ends_with("true") && !row.contains("unknown"), "{detailed}");
+    let (head, row) = (
+        detailed.lines().next().expect("a head"),
+        detailed.lines().nth(1).expect("a row"),
+    );
+    assert!(
+        head.ends_with("Healthy") && row.ends_with("true") && !row.contains("unknown"),
+        "{detailed}"
+    );
     let unknown = "00000000-0000-4000-8000-000000000000";
-    check_error(&node, &format!("operator raft remove-peer -id {unknown}"), 1, unknown);
+    check_error(
+        &node,
+        &format!("operator raft remove-peer -id {unknown}"),
+        1,
+        unknown,
+    );
     check_error(&node, "operator raft transfer-leader", 1, "leader");
     let usage = run(&node, "operator usage instances").stdout;
     assert!(usage.contains("dc1"), "{usage}");
@@ -74,12 +104,21 @@ fn keyring_replaces_the_gossip_key_at_runtime() {
         assert!(listed.lines().any(|it| it == line), "{line}: {listed}");
     }
     let used = run(&node, &format!("keyring -remove {key}"));
-    assert!(used.code == 1 && used.stderr.contains("primary"), "{used:?}");
-    let old = listed.split_whitespace().find(|word| word.ends_with('=') && *word != key).expect("the other key");
+    assert!(
+        used.code == 1 && used.stderr.contains("primary"),
+        "{used:?}"
+    );
+    let old = listed
+        .split_whitespace()
+        .find(|word| word.ends_with('=') && *word != key)
+        .expect("the other key");
     assert_eq!(run(&node, &format!("keyring -remove {old}")).code, 0);
     assert!(!run(&node, "keyring -list").stdout.contains(old));
     let open = run(&Node::dev(), "keyring -list");
-    assert!(open.code == 1 && open.stderr.contains("keyring is empty"), "{open:?}");
+    assert!(
+        open.code == 1 && open.stderr.contains("keyring is empty"),
+        "{open:?}"
+    );
 }
 
 #[test]
@@ -93,8 +132,12 @@ fn monitor_shows_log_lines_and_maint_sets_the_reason() {
     let mut lines = BufReader::new(monitor.stdout.take().expect("a pipe")).lines();
     // Repeats a reload, which is logged, until the monitor is connected and shows it.
     let found = std::thread::scope(|scope| {
-        let reader =
-            scope.spawn(|| lines.find(|line| line.as_ref().is_ok_and(|line| line.contains("configuration reloaded"))));
+        let reader = scope.spawn(|| {
+            lines.find(|line| {
+                line.as_ref()
+                    .is_ok_and(|line| line.contains("configuration reloaded"))
+            })
+        });
         while !reader.is_finished() {
             check(&node, "reload", "Configuration reload triggered");
         }
@@ -103,11 +146,18 @@ fn monitor_shows_log_lines_and_maint_sets_the_reason() {
     assert!(found.is_some());
     monitor.kill().expect("it can be ended");
     monitor.wait().expect("it ends");
-    check(&node, "maint -enable -reason=upgrade", "Node maintenance is now enabled");
+    check(
+        &node,
+        "maint -enable -reason=upgrade",
+        "Node maintenance is now enabled",
+    );
     assert!(run(&node, "maint").stdout.contains("upgrade"));
     check(&node, "maint -disable", "Node maintenance is now disabled");
     let info = run(&node, "info").stdout;
-    assert!(info.contains("raft:\n") && info.contains("\tstate = "), "{info}");
+    assert!(
+        info.contains("raft:\n") && info.contains("\tstate = "),
+        "{info}"
+    );
     check(&node, "catalog datacenters", "dc1");
     check(&node, "catalog services", "consul");
 }

@@ -1,6 +1,8 @@
-//! Makes the conformance page of the command line: runs every command at least once, in order, on one node.
+//! Makes the conformance page of the command line: runs every command at least once, in order, on
+//! one node.
 //!
-//! A row has the exit code and the first line of output. Ids and numbers, which differ between runs, become `…`.
+//! A row has the exit code and the first line of output. Ids and numbers, which differ between
+//! runs, become `…`.
 
 use std::process::Command;
 
@@ -10,8 +12,8 @@ use callboard_tests::node::{MANAGEMENT, Node};
 
 use crate::run::{CommandOutput, command, finish};
 
-/// The command lines, each after the name of the id that it prints, or `""`. Later lines insert an id as `{name}`.
-/// `{folder}` is a temporary directory.
+/// The command lines, each after the name of the id that it prints, or `""`. Later lines insert an
+/// id as `{name}`. `{folder}` is a temporary directory.
 const LINES: &[(&str, &str)] = &[
     ("", "version"),
     ("", "consul version"),
@@ -43,7 +45,10 @@ const LINES: &[(&str, &str)] = &[
     ("", "maint -enable -reason upgrade"),
     ("", "maint -disable"),
     ("", "rtt unknown"),
-    ("", "debug -duration=1s -interval=1s -capture=agent -output={folder}/bundle"),
+    (
+        "",
+        "debug -duration=1s -interval=1s -capture=agent -output={folder}/bundle",
+    ),
     ("", "debug -duration=1h -interval=1ms"),
     ("", "kv put a/b hello"),
     ("", "kv put -cas -modify-index=1 a/b other"),
@@ -123,7 +128,10 @@ const LINES: &[(&str, &str)] = &[
     ("", "intention match db"),
     ("", "intention delete web db"),
     ("", "connect ca get-config"),
-    ("", "connect ca set-config -config-file {folder}/nothing.json"),
+    (
+        "",
+        "connect ca set-config -config-file {folder}/nothing.json",
+    ),
     ("", "connect envoy -sidecar-for nothing"),
     ("", "grpc bootstrap -grpc-addr 127.0.0.1:8502"),
     ("", "operator datacenter list"),
@@ -133,7 +141,10 @@ const LINES: &[(&str, &str)] = &[
     ("", "operator datacenter admit dc9"),
     ("", "operator usage instances"),
     ("", "operator raft list-peers"),
-    ("", "operator raft remove-peer -id 00000000-0000-4000-8000-000000000000"),
+    (
+        "",
+        "operator raft remove-peer -id 00000000-0000-4000-8000-000000000000",
+    ),
     ("", "operator raft transfer-leader"),
     ("", "operator autopilot get-config"),
     ("", "operator autopilot set-config -min-quorum=1"),
@@ -158,7 +169,10 @@ const LINES: &[(&str, &str)] = &[
     ("", "tls cert create -server"),
     ("", "tls cert create -client -ca {folder}/nothing.pem"),
     ("", "acl bootstrap"),
-    ("", "acl policy create -name reads -rules 'key_prefix \"\" { policy = \"read\" }'"),
+    (
+        "",
+        "acl policy create -name reads -rules 'key_prefix \"\" { policy = \"read\" }'",
+    ),
     ("", "acl policy create -name reads"),
     ("", "acl policy read -name reads"),
     ("", "acl policy update -name reads -description changed"),
@@ -167,10 +181,16 @@ const LINES: &[(&str, &str)] = &[
     ("", "acl role read -name people"),
     ("", "acl role update -name people -description changed"),
     ("", "acl role list"),
-    ("token", "acl token create -description robot -role-name people"),
+    (
+        "token",
+        "acl token create -description robot -role-name people",
+    ),
     ("", "acl token read -accessor-id {token}"),
     ("", "acl token read -self"),
-    ("", "acl token update -accessor-id {token} -description changed"),
+    (
+        "",
+        "acl token update -accessor-id {token} -description changed",
+    ),
     ("", "acl token clone -accessor-id {token}"),
     ("", "acl token list"),
     ("", "acl token delete -accessor-id {token}"),
@@ -178,9 +198,15 @@ const LINES: &[(&str, &str)] = &[
     ("", "acl auth-method read -name sso"),
     ("", "acl auth-method update -name sso -description changed"),
     ("", "acl auth-method list"),
-    ("rule", "acl binding-rule create -method sso -bind-type role -bind-name people"),
+    (
+        "rule",
+        "acl binding-rule create -method sso -bind-type role -bind-name people",
+    ),
     ("", "acl binding-rule read -id {rule}"),
-    ("", "acl binding-rule update -id {rule} -description changed"),
+    (
+        "",
+        "acl binding-rule update -id {rule} -description changed",
+    ),
     ("", "acl binding-rule list"),
     ("", "acl binding-rule delete -id {rule}"),
     ("", "acl auth-method delete -name sso"),
@@ -188,33 +214,63 @@ const LINES: &[(&str, &str)] = &[
     ("", "acl policy delete -name reads"),
     ("", "acl templated-policy list"),
     ("", "acl templated-policy read -name builtin/service"),
-    ("", "acl templated-policy preview -name builtin/service -var name:web"),
+    (
+        "",
+        "acl templated-policy preview -name builtin/service -var name:web",
+    ),
     ("", "acl set-agent-token default ''"),
-    ("", "login -method none -bearer-token-file {folder}/agent.hcl -token-sink-file {folder}/sink"),
+    (
+        "",
+        "login -method none -bearer-token-file {folder}/agent.hcl -token-sink-file {folder}/sink",
+    ),
     ("", "logout"),
     ("", "leave"),
 ];
 
 /// Commands that run until they are stopped.
-const WITHOUT_END: &[&str] = &["agent", "checks watch", "events tail", "monitor", "nodes watch", "services watch"];
+const WITHOUT_END: &[&str] = &[
+    "agent",
+    "checks watch",
+    "events tail",
+    "monitor",
+    "nodes watch",
+    "services watch",
+];
 
 /// The names of all commands, such as `kv get`, from the `--help` texts.
 fn command_names() -> Vec<String> {
     let (mut open, mut all) = (vec![Vec::<String>::new()], Vec::new());
     while let Some(names) = open.pop() {
-        let output = Command::new(binaries::control()).args(&names).arg("--help").output().expect("the program starts");
+        let output = Command::new(binaries::control())
+            .args(&names)
+            .arg("--help")
+            .output()
+            .expect("the program starts");
         let help = String::from_utf8_lossy(&output.stdout).into_owned();
         // The main help has several groups of commands.
-        let (start, end) = if names.is_empty() { ("Set up and run:", "Examples:") } else { ("Commands:", "") };
-        let listed = help.lines().skip_while(|line| *line != start).take_while(|line| *line != end);
+        let (start, end) = if names.is_empty() {
+            ("Set up and run:", "Examples:")
+        } else {
+            ("Commands:", "")
+        };
+        let listed = help
+            .lines()
+            .skip_while(|line| *line != start)
+            .take_while(|line| *line != end);
         // A long description continues on a line that is indented further.
         let listed = listed.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
-        let below: Vec<&str> =
-            listed.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help").collect();
+        let below: Vec<&str> = listed
+            .filter_map(|line| line.split_whitespace().next())
+            .filter(|name| *name != "help")
+            .collect();
         if below.is_empty() {
             all.push(names.join(" "));
         }
-        open.extend(below.into_iter().map(|name| [&names[..], &[name.to_owned()]].concat()));
+        open.extend(
+            below
+                .into_iter()
+                .map(|name| [&names[..], &[name.to_owned()]].concat()),
+        );
     }
     all.sort();
     all
@@ -235,11 +291,18 @@ fn first_line(found: &CommandOutput, folder: &str) -> String {
         ("", _) => &found.stderr,
         (text, _) => text,
     };
-    let line = text.lines().find(|line| !line.trim().is_empty()).unwrap_or("no output");
+    let line = text
+        .lines()
+        .find(|line| !line.trim().is_empty())
+        .unwrap_or("no output");
     let line = line.replace(folder, "{folder}");
     // Ids and gossip keys.
     let varies = |word: &str| id(word).is_some() || word.len() == 44 && word.ends_with('=');
-    let ids = line.split(' ').map(|word| if varies(word) { "…" } else { word }).collect::<Vec<_>>().join(" ");
+    let ids = line
+        .split(' ')
+        .map(|word| if varies(word) { "…" } else { word })
+        .collect::<Vec<_>>()
+        .join(" ");
     let mut plain = String::new();
     for letter in ids.chars() {
         match letter {
@@ -260,35 +323,49 @@ fn id(text: &str) -> Option<&str> {
                 _ => byte.is_ascii_hexdigit(),
             })
     };
-    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-').find(fits)
+    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-')
+        .find(fits)
 }
 
 #[test]
 fn every_command_is_on_the_page() {
-    let acl =
-        format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
+    let acl = format!(
+        r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#
+    );
     let node = Node::dev_with(&["-hcl", &acl]);
     let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let path = folder.path().display().to_string();
     for (name, text) in [
         ("agent.hcl", "node_name = \"n1\"\ndata_dir = \"/tmp\"\n"),
-        ("defaults.hcl", "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\n"),
+        (
+            "defaults.hcl",
+            "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"\n",
+        ),
     ] {
         std::fs::write(folder.path().join(name), text).expect("a file can be written");
     }
     let commands = command_names();
-    assert!(commands.len() > 60, "--help lists all commands: {commands:?}");
+    assert!(
+        commands.len() > 60,
+        "--help lists all commands: {commands:?}"
+    );
     let mut page = Section::new(
         "command-line",
         "Output of each command",
         &["Command", "Line", "Exit code", "First line of output"],
     );
     let mut ids = vec![("folder", path.clone())];
-    let mut left: Vec<&str> = commands.iter().map(String::as_str).filter(|name| !WITHOUT_END.contains(name)).collect();
+    let mut left: Vec<&str> = commands
+        .iter()
+        .map(String::as_str)
+        .filter(|name| !WITHOUT_END.contains(name))
+        .collect();
     for (keep, line) in LINES {
         let name = command_of(&commands, line).unwrap_or_else(|| panic!("{line}: unknown command"));
         left.retain(|other| *other != name);
-        let filled = ids.iter().fold((*line).to_owned(), |line, (name, id)| line.replace(&format!("{{{name}}}"), id));
+        let filled = ids.iter().fold((*line).to_owned(), |line, (name, id)| {
+            line.replace(&format!("{{{name}}}"), id)
+        });
         let found = finish(
             command(&node, &filled)
                 .current_dir(folder.path())
@@ -296,20 +373,41 @@ fn every_command_is_on_the_page() {
                 .env("CONSUL_HTTP_TOKEN", MANAGEMENT),
         );
         if !keep.is_empty() {
-            ids.push((keep, id(&found.stdout).unwrap_or_else(|| panic!("{line} prints no id: {found:?}")).to_owned()));
+            ids.push((
+                keep,
+                id(&found.stdout)
+                    .unwrap_or_else(|| panic!("{line} prints no id: {found:?}"))
+                    .to_owned(),
+            ));
         }
-        page.row([name, &format!("`{line}`"), &found.code.to_string(), &first_line(&found, &path)]);
+        page.row([
+            name,
+            &format!("`{line}`"),
+            &found.code.to_string(),
+            &first_line(&found, &path),
+        ]);
     }
-    assert!(left.is_empty(), "commands without a line in LINES: {left:?}");
+    assert!(
+        left.is_empty(),
+        "commands without a line in LINES: {left:?}"
+    );
     page.hold();
 }
 
 #[test]
 fn ids_numbers_and_paths_are_replaced() {
-    let found = |code, stdout: &str| CommandOutput { code, stdout: stdout.to_owned(), stderr: "else".to_owned() };
-    let check = |text: &str, expect: &str| assert_eq!(first_line(&found(0, text), "/tmp/x1"), expect);
+    let found = |code, stdout: &str| CommandOutput {
+        code,
+        stdout: stdout.to_owned(),
+        stderr: "else".to_owned(),
+    };
+    let check =
+        |text: &str, expect: &str| assert_eq!(first_line(&found(0, text), "/tmp/x1"), expect);
     check("\nID:  0b2c1d3e-0000-4000-8000-00000000abcd\nmore", "ID: …");
-    check("Saved to /tmp/x1/snap at index 17, 20.5 ms", "Saved to {folder}/snap at index …, ….… ms");
+    check(
+        "Saved to /tmp/x1/snap at index 17, 20.5 ms",
+        "Saved to {folder}/snap at index …, ….… ms",
+    );
     check(" \n", "no output");
     assert_eq!(first_line(&found(1, " \n"), "/tmp/x1"), "else");
 }

@@ -11,7 +11,9 @@ fn register(node: &Node, id: &str, service: &str, more: Value) {
         "Service": {"ID": id, "Service": service, "Port": 80, "Address": format!("{id}.example")}});
     for (part, fields) in more.as_object().into_iter().flatten() {
         match fields {
-            Value::Object(fields) => fields.iter().for_each(|(name, value)| body[part][name] = value.clone()),
+            Value::Object(fields) => fields
+                .iter()
+                .for_each(|(name, value)| body[part][name] = value.clone()),
             other => body[part] = other.clone(),
         }
     }
@@ -26,7 +28,8 @@ fn write(node: &Node, entry: Value) {
 #[track_caller]
 fn shares(node: &Node, line: &str) -> Vec<(String, u64, String)> {
     let printed = run(node, &format!("resolve {line} -o json"));
-    let found: Value = serde_json::from_str(&printed.stdout).unwrap_or_else(|error| panic!("{error} in {printed:?}"));
+    let found: Value = serde_json::from_str(&printed.stdout)
+        .unwrap_or_else(|error| panic!("{error} in {printed:?}"));
     let text = |row: &Value, name: &str| row[name].as_str().unwrap_or_default().to_owned();
     let share = |row: &Value| (row["Share"].as_f64().expect("a share") * 100.0).round() as u64;
     let mut rows: Vec<_> = found["Instances"]
@@ -43,9 +46,15 @@ fn shares(node: &Node, line: &str) -> Vec<(String, u64, String)> {
 fn check(node: &Node, line: &str, expect: &[(&str, u64, &str)]) {
     let found = shares(node, line);
     let is_equal = found.len() == expect.len()
-        && found.iter().zip(expect).all(|(found, (id, share, reason))| {
-            found.0 == *id && found.1 == *share && found.2.contains(reason) && found.2.is_empty() == reason.is_empty()
-        });
+        && found
+            .iter()
+            .zip(expect)
+            .all(|(found, (id, share, reason))| {
+                found.0 == *id
+                    && found.1 == *share
+                    && found.2.contains(reason)
+                    && found.2.is_empty() == reason.is_empty()
+            });
     assert!(is_equal, "{line}: {found:#?}");
 }
 
@@ -66,11 +75,25 @@ fn calls_are_divided_by_the_rules_of_the_registry() {
     check(&node, "web", &[("a", 20, ""), ("b", 60, ""), ("c", 20, "")]);
     let down = json!({"Check": {"CheckID": "up", "Name": "alive", "Status": "critical", "ServiceID": "a", "Output": "refused\nmore"}});
     register(&node, "a", "web", down);
-    check(&node, "web", &[("a", 0, "critical: alive: refused"), ("b", 75, ""), ("c", 25, "")]);
+    check(
+        &node,
+        "web",
+        &[
+            ("a", 0, "critical: alive: refused"),
+            ("b", 75, ""),
+            ("c", 25, ""),
+        ],
+    );
     check_error(&node, "resolve wbe", 3, "did you mean web?");
 
-    write(&node, json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
-    write(&node, json!({"Kind": "service-defaults", "Name": "legacy", "Protocol": "http"}));
+    write(
+        &node,
+        json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
+    );
+    write(
+        &node,
+        json!({"Kind": "service-defaults", "Name": "legacy", "Protocol": "http"}),
+    );
     write(
         &node,
         json!({"Kind": "service-resolver", "Name": "web", "Subsets": {
@@ -91,12 +114,39 @@ fn calls_are_divided_by_the_rules_of_the_registry() {
     );
     let other_route = "the rules do not lead this call to legacy";
     let refused = "critical: alive: refused";
-    check(&node, "web", &[("a", 0, refused), ("b", 95, ""), ("c", 5, ""), ("old", 0, other_route)]);
+    check(
+        &node,
+        "web",
+        &[
+            ("a", 0, refused),
+            ("b", 95, ""),
+            ("c", 5, ""),
+            ("old", 0, other_route),
+        ],
+    );
     register(&node, "d", "web", version("4"));
     let neither = "not in subset v1 or v2";
-    check(&node, "web", &[("a", 0, refused), ("b", 95, ""), ("c", 5, ""), ("d", 0, neither), ("old", 0, other_route)]);
-    let _ = node.http.put_json("/v1/catalog/deregister", &json!({"Node": "host-d"})).ok();
-    let to_new = [("a", 0, refused), ("b", 0, "not in subset v2"), ("c", 100, ""), ("old", 0, other_route)];
+    check(
+        &node,
+        "web",
+        &[
+            ("a", 0, refused),
+            ("b", 95, ""),
+            ("c", 5, ""),
+            ("d", 0, neither),
+            ("old", 0, other_route),
+        ],
+    );
+    let _ = node
+        .http
+        .put_json("/v1/catalog/deregister", &json!({"Node": "host-d"}))
+        .ok();
+    let to_new = [
+        ("a", 0, refused),
+        ("b", 0, "not in subset v2"),
+        ("c", 100, ""),
+        ("old", 0, other_route),
+    ];
     check(&node, "web -path /new/page", &to_new);
     register(&node, "e", "web", version("3"));
     check(
@@ -110,7 +160,10 @@ fn calls_are_divided_by_the_rules_of_the_registry() {
             ("old", 0, "legacy is a failover, which is not needed"),
         ],
     );
-    let _ = node.http.put_json("/v1/catalog/deregister", &json!({"Node": "host-e"})).ok();
+    let _ = node
+        .http
+        .put_json("/v1/catalog/deregister", &json!({"Node": "host-e"}))
+        .ok();
     let explained = run(&node, "resolve web -explain -header 'x-beta: 1'").stdout;
     for part in [
         "route 2 of 2 matches: {\"Header\":[{\"Name\":\"x-beta\",\"Present\":true}]}",
@@ -128,18 +181,37 @@ fn the_own_zone_and_healthy_instances_come_first() {
     let zone = |zone: &str| json!({"Service": {"Meta": {"zone": zone}}});
     register(&node, "a", "web", zone("east"));
     register(&node, "b", "web", zone("west"));
-    check(&node, "web -zone east", &[("a", 100, ""), ("b", 0, "in another zone")]);
+    check(
+        &node,
+        "web -zone east",
+        &[("a", 100, ""), ("b", 0, "in another zone")],
+    );
     register(&node, "c", "web", json!({}));
     for id in ["a", "c"] {
         let check = json!({"Check": {"CheckID": "up", "Name": "up", "Status": "critical", "ServiceID": id}});
         register(&node, id, "web", check);
     }
-    check(&node, "web", &[("a", 0, "critical: up"), ("b", 100, ""), ("c", 0, "critical: up")]);
-    let _ = node.http.put_json("/v1/catalog/deregister", &json!({"Node": "host-a"})).ok();
-    let maintenance = json!({"Check": {"CheckID": "_node_maintenance", "Name": "m", "Status": "critical"}});
+    check(
+        &node,
+        "web",
+        &[
+            ("a", 0, "critical: up"),
+            ("b", 100, ""),
+            ("c", 0, "critical: up"),
+        ],
+    );
+    let _ = node
+        .http
+        .put_json("/v1/catalog/deregister", &json!({"Node": "host-a"}))
+        .ok();
+    let maintenance =
+        json!({"Check": {"CheckID": "_node_maintenance", "Name": "m", "Status": "critical"}});
     register(&node, "b", "web", maintenance);
     let none = run(&node, "resolve web");
-    assert!(none.code == 8 && none.stdout.contains("no instance of web can be called"), "{none:?}");
+    assert!(
+        none.code == 8 && none.stdout.contains("no instance of web can be called"),
+        "{none:?}"
+    );
     check_error(&node, "resolve web -path page", 2, "it begins with /");
     check_error(&node, "resolve web -header page", 2, "NAME: VALUE");
 }

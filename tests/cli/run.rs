@@ -48,11 +48,26 @@ pub(crate) fn arguments(line: &str) -> Vec<String> {
 /// Time limit for everything that ends much sooner on a working node.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
-/// Starts an agent with these flags without waiting for a leader; returns the process and its HTTP address.
+/// Starts an agent with these flags without waiting for a leader; returns the process and its HTTP
+/// address.
 pub(crate) fn agent(folder: &Path, name: &str, flags: &[&str]) -> (Process, String) {
     let mut command = Command::new(binaries::control());
-    command.args(["agent", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-node", name, "-data-dir"]).arg(folder);
-    command.args(["-http-port", "0", "-dns-port", "-1"]).args(FREE_NODE_PORTS).args(flags);
+    command
+        .args([
+            "agent",
+            "-bind",
+            "127.0.0.1",
+            "-client",
+            "127.0.0.1",
+            "-node",
+            name,
+            "-data-dir",
+        ])
+        .arg(folder);
+    command
+        .args(["-http-port", "0", "-dns-port", "-1"])
+        .args(FREE_NODE_PORTS)
+        .args(flags);
     let process = Process::start(&mut command);
     let address = addresses(&process).http.to_string();
     (process, address)
@@ -66,17 +81,26 @@ pub(crate) fn command(node: &Node, line: &str) -> Command {
 /// As `command`, for an address.
 pub(crate) fn command_at(address: &str, line: &str) -> Command {
     let mut command = Command::new("timeout");
-    command.arg("30").arg(binaries::control()).args(arguments(line));
+    command
+        .arg("30")
+        .arg(binaries::control())
+        .args(arguments(line));
     for name in ["HTTP_ADDR", "HTTP_TOKEN", "HTTP_AUTH", "HTTP_SSL"] {
-        command.env_remove(format!("CALLBOARD_{name}")).env_remove(format!("CONSUL_{name}"));
+        command
+            .env_remove(format!("CALLBOARD_{name}"))
+            .env_remove(format!("CONSUL_{name}"));
     }
-    command.env("CONSUL_HTTP_ADDR", address).stdin(Stdio::null());
+    command
+        .env("CONSUL_HTTP_ADDR", address)
+        .stdin(Stdio::null());
     command
 }
 
 /// Runs a command to its end.
 pub(crate) fn finish(command: &mut Command) -> CommandOutput {
-    let output = command.output().unwrap_or_else(|error| panic!("starting {command:?}: {error}"));
+    let output = command
+        .output()
+        .unwrap_or_else(|error| panic!("starting {command:?}: {error}"));
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     CommandOutput {
         code: output.status.code().unwrap_or(-1),
@@ -102,7 +126,12 @@ pub(crate) fn run_with_input(node: &Node, line: &str, input: &str) -> CommandOut
 #[track_caller]
 pub(crate) fn check(node: &Node, line: &str, expect: &str) {
     let found = run(node, line);
-    assert_eq!((found.code, found.stdout.trim_end()), (0, expect), "{line}: {}", found.stderr);
+    assert_eq!(
+        (found.code, found.stdout.trim_end()),
+        (0, expect),
+        "{line}: {}",
+        found.stderr
+    );
 }
 
 /// Runs a line; panics unless it fails with this code and a message that contains `part`.
@@ -111,5 +140,8 @@ pub(crate) fn check_error(node: &Node, line: &str, code: i32, part: &str) {
     let found = run(node, line);
     assert_eq!(found.code, code, "{line}: {}", found.stderr);
     assert!(found.stderr.contains(part), "{line}: {}", found.stderr);
-    assert_eq!(found.stdout, "", "{line}: a failed command prints nothing to standard output");
+    assert_eq!(
+        found.stdout, "",
+        "{line}: a failed command prints nothing to standard output"
+    );
 }

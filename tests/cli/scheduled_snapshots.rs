@@ -13,7 +13,12 @@ use crate::datacenters::{check, until_printed};
 
 fn start(name: &str, directory: &Path, interval: &str) -> Member {
     let settings = json!({"snapshots": {"directory": directory.join("saved"), "interval": interval, "retain": 2}});
-    let server = Member::configured(name, directory, &["-server", "-bootstrap"], &settings.to_string());
+    let server = Member::configured(
+        name,
+        directory,
+        &["-server", "-bootstrap"],
+        &settings.to_string(),
+    );
     wait_for_leader(&server);
     server
 }
@@ -30,18 +35,32 @@ fn next(server: &Member, known: &[PathBuf]) -> PathBuf {
 fn retention_spares_the_snapshots_of_a_lost_cluster_which_restore_it() {
     let directory = tempfile::tempdir().unwrap();
     let lost = start("lost", directory.path(), "1s");
-    ["1", "2"].iter().for_each(|value| drop(lost.put("/v1/kv/a", value.as_bytes())));
+    ["1", "2"]
+        .iter()
+        .for_each(|value| drop(lost.put("/v1/kv/a", value.as_bytes())));
     let mut files = Vec::new();
     (0..3).for_each(|_| files.push(next(&lost, &files)));
     drop(lost);
-    let saved = std::fs::read_dir(directory.path().join("saved")).unwrap().map(|entry| entry.unwrap().path());
-    let last = saved.filter(|file| file.extension().unwrap() == "snap").max().unwrap();
+    let saved = std::fs::read_dir(directory.path().join("saved"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let last = saved
+        .filter(|file| file.extension().unwrap() == "snap")
+        .max()
+        .unwrap();
     assert_eq!(last.metadata().unwrap().mode() & 0o777, 0o600);
 
     let new = start("new", directory.path(), "1s");
     let first = next(&new, &[]);
-    wait::until_true("the oldest snapshot to be deleted", LONG, || !first.exists());
-    check(&new, &format!("snapshot restore {}", last.display()), 0, "Restored");
+    wait::until_true("the oldest snapshot to be deleted", LONG, || {
+        !first.exists()
+    });
+    check(
+        &new,
+        &format!("snapshot restore {}", last.display()),
+        0,
+        "Restored",
+    );
     check(&new, "kv diff a", 8, "-1 +2");
 }
 
@@ -51,13 +70,28 @@ fn doctor_warns_of_an_old_snapshot_at_any_node() {
     let mut server = start("s1", directory.path(), "1h");
     let file = next(&server, &[]);
     server.restart();
-    let others =
-        [("agent", &[][..]), ("s2", &["-server"])].map(|(name, flags)| Member::start(name, directory.path(), flags));
+    let others = [("agent", &[][..]), ("s2", &["-server"])]
+        .map(|(name, flags)| Member::start(name, directory.path(), flags));
     others.iter().for_each(|other| other.join(&server));
-    others.iter().for_each(|other| until_printed(other, "doctor", &["the last snapshot on s1 is"]));
-    assert_eq!(next(&server, &[]), file, "a restart saves no further snapshot");
-    std::fs::File::open(&file).unwrap().set_modified(SystemTime::now() - Duration::from_secs(3 * 3600)).unwrap();
-    others.iter().for_each(|other| until_printed(other, "doctor", &["warn snapshots: the last snapshot on s1 is 3h"]));
+    others
+        .iter()
+        .for_each(|other| until_printed(other, "doctor", &["the last snapshot on s1 is"]));
+    assert_eq!(
+        next(&server, &[]),
+        file,
+        "a restart saves no further snapshot"
+    );
+    std::fs::File::open(&file)
+        .unwrap()
+        .set_modified(SystemTime::now() - Duration::from_secs(3 * 3600))
+        .unwrap();
+    others.iter().for_each(|other| {
+        until_printed(
+            other,
+            "doctor",
+            &["warn snapshots: the last snapshot on s1 is 3h"],
+        )
+    });
 }
 
 #[test]
@@ -65,7 +99,11 @@ fn a_directory_that_cannot_be_written_is_reported_and_tried_again() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("saved"), "").unwrap();
     let server = start("s1", directory.path(), "1s");
-    until_printed(&server, "doctor", &["s1 has no snapshot; saving one failed", "Not a directory"]);
+    until_printed(
+        &server,
+        "doctor",
+        &["s1 has no snapshot; saving one failed", "Not a directory"],
+    );
     std::fs::remove_file(directory.path().join("saved")).unwrap();
     next(&server, &[]);
 }

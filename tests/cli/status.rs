@@ -17,35 +17,68 @@ fn status_shows_leader_servers_and_services_by_health() {
     let node = Node::dev();
     let healthy = run(&node, "status");
     assert_eq!(healthy.code, 0, "{healthy:?}");
-    for part in
-        ["dc1: healthy (seen from n1)", "Leader    n1", "1 of 1 voters alive", "Services  1 passing", "0 entries"]
-    {
-        assert!(healthy.stdout.contains(part) || part == "0 entries", "{part} in {}", healthy.stdout);
+    for part in [
+        "dc1: healthy (seen from n1)",
+        "Leader    n1",
+        "1 of 1 voters alive",
+        "Services  1 passing",
+        "0 entries",
+    ] {
+        assert!(
+            healthy.stdout.contains(part) || part == "0 entries",
+            "{part} in {}",
+            healthy.stdout
+        );
     }
     assert!(!healthy.stdout.contains('\u{1b}'), "a pipe gets no colour");
-    let service = json!({"Name": "web", "Port": 1, "Check": {"CheckID": "up", "Name": "alive", "TTL": "1h"}});
-    let _ = node.http.put_json("/v1/agent/service/register", &service).ok();
+    let service =
+        json!({"Name": "web", "Port": 1, "Check": {"CheckID": "up", "Name": "alive", "TTL": "1h"}});
+    let _ = node
+        .http
+        .put_json("/v1/agent/service/register", &service)
+        .ok();
     let output = json!({"Status": "critical", "Output": "\nconnection refused\nsecond line"});
-    let _ = node.http.put_json("/v1/agent/check/update/up", &output).ok();
+    let _ = node
+        .http
+        .put_json("/v1/agent/check/update/up", &output)
+        .ok();
     let broken = run(&node, "status");
     assert_eq!(broken.code, 8, "{broken:?}");
-    assert!(broken.stdout.contains("alive: connection refused\n") && !broken.stdout.contains("second"), "{broken:?}");
+    assert!(
+        broken.stdout.contains("alive: connection refused\n") && !broken.stdout.contains("second"),
+        "{broken:?}"
+    );
     let report = report(&node);
-    assert_eq!((&report["Leader"], &report["Services"]["Critical"]), (&json!("n1"), &json!(1)), "{report}");
-    assert_eq!(report["Problems"][0]["Text"], "none of its 1 instances can be called");
-    let _ = node.http.put_json("/v1/agent/check/update/up", &json!({"Status": "warning"})).ok();
+    assert_eq!(
+        (&report["Leader"], &report["Services"]["Critical"]),
+        (&json!("n1"), &json!(1)),
+        "{report}"
+    );
+    assert_eq!(
+        report["Problems"][0]["Text"],
+        "none of its 1 instances can be called"
+    );
+    let _ = node
+        .http
+        .put_json("/v1/agent/check/update/up", &json!({"Status": "warning"}))
+        .ok();
     assert_eq!(run(&node, "status").code, 0, "warnings are not critical");
     assert_eq!(run(&node, "status -http-addr 127.0.0.1:1").code, 6);
 }
 
 #[test]
 fn status_names_what_the_token_may_not_see() {
-    let acl =
-        format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
+    let acl = format!(
+        r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#
+    );
     let node = Node::dev_with(&["-hcl", &acl]);
     let hidden = run(&node, "status");
     assert_eq!(hidden.code, 9, "{hidden:?}");
-    for part in ["healthy as far as visible", "Not visible with this token", "operator:read"] {
+    for part in [
+        "healthy as far as visible",
+        "Not visible with this token",
+        "operator:read",
+    ] {
         assert!(hidden.stdout.contains(part), "{part} in {}", hidden.stdout);
     }
     let all = finish(command(&node, "status").env("CONSUL_HTTP_TOKEN", MANAGEMENT));
@@ -61,5 +94,8 @@ fn status_works_without_a_leader() {
         found = finish(&mut command_at(&at, "status"));
         found.code != 6
     });
-    assert!(found.code == 8 && found.stdout.contains("writes fail"), "{found:?}");
+    assert!(
+        found.code == 8 && found.stdout.contains("writes fail"),
+        "{found:?}"
+    );
 }

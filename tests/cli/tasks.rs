@@ -109,19 +109,31 @@ fn watches_print_what_changes() {
     let next = |process: &Process| squeezed(&process.line(LONG));
     let mut instances = start("services watch web -status critical");
     let checks = start("checks watch -service web -o json");
-    let (nodes, keys, events) =
-        (start("nodes watch -o name"), start("events tail -kind key -n 1"), start("events tail -user"));
+    let (nodes, keys, events) = (
+        start("nodes watch -o name"),
+        start("events tail -kind key -n 1"),
+        start("events tail -user"),
+    );
     assert!(next(&instances).starts_with("ID NODE") && next(&instances).starts_with("web-2"));
-    let status = || serde_json::from_str::<Value>(&checks.line(LONG)).expect("a line is JSON")["Status"].clone();
+    let status = || {
+        serde_json::from_str::<Value>(&checks.line(LONG)).expect("a line is JSON")["Status"].clone()
+    };
     assert_eq!([status(), status()], ["passing", "critical"]);
-    assert_eq!([next(&nodes), next(&nodes), next(&nodes)], ["db1", "db2", "n1"]);
+    assert_eq!(
+        [next(&nodes), next(&nodes), next(&nodes)],
+        ["db1", "db2", "n1"]
+    );
     assert!(next(&keys).ends_with("key set test/limit"));
 
-    shop.check("callboard checks warn service:web-2", &["The status of service:web-2 is warning"]);
+    shop.check(
+        "callboard checks warn service:web-2",
+        &["The status of service:web-2 is warning"],
+    );
     assert!(next(&instances).starts_with("web-2 n1 127.0.0.1:8082 removed"));
     assert_eq!(status(), "warning");
     shop.check(
-        "exec >&2; callboard nodes maintenance db2; callboard kv delete app/limit; callboard event -name deploy v2",
+        "exec >&2; callboard nodes maintenance db2; callboard kv delete app/limit; callboard \
+         event -name deploy v2",
         &[],
     );
     assert_eq!(next(&nodes), "db2");
@@ -134,45 +146,87 @@ fn watches_print_what_changes() {
 #[test]
 fn an_interrupted_drain_leaves_the_instance_in_maintenance() {
     let shop = Shop::open();
-    let mut drain = Process::start(&mut shop.shell("exec callboard services drain web-1 -wait 1h -yes"));
+    let mut drain =
+        Process::start(&mut shop.shell("exec callboard services drain web-1 -wait 1h -yes"));
     drain.line(LONG);
     drain.terminate();
     assert_eq!(drain.wait(LONG).code(), Some(9));
-    shop.check("callboard services get web -status maintenance -o name", &["web-1"]);
+    shop.check(
+        "callboard services get web -status maintenance -o name",
+        &["web-1"],
+    );
     let said = drain.stderr();
-    shop.check(said.split('`').nth(1).expect("the hint has a command"), &["The maintenance of web-1 has ended"]);
+    shop.check(
+        said.split('`').nth(1).expect("the hint has a command"),
+        &["The maintenance of web-1 has ended"],
+    );
 }
 
 #[test]
 fn an_instance_of_another_agent_is_changed_from_any_node() {
-    let (node, folder) = (Node::dev(), tempfile::tempdir().expect("a temporary directory can be made"));
-    let gossip = format!("127.0.0.1:{}", node.http.get("/v1/agent/members").json()[0]["Port"]);
+    let (node, folder) = (
+        Node::dev(),
+        tempfile::tempdir().expect("a temporary directory can be made"),
+    );
+    let gossip = format!(
+        "127.0.0.1:{}",
+        node.http.get("/v1/agent/members").json()[0]["Port"]
+    );
     let (_agent, address) = agent(folder.path(), "n2", &["-retry-join", &gossip]);
     let succeeds_there = |line: &str| finish(&mut command_at(&address, line)).code == 0;
     let health = || node.http.get("/v1/health/service/mail").json().to_string();
-    wait::until_true("the registration", LONG, || succeeds_there("services register -name mail -port 25"));
-    wait::until_true("the instance in the catalog", LONG, || health().contains("serfHealth"));
-    check(&node, "services weight mail 3", "The weight of mail is 3; it was 1");
-    check(&node, "services drain mail -wait 0s -yes", "mail is in maintenance and gets no new calls\nmail is drained");
+    wait::until_true("the registration", LONG, || {
+        succeeds_there("services register -name mail -port 25")
+    });
+    wait::until_true("the instance in the catalog", LONG, || {
+        health().contains("serfHealth")
+    });
+    check(
+        &node,
+        "services weight mail 3",
+        "The weight of mail is 3; it was 1",
+    );
+    check(
+        &node,
+        "services drain mail -wait 0s -yes",
+        "mail is in maintenance and gets no new calls\nmail is drained",
+    );
     assert!(succeeds_there("services weight mail 2"));
     wait::until_true("the weight", LONG, || health().contains(r#""Passing":2"#));
     check(&node, "services list -status maintenance -o name", "mail");
     assert!(succeeds_there("services maintenance mail -disable"));
-    wait::until_true("the end of the maintenance", LONG, || !health().contains("maintenance"));
+    wait::until_true("the end of the maintenance", LONG, || {
+        !health().contains("maintenance")
+    });
 }
 
 #[test]
 fn more_keys_are_moved_than_a_transaction_takes() {
     let node = Node::dev();
     for key in 0..150 {
-        let length = [(70, 512 * 1024), (71, 300_000), (72, 300_000)].into_iter().find(|(large, _)| *large == key);
-        let _ =
-            node.http.put(&format!("/v1/kv/old/{key}?flags={key}"), vec![0xfe; length.map_or(key, |(_, it)| it)]).ok();
+        let length = [(70, 512 * 1024), (71, 300_000), (72, 300_000)]
+            .into_iter()
+            .find(|(large, _)| *large == key);
+        let _ = node
+            .http
+            .put(
+                &format!("/v1/kv/old/{key}?flags={key}"),
+                vec![0xfe; length.map_or(key, |(_, it)| it)],
+            )
+            .ok();
     }
     let before = run(&node, "kv export").stdout;
     let moved = run(&node, "kv move -recurse old/ new/");
-    assert_eq!((moved.code, moved.stdout.lines().count()), (0, 150), "{}", moved.stderr);
-    assert!(run(&node, "kv export").stdout == before.replace("\"old/", "\"new/"), "values or flags changed");
+    assert_eq!(
+        (moved.code, moved.stdout.lines().count()),
+        (0, 150),
+        "{}",
+        moved.stderr
+    );
+    assert!(
+        run(&node, "kv export").stdout == before.replace("\"old/", "\"new/"),
+        "values or flags changed"
+    );
 }
 
 #[test]
@@ -180,9 +234,20 @@ fn an_export_ends_well_when_its_reader_is_gone() {
     let shop = Shop::open();
     // More than a pipe holds.
     let _ = shop.node.http.put("/v1/kv/large", vec![b'x'; 400_000]).ok();
-    for export in ["export | head -c 1", "export /dev/stdout | head -c 1", "export /dev/stdout | sed -n 1p"] {
+    for export in [
+        "export | head -c 1",
+        "export /dev/stdout | head -c 1",
+        "export /dev/stdout | sed -n 1p",
+    ] {
         shop.check(&format!("set -o pipefail; callboard {export}"), &["{"]);
     }
     let (_, closed) = std::io::pipe().expect("a pipe can be made");
-    assert_eq!(finish(shop.shell("callboard export all.json; test -s all.json").stderr(closed)).code, 0);
+    assert_eq!(
+        finish(
+            shop.shell("callboard export all.json; test -s all.json")
+                .stderr(closed)
+        )
+        .code,
+        0
+    );
 }

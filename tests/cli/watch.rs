@@ -16,7 +16,9 @@ const LIMIT: Duration = Duration::from_secs(20);
 fn watch(node: &Node, arguments: &[&str]) -> Process {
     let mut command = Command::new(binaries::control());
     command.arg("watch").args(arguments);
-    command.env("CONSUL_HTTP_ADDR", node.http.address.to_string()).env("SHELL", "/bin/sh");
+    command
+        .env("CONSUL_HTTP_ADDR", node.http.address.to_string())
+        .env("SHELL", "/bin/sh");
     Process::start(&mut command)
 }
 
@@ -31,30 +33,48 @@ fn watch_without_a_program_prints_the_current_value() {
         ("-type=keyprefix -prefix=a/", "/0/Key", "a/b"),
         ("-type services", "/web/0", "v1"),
         ("-type nodes", "/0/Node", "n1"),
-        ("-type service -service web -tag v1 -passingonly", "/0/Service/ID", "web"),
+        (
+            "-type service -service web -tag v1 -passingonly",
+            "/0/Service/ID",
+            "web",
+        ),
         ("-type checks", "/0/CheckID", "serfHealth"),
         ("-type checks -state passing", "/0/Status", "passing"),
         ("-type event -name deploy", "/0/Name", "deploy"),
     ] {
         let found = run(&node, &format!("watch {flags}"));
         assert_eq!(found.code, 0, "{flags}: {found:?}");
-        let value: Value = serde_json::from_str(&found.stdout).unwrap_or_else(|error| panic!("{error}: {found:?}"));
-        assert_eq!(value.pointer(pointer), Some(&Value::from(expect)), "{flags}: {value}");
+        let value: Value = serde_json::from_str(&found.stdout)
+            .unwrap_or_else(|error| panic!("{error}: {found:?}"));
+        assert_eq!(
+            value.pointer(pointer),
+            Some(&Value::from(expect)),
+            "{flags}: {value}"
+        );
     }
     assert_eq!(run(&node, "watch -type key -key nothing").stdout, "null\n");
     assert_eq!(run(&node, "watch -type checks -service web").stdout, "[]\n");
     check_error(&node, "watch -type key", 2, "-key");
     check_error(&node, "watch -type nope", 2, "connect_roots");
-    check_error(&node, "watch -type nodes -filter 'nope =='", 2, "Failed to create boolean expression evaluator");
+    check_error(
+        &node,
+        "watch -type nodes -filter 'nope =='",
+        2,
+        "Failed to create boolean expression evaluator",
+    );
 }
 
 #[test]
 fn watch_runs_the_program_for_every_change() {
     let node = Node::dev();
     let _ = run(&node, "kv put a one");
-    let process = watch(&node, &["-type", "key", "-key", "a", "cat; echo $CONSUL_INDEX"]);
+    let process = watch(
+        &node,
+        &["-type", "key", "-key", "a", "cat; echo $CONSUL_INDEX"],
+    );
     let next = || {
-        let value: Value = serde_json::from_str(&process.line(LIMIT)).expect("the program prints JSON");
+        let value: Value =
+            serde_json::from_str(&process.line(LIMIT)).expect("the program prints JSON");
         let index: u64 = process.line(LIMIT).parse().expect("the index is a number");
         (value, index)
     };
@@ -79,7 +99,11 @@ fn watch_ends_when_its_program_fails() {
     let node = Node::dev();
     let mut process = watch(&node, &["-type", "nodes", "-shell=false", "false"]);
     assert_eq!(process.wait(LIMIT).code(), Some(1));
-    assert!(process.stderr().contains("Error executing handler"), "{}", process.stderr());
+    assert!(
+        process.stderr().contains("Error executing handler"),
+        "{}",
+        process.stderr()
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! An operator's drain, maintenance and weight last until an operator ends them, whoever keeps the instance registered.
+//! An operator's drain, maintenance and weight last until an operator ends them, whoever keeps the
+//! instance registered.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,22 +27,41 @@ const OWNERS: [&str; 5] = ["agent", "file", "sdk", "sidecar", "catalog"];
 #[track_caller]
 pub(crate) fn run(at: &Http, line: &str) -> (String, String) {
     let mut command = Command::new(binaries::control());
-    let output = command.args(line.split(' ')).env("CONSUL_HTTP_ADDR", at.address.to_string()).output();
+    let output = command
+        .args(line.split(' '))
+        .env("CONSUL_HTTP_ADDR", at.address.to_string())
+        .output();
     let output = output.expect("the program starts");
-    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let [stdout, stderr] =
+        [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     assert!(output.status.success(), "{line}: {stdout}{stderr}");
     (stdout, stderr)
 }
 
-/// The instances of a service as callers see them: the weight, and the reason of maintenance or the worst status.
+/// The instances of a service as callers see them: the weight, and the reason of maintenance or the
+/// worst status.
 fn shown(at: &Http, service: &str) -> Option<Vec<String>> {
-    let reply = at.request("GET", &format!("/v1/health/service/{service}"), b"").ok()?;
+    let reply = at
+        .request("GET", &format!("/v1/health/service/{service}"), b"")
+        .ok()?;
     let entries = (reply.status == 200).then(|| reply.json())?;
     let describe = |entry: &Value| {
-        let checks = || entry["Checks"].as_array().into_iter().flatten().filter(|check| check["Status"] != "passing");
-        let reason = checks().find(|check| check["Type"] == "maintenance").map(|check| text(&check["Notes"]));
+        let checks = || {
+            entry["Checks"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|check| check["Status"] != "passing")
+        };
+        let reason = checks()
+            .find(|check| check["Type"] == "maintenance")
+            .map(|check| text(&check["Notes"]));
         let state = reason.or_else(|| checks().next().map(|check| text(&check["Status"])));
-        format!("{} {}", entry["Service"]["Weights"]["Passing"], state.as_deref().unwrap_or("passing"))
+        format!(
+            "{} {}",
+            entry["Service"]["Weights"]["Passing"],
+            state.as_deref().unwrap_or("passing")
+        )
     };
     Some(entries.as_array()?.iter().map(describe).collect())
 }
@@ -54,7 +74,10 @@ pub(crate) fn wait_for(when: &str, at: &Http, services: &[&str], wanted: &[&str]
             last = shown(at, service);
             last.as_ref().filter(|last| *last == wanted).map(drop)
         });
-        assert!(found.is_some(), "{when}: expected {wanted:?} of {service}, found {last:?}");
+        assert!(
+            found.is_some(),
+            "{when}: expected {wanted:?} of {service}, found {last:?}"
+        );
     }
 }
 
@@ -74,20 +97,31 @@ impl Site {
         let backends = ["0", "1", "2"].map(Backend::start);
         let acl = json!({"enabled": true, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}});
         let flags = ["-server", "-bootstrap", "-dns-port", "0"];
-        let mut server = Member::configured("server", dir, &flags, &json!({"acl": acl}).to_string());
+        let mut server =
+            Member::configured("server", dir, &flags, &json!({"acl": acl}).to_string());
         wait_for_leader(&server);
         let services = [0, 1, 2].map(|n| {
             json!({"name": "file", "id": format!("file-{n}"), "address": "127.0.0.1", "port": backends[n].address.port()})
         });
         let acl = json!({"enabled": true, "default_policy": "allow"});
-        let gossip = format!("127.0.0.1:{}", server.http.get("/v1/agent/self").ok().json()["Member"]["Port"]);
+        let gossip = format!(
+            "127.0.0.1:{}",
+            server.http.get("/v1/agent/self").ok().json()["Member"]["Port"]
+        );
         let settings = json!({"acl": acl, "services": services, "retry_join": [gossip]});
         let mut agent = Member::configured("host", dir, &[], &settings.to_string());
         wait_for_leader(&agent);
         server.keep_ports();
         agent.keep_ports();
         let runtime = Runtime::new().expect("a runtime starts");
-        let mut site = Site { server, agent, backends, sdk: None, sidecars: Vec::new(), runtime };
+        let mut site = Site {
+            server,
+            agent,
+            backends,
+            sdk: None,
+            sidecars: Vec::new(),
+            runtime,
+        };
         site.register();
         site.restart_applications();
         site
@@ -98,7 +132,10 @@ impl Site {
         for (n, backend) in self.backends.iter().enumerate() {
             let (address, port) = ("127.0.0.1", backend.address.port());
             let service = json!({"Name": "agent", "ID": format!("agent-{n}"), "Address": address, "Port": port});
-            self.agent.http.put_json("/v1/agent/service/register?replace-existing-checks", &service);
+            self.agent.http.put_json(
+                "/v1/agent/service/register?replace-existing-checks",
+                &service,
+            );
             let service = json!({"Service": "catalog", "ID": format!("catalog-{n}"), "Port": port});
             let body = json!({"Node": "external", "Address": address, "Service": service});
             self.server.http.put_json("/v1/catalog/register", &body);
@@ -111,21 +148,38 @@ impl Site {
             self.runtime.block_on(client.shutdown());
         }
         self.sdk = Some(self.runtime.block_on(async {
-            let client = Client::builder().server(self.server.http.address.to_string()).node("apps", "127.0.0.1");
-            let (client, mut registered) = (client.build().expect("the settings are valid"), Vec::new());
+            let client = Client::builder()
+                .server(self.server.http.address.to_string())
+                .node("apps", "127.0.0.1");
+            let (client, mut registered) =
+                (client.build().expect("the settings are valid"), Vec::new());
             for (n, backend) in self.backends.iter().enumerate() {
-                let service = Service::new("sdk").id(format!("sdk-{n}")).port(backend.address.port());
-                registered.push(client.register(service).await.expect("the registration succeeds"));
+                let service = Service::new("sdk")
+                    .id(format!("sdk-{n}"))
+                    .port(backend.address.port());
+                registered.push(
+                    client
+                        .register(service)
+                        .await
+                        .expect("the registration succeeds"),
+                );
             }
             (client, registered)
         }));
-        self.sidecars.drain(..).for_each(|mut sidecar| sidecar.kill());
+        self.sidecars
+            .drain(..)
+            .for_each(|mut sidecar| sidecar.kill());
         for (n, backend) in self.backends.iter().enumerate() {
-            let flags =
-                format!("--service sidecar --id sidecar-{n} --address 127.0.0.1 --port {}", backend.address.port());
+            let flags = format!(
+                "--service sidecar --id sidecar-{n} --address 127.0.0.1 --port {}",
+                backend.address.port()
+            );
             let (process, said) = self.sidecar(&flags);
-            let is_ready =
-                || address(&said["admin"]).request("GET", "/ready", b"").is_ok_and(|reply| reply.status == 200);
+            let is_ready = || {
+                address(&said["admin"])
+                    .request("GET", "/ready", b"")
+                    .is_ok_and(|reply| reply.status == 200)
+            };
             wait::until_true("the sidecar's registration", LONG, is_ready);
             self.sidecars.push(process);
         }
@@ -134,9 +188,12 @@ impl Site {
     /// Starts a sidecar at the server. Returns it with its addresses.
     fn sidecar(&self, flags: &str) -> (Process, Value) {
         let mut command = Command::new(binaries::sidecar());
-        command.args(["--control", &format!("http://{}", self.server.http.address)]).args(flags.split(' '));
+        command
+            .args(["--control", &format!("http://{}", self.server.http.address)])
+            .args(flags.split(' '));
         let process = Process::start(&mut command);
-        let said = serde_json::from_str(&process.line(LONG)).expect("the sidecar prints its addresses");
+        let said =
+            serde_json::from_str(&process.line(LONG)).expect("the sidecar prints its addresses");
         (process, said)
     }
 
@@ -144,8 +201,18 @@ impl Site {
     fn operator_token(&self) -> String {
         let rules = r#"node_prefix "" { policy = "read" } agent_prefix "" { policy = "read" } service_prefix "" { policy = "write" }"#;
         let root = self.server.http.with_token(MANAGEMENT);
-        root.put_json("/v1/acl/policy", &json!({"Name": "operator", "Rules": rules}));
-        text(&root.put_json("/v1/acl/token", &json!({"Policies": [{"Name": "operator"}]})).json()["SecretID"])
+        root.put_json(
+            "/v1/acl/policy",
+            &json!({"Name": "operator", "Rules": rules}),
+        );
+        text(
+            &root
+                .put_json(
+                    "/v1/acl/token",
+                    &json!({"Policies": [{"Name": "operator"}]}),
+                )
+                .json()["SecretID"],
+        )
     }
 }
 
@@ -155,7 +222,11 @@ fn address(value: &Value) -> Http {
 
 /// Sends a POST, which must succeed. Returns the number of the instance.
 fn post(upstream: &Http) -> String {
-    upstream.request("POST", "/", b"").expect("the sidecar responds").ok().text()
+    upstream
+        .request("POST", "/", b"")
+        .expect("the sidecar responds")
+        .ok()
+        .text()
 }
 
 /// Ends the callers, also when the test fails.
@@ -169,7 +240,9 @@ impl Drop for End<'_> {
 
 /// Drains two of the three instances of each owner, while a sidecar sends POSTs to them.
 fn drain_under_load(site: &Site, token: &str) {
-    let flags = OWNERS.map(|name| format!("--upstream {name}=127.0.0.1:0")).join(" ");
+    let flags = OWNERS
+        .map(|name| format!("--upstream {name}=127.0.0.1:0"))
+        .join(" ");
     let (_caller, said) = site.sidecar(&flags);
     let upstreams = OWNERS.map(|name| address(&said["upstreams"][name]));
     let (ended, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -183,14 +256,24 @@ fn drain_under_load(site: &Site, token: &str) {
         });
         wait::until_true("calls", LONG, || rounds.load(Ordering::Acquire) > 2);
         for (owner, upstream) in OWNERS.iter().zip(&upstreams) {
-            // At the server and at the agent. Only the contacted agent's own instances and those of the catalog stay away.
+            // At the server and at the agent. Only the contacted agent's own instances and those of
+            // the catalog stay away.
             for (n, at) in [(0, &site.server), (1, &site.agent)] {
-                let (printed, _) = run(&at.http, &format!("services drain {owner}-{n} -wait 10ms -yes -token {token}"));
+                let (printed, _) = run(
+                    &at.http,
+                    &format!("services drain {owner}-{n} -wait 10ms -yes -token {token}"),
+                );
                 let is_removed = matches!((*owner, n), ("catalog", _) | ("agent" | "file", 1));
-                let end = if is_removed { "is drained and deregistered\n" } else { "is drained\n" };
+                let end = if is_removed {
+                    "is drained and deregistered\n"
+                } else {
+                    "is drained\n"
+                };
                 assert!(printed.ends_with(end), "{owner}-{n}: {printed}");
             }
-            wait::until_true("calls to leave the drained instances", LONG, || (0..20).all(|_| post(upstream) == "2"));
+            wait::until_true("calls to leave the drained instances", LONG, || {
+                (0..20).all(|_| post(upstream) == "2")
+            });
         }
     });
 }
@@ -205,10 +288,21 @@ fn decisions_hold_for_every_owner() {
 
     site.register();
     site.agent.restart();
-    wait_for("registered again", &server, &OWNERS, &["1 drained", "1 drained", "1 passing"]);
+    wait_for(
+        "registered again",
+        &server,
+        &OWNERS,
+        &["1 drained", "1 drained", "1 passing"],
+    );
     wait_for_leader(&site.agent);
-    for (owner, at) in OWNERS.iter().zip([&server, &agent, &agent, &server, &agent]) {
-        run(at, &format!("services maintenance {owner}-1 -reason repair -token {token}"));
+    for (owner, at) in OWNERS
+        .iter()
+        .zip([&server, &agent, &agent, &server, &agent])
+    {
+        run(
+            at,
+            &format!("services maintenance {owner}-1 -reason repair -token {token}"),
+        );
         run(at, &format!("services weight {owner}-2 7 -token {token}"));
     }
     let decided = ["1 drained", "1 repair", "7 passing"];
@@ -225,7 +319,10 @@ fn decisions_hold_for_every_owner() {
     wait_for("the agent left", &server, &["agent", "file"], &[]);
     let snapshot = server.with_token(MANAGEMENT).get("/v1/snapshot").ok().body;
     run(&server, "services maintenance agent-0 -disable");
-    let _ = server.with_token(MANAGEMENT).put("/v1/snapshot", snapshot).ok();
+    let _ = server
+        .with_token(MANAGEMENT)
+        .put("/v1/snapshot", snapshot)
+        .ok();
     site.server.restart();
     wait_for_leader(&site.server);
     site.agent.restart();
@@ -239,12 +336,24 @@ fn decisions_hold_for_every_owner() {
         assert_eq!(records, [(site.backends[2].address.port(), 7)], "{owner}");
     }
     // What the SDK compares with its definition.
-    assert_eq!(server.get("/v1/agent/service/sdk-2?node=apps").ok().json()["Weights"]["Passing"], 1);
+    assert_eq!(
+        server.get("/v1/agent/service/sdk-2?node=apps").ok().json()["Weights"]["Passing"],
+        1
+    );
 
     for owner in OWNERS {
-        run(&agent, &format!("services maintenance {owner}-0 -disable -token {token}"));
-        run(&server, &format!("services maintenance {owner}-1 -disable -token {token}"));
-        run(&agent, &format!("services weight {owner}-2 -reset -token {token}"));
+        run(
+            &agent,
+            &format!("services maintenance {owner}-0 -disable -token {token}"),
+        );
+        run(
+            &server,
+            &format!("services maintenance {owner}-1 -disable -token {token}"),
+        );
+        run(
+            &agent,
+            &format!("services weight {owner}-2 -reset -token {token}"),
+        );
     }
     wait_for("ended", &server, &OWNERS, &["1 passing"; 3]);
     assert_eq!(server.get("/v1/decisions").ok().json(), json!([]));
@@ -264,7 +373,9 @@ fn the_maintenance_of_a_node_outlasts_its_agent_and_ends_by_consuls_route() {
     agent.restart();
     agent.join(&server);
     wait_for("the agent returned", &server.http, &["web"], &["1 kernel"]);
-    wait::until_true("the agent to show it", LONG, || run(&agent.http, "maint").0.contains("kernel"));
+    wait::until_true("the agent to show it", LONG, || {
+        run(&agent.http, "maint").0.contains("kernel")
+    });
     run(&agent.http, "maint -disable");
     wait_for("ended", &server.http, &["web"], &["1 passing"]);
     assert_eq!(server.get("/v1/decisions"), Some(json!([])));
@@ -273,17 +384,37 @@ fn the_maintenance_of_a_node_outlasts_its_agent_and_ends_by_consuls_route() {
 #[test]
 fn decisions_end_the_stated_time_after_the_instance_is_gone() {
     let node = Node::dev();
-    let register = |id: &str| drop(node.http.put_json("/v1/agent/service/register", &json!({"Name": "web", "ID": id})));
+    let register = |id: &str| {
+        drop(node.http.put_json(
+            "/v1/agent/service/register",
+            &json!({"Name": "web", "ID": id}),
+        ))
+    };
     let decided = || -> BTreeMap<String, Value> {
         let rows = node.http.get("/v1/decisions").ok().json();
-        rows.as_array().into_iter().flatten().map(|row| (text(&row["ServiceID"]), row["Registered"].clone())).collect()
+        rows.as_array()
+            .into_iter()
+            .flatten()
+            .map(|row| (text(&row["ServiceID"]), row["Registered"].clone()))
+            .collect()
     };
     ["a", "b", "c"].into_iter().for_each(register);
-    run(&node.http, "services maintenance a -reason stays -forget-after 1ms");
+    run(
+        &node.http,
+        "services maintenance a -reason stays -forget-after 1ms",
+    );
     run(&node.http, "services drain b -wait 0s -yes");
-    run(&node.http, "services drain c -wait 0s -yes -forget-after 100ms");
+    run(
+        &node.http,
+        "services drain c -wait 0s -yes -forget-after 100ms",
+    );
     wait::until_true("the expiry", LONG, || !decided().contains_key("c"));
     assert_eq!(json!(decided()), json!({"a": true, "b": false}));
     ["b", "c"].into_iter().for_each(register);
-    wait_for("registered again", &node.http, &["web"], &["1 stays", "1 drained", "1 passing"]);
+    wait_for(
+        "registered again",
+        &node.http,
+        &["web"],
+        &["1 stays", "1 drained", "1 passing"],
+    );
 }

@@ -1,5 +1,5 @@
-//! Leaders that hang, lose their disk or their quorum, or are stopped: writes go on at the other servers, and every server
-//! says the truth about its contact with the leader.
+//! Leaders that hang, lose their disk or their quorum, or are stopped: writes go on at the other
+//! servers, and every server says the truth about its contact with the leader.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::path::Path;
@@ -11,10 +11,12 @@ use callboard_tests::member::{LONG, Member, text, wait_for_leader};
 use callboard_tests::{binaries, wait};
 use rustix::process::Signal;
 
-/// How long writes may be interrupted. An election takes less than 1.5 s; the rest is for other builds on the machine.
+/// How long writes may be interrupted. An election takes less than 1.5 s; the rest is for other
+/// builds on the machine.
 const INTERRUPTION_MAX: Duration = Duration::from_secs(20);
 
-/// A write that waited for the leader's disk would take this long: then the leader hands leadership over.
+/// A write that waited for the leader's disk would take this long: then the leader hands leadership
+/// over.
 const SLOW_WRITE_MAX: Duration = Duration::from_secs(2);
 
 const NAMES: [&str; 3] = ["s1", "s2", "s3"];
@@ -30,25 +32,39 @@ fn joined(mut servers: Vec<Member>) -> Vec<Member> {
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
     servers.iter().for_each(wait_for_leader);
-    wait::until_true("one of the servers to lead", LONG, || servers.iter().any(leads));
+    wait::until_true("one of the servers to lead", LONG, || {
+        servers.iter().any(leads)
+    });
     let at = servers.iter().position(leads).expect("one leads");
     servers.swap(0, at);
     servers
 }
 
 fn leads(member: &Member) -> bool {
-    member.get("/v1/agent/self").is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
+    member
+        .get("/v1/agent/self")
+        .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
 }
 
 fn stale(member: &Member, path: &str) -> Reply {
-    member.http.request("GET", path, b"").expect("the server responds")
+    member
+        .http
+        .request("GET", path, b"")
+        .expect("the server responds")
 }
 
-/// Whether a leader is known and the milliseconds since the last contact with it, as a stale read states them.
+/// Whether a leader is known and the milliseconds since the last contact with it, as a stale read
+/// states them.
 fn contact(member: &Member) -> (bool, u64) {
     let reply = stale(member, "/v1/catalog/nodes?stale");
     let known = reply.header("X-Consul-KnownLeader") == Some("true");
-    (known, reply.header("X-Consul-LastContact").and_then(|text| text.parse().ok()).expect("a number"))
+    (
+        known,
+        reply
+            .header("X-Consul-LastContact")
+            .and_then(|text| text.parse().ok())
+            .expect("a number"),
+    )
 }
 
 #[test]
@@ -62,8 +78,8 @@ fn writes_go_on_at_the_other_servers_when_the_leader_hangs() {
     follows_with_every_write(&servers);
 }
 
-/// Writes at the servers other than the first. Each write is sent once: those that the old leader was asked for are neither
-/// lost nor repeated. The interruption is the time of the slowest one.
+/// Writes at the servers other than the first. Each write is sent once: those that the old leader
+/// was asked for are neither lost nor repeated. The interruption is the time of the slowest one.
 fn write_at_the_others(servers: &[Member]) {
     let write = |http: Http, path: String| {
         let begun = Instant::now();
@@ -73,22 +89,42 @@ fn write_at_the_others(servers: &[Member]) {
     };
     let write_all = |server: &Member| {
         let (http, name) = (server.http, server.name.clone());
-        move || (0..20).map(|n| write(http, format!("/v1/kv/{name}/{n}?cas=0"))).max()
+        move || {
+            (0..20)
+                .map(|n| write(http, format!("/v1/kv/{name}/{n}?cas=0")))
+                .max()
+        }
     };
     let slowest = std::thread::scope(|scope| {
-        let writers: Vec<_> = servers[1..].iter().map(|server| scope.spawn(write_all(server))).collect();
-        writers.into_iter().filter_map(|writer| writer.join().expect("every write succeeds")).max()
+        let writers: Vec<_> = servers[1..]
+            .iter()
+            .map(|server| scope.spawn(write_all(server)))
+            .collect();
+        writers
+            .into_iter()
+            .filter_map(|writer| writer.join().expect("every write succeeds"))
+            .max()
     });
     let interrupted = slowest.unwrap_or_default();
-    println!("figure: writes were interrupted for {} ms", interrupted.as_millis());
-    assert!(interrupted < INTERRUPTION_MAX, "writes were interrupted for {interrupted:?}");
+    println!(
+        "figure: writes were interrupted for {} ms",
+        interrupted.as_millis()
+    );
+    assert!(
+        interrupted < INTERRUPTION_MAX,
+        "writes were interrupted for {interrupted:?}"
+    );
 }
 
 /// Waits until the old leader follows, and compares its keys.
 fn follows_with_every_write(servers: &[Member]) {
-    wait::until_true("the old leader to follow", LONG, || !leads(&servers[0]) && contact(&servers[0]).0);
+    wait::until_true("the old leader to follow", LONG, || {
+        !leads(&servers[0]) && contact(&servers[0]).0
+    });
     for server in &servers[1..] {
-        let keys = servers[0].get(&format!("/v1/kv/{}/?keys", server.name)).expect("keys");
+        let keys = servers[0]
+            .get(&format!("/v1/kv/{}/?keys", server.name))
+            .expect("keys");
         assert_eq!(keys.as_array().map(Vec::len), Some(20), "{keys}");
     }
 }
@@ -98,10 +134,16 @@ fn follows_with_every_write(servers: &[Member]) {
 fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let disks = NAMES.map(|name| Disk::make(&dir.path().join(name)));
-    let started = NAMES
-        .into_iter()
-        .zip(&disks)
-        .map(|(name, disk)| Member::at("127.0.0.1", disk.inside(&binaries::control()), name, dir.path(), &FLAGS, "{}"));
+    let started = NAMES.into_iter().zip(&disks).map(|(name, disk)| {
+        Member::at(
+            "127.0.0.1",
+            disk.inside(&binaries::control()),
+            name,
+            dir.path(),
+            &FLAGS,
+            "{}",
+        )
+    });
     let servers = joined(started.collect());
     servers[1].put("/v1/kv/counter", b"0");
     let (process, folder) = (servers[0].process.pid(), dir.path().join(&servers[0].name));
@@ -114,11 +156,19 @@ fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
         begun.elapsed()
     });
     times.sort();
-    println!("figure: a write took {} ms with a slow disk of the leader", times[2].as_millis());
-    assert!(times[2] < SLOW_WRITE_MAX, "writes waited for the disk of the leader: {times:?}");
+    println!(
+        "figure: a write took {} ms with a slow disk of the leader",
+        times[2].as_millis()
+    );
+    assert!(
+        times[2] < SLOW_WRITE_MAX,
+        "writes waited for the disk of the leader: {times:?}"
+    );
     let hanging = disk::hang(process, &folder);
     write_at_the_others(&servers);
-    wait::until_true("another server to lead", LONG, || servers[1..].iter().any(leads));
+    wait::until_true("another server to lead", LONG, || {
+        servers[1..].iter().any(leads)
+    });
     let log = servers[0].process.stderr();
     assert!(log.contains("log cannot be written"), "{log}");
     drop(hanging);
@@ -129,7 +179,9 @@ fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
 fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let servers = servers(dir.path());
-    wait::until("the settings of autopilot", LONG, || servers[0].get("/v1/operator/autopilot/configuration"));
+    wait::until("the settings of autopilot", LONG, || {
+        servers[0].get("/v1/operator/autopilot/configuration")
+    });
     assert_eq!(contact(&servers[0]), (true, 0));
     for server in &servers[1..] {
         server.process.signal(Signal::STOP);
@@ -138,16 +190,26 @@ fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
         let (known, silence) = contact(&servers[0]);
         !known && silence > 500 && !leads(&servers[0])
     });
-    assert_eq!(text(&servers[0].get("/v1/status/leader").expect("a response")), "");
+    assert_eq!(
+        text(&servers[0].get("/v1/status/leader").expect("a response")),
+        ""
+    );
     let begun = Instant::now();
     let refused = servers[0].http.put("/v1/kv/key", b"x");
-    assert_eq!((refused.status, refused.text().as_str()), (500, "No cluster leader"));
+    assert_eq!(
+        (refused.status, refused.text().as_str()),
+        (500, "No cluster leader")
+    );
     // Reads that may be old, but not this old. Each waits for a leader, so they run together.
     let http = servers[0].http;
     std::thread::scope(|scope| {
         for (method, path, body) in [
             ("GET", "catalog/nodes?", ""),
-            ("GET", "connect/intentions/check?source=a&destination=b&", ""),
+            (
+                "GET",
+                "connect/intentions/check?source=a&destination=b&",
+                "",
+            ),
             ("GET", "decisions?", ""),
             ("GET", "history/kv/key?", ""),
             ("GET", "operator/autopilot/configuration?", ""),
@@ -157,15 +219,31 @@ fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
             ("PUT", "txn?", r#"[{"KV": {"Verb": "get-tree"}}]"#),
         ] {
             scope.spawn(move || {
-                let read =
-                    |age: &str| http.request(method, &format!("/v1/{path}stale&max_stale={age}"), body.as_bytes());
+                let read = |age: &str| {
+                    http.request(
+                        method,
+                        &format!("/v1/{path}stale&max_stale={age}"),
+                        body.as_bytes(),
+                    )
+                };
                 assert!(matches!(read("1h").unwrap().status, 200 | 404), "{path}");
                 assert_eq!(read("1ms").unwrap().text(), "No cluster leader", "{path}");
             });
         }
     });
-    assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", begun.elapsed());
-    assert!(servers[0].process.stderr().contains("lost contact with a quorum"), "{}", servers[0].process.stderr());
+    assert!(
+        begun.elapsed() < Duration::from_secs(60),
+        "{:?}",
+        begun.elapsed()
+    );
+    assert!(
+        servers[0]
+            .process
+            .stderr()
+            .contains("lost contact with a quorum"),
+        "{}",
+        servers[0].process.stderr()
+    );
     for server in &servers[1..] {
         server.process.signal(Signal::CONT);
     }
@@ -194,6 +272,10 @@ fn the_log_names_the_leader_and_says_what_a_server_waits_for() {
     let alone = Member::start("alone", dir.path(), &FLAGS);
     let servers = servers(dir.path());
     let leader = format!("leader=\"{}\"", servers[0].name);
-    wait::until_true("the name of the leader", LONG, || servers[1].process.stderr().contains(&leader));
-    wait::until_true("what is missing", LONG, || alone.process.stderr().contains("waiting for more servers"));
+    wait::until_true("the name of the leader", LONG, || {
+        servers[1].process.stderr().contains(&leader)
+    });
+    wait::until_true("what is missing", LONG, || {
+        alone.process.stderr().contains("waiting for more servers")
+    });
 }

@@ -19,7 +19,14 @@ pub(crate) fn cluster(programs: [&Path; 3], dir: &Path) -> Vec<Member> {
         .zip(programs)
         .map(|(name, program)| {
             let flags = ["-server", "-bootstrap-expect", "3"];
-            Member::at("127.0.0.1", Command::new(program), name, dir, &flags, &settings)
+            Member::at(
+                "127.0.0.1",
+                Command::new(program),
+                name,
+                dir,
+                &flags,
+                &settings,
+            )
         })
         .collect();
     servers[1].join(&servers[0]);
@@ -33,19 +40,32 @@ pub(crate) fn cluster(programs: [&Path; 3], dir: &Path) -> Vec<Member> {
 }
 
 pub(crate) fn ask(server: &Member, method: &str, path: &str, body: &[u8]) -> Reply {
-    server.http.request_as(Some(MANAGEMENT), method, path, body).expect("the server answers")
+    server
+        .http
+        .request_as(Some(MANAGEMENT), method, path, body)
+        .expect("the server answers")
 }
 
-/// Creates a token at a server. Returns its accessor, its secret, and the secret as others see it there.
+/// Creates a token at a server. Returns its accessor, its secret, and the secret as others see it
+/// there.
 pub(crate) fn new_token(server: &Member) -> (String, Value, Value) {
     // A busy machine may change the leader soon after the start.
     let created = wait::until("a token to be created", LONG, || {
         let reply = ask(server, "PUT", "/v1/acl/token", br#"{"Description": "app"}"#);
         (reply.status == 200).then(|| reply.json())
     });
-    let accessor = created["AccessorID"].as_str().expect("an accessor").to_owned();
-    let read = ask(server, "GET", &format!("/v1/acl/token/{accessor}"), b"").ok().json();
-    (accessor, created["SecretID"].clone(), read["SecretID"].clone())
+    let accessor = created["AccessorID"]
+        .as_str()
+        .expect("an accessor")
+        .to_owned();
+    let read = ask(server, "GET", &format!("/v1/acl/token/{accessor}"), b"")
+        .ok()
+        .json();
+    (
+        accessor,
+        created["SecretID"].clone(),
+        read["SecretID"].clone(),
+    )
 }
 
 #[test]

@@ -43,6 +43,9 @@ fn an_overwritten_key_and_a_deleted_tree_name_their_author_and_are_restored() {
 #[ignore = "needs Chromium: cargo verify"]
 fn pages_offer_a_sign_in_and_a_new_token_shows_its_secret() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let node = Node::guarded(folder.path(), json!({"default_policy": "deny", "hide_secrets": true}));
+    let node = Node::guarded(
+        folder.path(),
+        json!({"default_policy": "deny", "hide_secrets": true}),
+    );
     run("sign-in.mjs", node, &[MANAGEMENT]);
 }

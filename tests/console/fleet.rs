@@ -1,7 +1,7 @@
 //! The console at three servers and a client agent, with traffic through sidecars.
 //!
-//! The long tests try every action by mouse and by keyboard among 3,000 instances, and measure a tab that stays
-//! open for five minutes, or for the time in `CALLBOARD_CONSOLE`.
+//! The long tests try every action by mouse and by keyboard among 3,000 instances, and measure a
+//! tab that stays open for five minutes, or for the time in `CALLBOARD_CONSOLE`.
 
 use std::process::Command;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use crate::harness::{command, converse};
 
-/// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE` and `sidecar FLAGS`, and gets a line of JSON
-/// for each.
+/// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE` and `sidecar
+/// FLAGS`, and gets a line of JSON for each.
 fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
     run_at(["n1", "n2", "n3", "agent"], script, acl, variables);
 }
@@ -29,32 +29,46 @@ fn run_at<const N: usize>(names: [&str; N], script: &str, acl: &Value, variables
         "ports": {"serf_wan": -1},
     });
     let mut members = names.map(|name| {
-        let flags: &[&str] = if name == "agent" { &[] } else { &["-server", "-bootstrap-expect", &servers] };
+        let flags: &[&str] = if name == "agent" {
+            &[]
+        } else {
+            &["-server", "-bootstrap-expect", &servers]
+        };
         Member::configured(name, folder.path(), flags, &settings.to_string())
     });
-    members[1..].iter().for_each(|member| member.join(&members[0]));
+    members[1..]
+        .iter()
+        .for_each(|member| member.join(&members[0]));
     members.iter().for_each(wait_for_leader);
     members[..N - 1].iter_mut().for_each(Member::keep_ports);
     let mut command = command(script, members[0].http.address);
     let mut sidecars = Vec::new();
-    converse(command.arg(MANAGEMENT).envs(variables.iter().copied()), |words| match words {
-        ["sidecar", flags @ ..] => {
-            sidecars.push(Process::start(
-                Command::new(binaries::sidecar()).args(flags).env("CALLBOARD_HTTP_TOKEN", MANAGEMENT),
-            ));
-            Some(sidecars.last()?.line(LONG))
-        }
-        [order @ ("address" | "kill" | "start"), name] => {
-            let member = members.iter_mut().find(|member| member.name == *name).expect("the node exists");
-            match *order {
-                "kill" => member.process.kill(),
-                "start" => member.restart(),
-                _ => {}
+    converse(
+        command.arg(MANAGEMENT).envs(variables.iter().copied()),
+        |words| match words {
+            ["sidecar", flags @ ..] => {
+                sidecars.push(Process::start(
+                    Command::new(binaries::sidecar())
+                        .args(flags)
+                        .env("CALLBOARD_HTTP_TOKEN", MANAGEMENT),
+                ));
+                Some(sidecars.last()?.line(LONG))
             }
-            Some(json!(format!("http://{}", member.http.address)).to_string())
-        }
-        _ => None,
-    });
+            [order @ ("address" | "kill" | "start"), name] => {
+                let member = members
+                    .iter_mut()
+                    .find(|member| member.name == *name)
+                    .expect("the node exists");
+                match *order {
+                    "kill" => member.process.kill(),
+                    "start" => member.restart(),
+                    _ => {}
+                }
+                Some(json!(format!("http://{}", member.http.address)).to_string())
+            }
+            _ => None,
+        },
+    );
 }
 
 /// Runs a script among 3,000 instances, by mouse and by keyboard.
@@ -124,21 +138,31 @@ fn long_servers() {
 fn long_access_control() {
     // The harness joins the members without a token, before there is a leader.
     let recovery = "9a1c6a52-7d0e-4b7b-8a55-3f2f6c1d0e44";
-    let tokens =
-        json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "agent_recovery": recovery, "default": recovery});
-    run_in_fleet("access.mjs", &json!({"enabled": true, "default_policy": "deny", "tokens": tokens}));
+    let tokens = json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "agent_recovery": recovery, "default": recovery});
+    run_in_fleet(
+        "access.mjs",
+        &json!({"enabled": true, "default_policy": "deny", "tokens": tokens}),
+    );
 }
 
 #[test]
 #[ignore = "takes minutes: cargo verify long console"]
 fn long_every_page_at_three_widths() {
-    run("widths.mjs", &json!({}), &[("CALLBOARD_CONSOLE_INPUT", "mouse")]);
+    run(
+        "widths.mjs",
+        &json!({}),
+        &[("CALLBOARD_CONSOLE_INPUT", "mouse")],
+    );
 }
 
 #[test]
 #[ignore = "takes minutes: cargo verify long console"]
 fn long_figures() {
-    let length =
-        length::from_env("CALLBOARD_CONSOLE", Duration::from_secs(300)).unwrap_or_else(|error| panic!("{error}"));
-    run("figures.mjs", &json!({}), &[("CALLBOARD_CONSOLE_SECONDS", &length.as_secs().to_string())]);
+    let length = length::from_env("CALLBOARD_CONSOLE", Duration::from_secs(300))
+        .unwrap_or_else(|error| panic!("{error}"));
+    run(
+        "figures.mjs",
+        &json!({}),
+        &[("CALLBOARD_CONSOLE_SECONDS", &length.as_secs().to_string())],
+    );
 }

@@ -11,11 +11,12 @@ use callboard_tests::node::Node;
 use callboard_tests::process::Process;
 use callboard_tests::{needs, tools};
 
-/// How long a script may take between two requests to this harness; generous, because other builds may use the machine.
+/// How long a script may take between two requests to this harness; generous, because other builds
+/// may use the machine.
 const SCRIPT_MAX: Duration = Duration::from_secs(180);
 
-/// Runs a script of this directory with the address of a node; `arguments` follow it. The script can print `kill` and
-/// `start` to kill the node and to start it again in place.
+/// Runs a script of this directory with the address of a node; `arguments` follow it. The script
+/// can print `kill` and `start` to kill the node and to start it again in place.
 ///
 /// # Panics
 /// When the script fails, with its output.
@@ -36,13 +37,15 @@ pub(crate) fn run(script: &str, node: Node, arguments: &[&str]) {
 pub(crate) fn command(script: &str, node: SocketAddr) -> Command {
     needs::program("chromium");
     let mut command = Command::new(needs::program("node"));
-    command.arg(workspace().join("tests/console").join(script)).arg(format!("http://{node}"));
+    command
+        .arg(workspace().join("tests/console").join(script))
+        .arg(format!("http://{node}"));
     command.env("CALLBOARD_NPM_MODULES", tools::NPM.file("node_modules"));
     command
 }
 
-/// Runs a script. `answer` gets the words of each line that it prints, and may return a line for it. Lines that begin with
-/// `#` are figures, which are printed.
+/// Runs a script. `answer` gets the words of each line that it prints, and may return a line for
+/// it. Lines that begin with `#` are figures, which are printed.
 ///
 /// # Panics
 /// When the script fails, with its output.
@@ -60,7 +63,12 @@ pub(crate) fn converse(command: &mut Command, mut answer: impl FnMut(&[&str]) ->
         }
     }
     let status = process.wait(SCRIPT_MAX);
-    assert!(status.success(), "{command:?}:\n{}{}", process.stdout(), process.stderr());
+    assert!(
+        status.success(),
+        "{command:?}:\n{}{}",
+        process.stdout(),
+        process.stderr()
+    );
 }
 
 /// Checks the types that the console's sources declare in their comments.
@@ -72,17 +80,37 @@ fn the_declared_types_hold() {
     let compiler = modules.join("typescript/bin/tsc");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let project = folder.path().join("tsconfig.json");
-    std::fs::write(&project, settings(&modules).to_string()).expect("writing the settings succeeds");
-    let output = Command::new(program).arg(compiler).arg("-p").arg(project).output().expect("node starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    std::fs::write(&project, settings(&modules).to_string())
+        .expect("writing the settings succeeds");
+    let output = Command::new(program)
+        .arg(compiler)
+        .arg("-p")
+        .arg(project)
+        .output()
+        .expect("node starts");
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
 }
 
 #[test]
 #[ignore = "needs Node.js: cargo verify"]
 fn the_sources_are_formatted() {
     let mut command = Command::new(needs::program("node"));
-    command.arg(tools::NPM.file("node_modules").join("prettier/bin/prettier.cjs")).current_dir(workspace());
-    callboard_tests::process::succeed(command.args(["--check", "control/api/console/**/*.js", "!**/vendor/**"]));
+    command
+        .arg(
+            tools::NPM
+                .file("node_modules")
+                .join("prettier/bin/prettier.cjs"),
+        )
+        .current_dir(workspace());
+    callboard_tests::process::succeed(command.args([
+        "--check",
+        "control/api/console/**/*.js",
+        "!**/vendor/**",
+    ]));
 }
 
 /// The libraries have their types in their npm packages; the console has only their code.

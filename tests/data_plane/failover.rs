@@ -1,4 +1,5 @@
-//! The whole product at once: three servers, instances that the SDK registers, and calls through the SDK and a sidecar.
+//! The whole product at once: three servers, instances that the SDK registers, and calls through
+//! the SDK and a sidecar.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -18,38 +19,70 @@ fn calls_go_on_and_reach_a_new_instance_after_the_leader_is_killed() {
     let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let flags = ["-server", "-bootstrap-expect", "3"];
     let mut servers = ["s1", "s2", "s3"].map(|name| Member::start(name, directory.path(), &flags));
-    servers[1..].iter().for_each(|server| server.join(&servers[0]));
+    servers[1..]
+        .iter()
+        .for_each(|server| server.join(&servers[0]));
     wait_for_voters(&servers);
-    let leads =
-        |server: &Member| server.get("/v1/agent/self").is_some_and(|own| own["Stats"]["consul"]["leader"] == "true");
+    let leads = |server: &Member| {
+        server
+            .get("/v1/agent/self")
+            .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
+    };
     let leader = wait::until("a leader", LONG, || servers.iter().position(leads));
     servers.swap(0, leader);
-    let addresses = servers.each_ref().map(|server| server.http.address.to_string());
+    let addresses = servers
+        .each_ref()
+        .map(|server| server.http.address.to_string());
 
     let runtime = tokio::runtime::Runtime::new().expect("building the runtime succeeds");
     let _entered = runtime.enter();
-    let client = Client::builder().servers(addresses.clone()).build().expect("the settings are valid");
+    let client = Client::builder()
+        .servers(addresses.clone())
+        .build()
+        .expect("the settings are valid");
     let start_instance = |id: &'static str| {
         let backend = Backend::start(id);
-        let service = Service::new("web").id(id).address("127.0.0.1").port(backend.address.port());
-        (backend, runtime.block_on(client.register(service)).expect("registering succeeds"))
+        let service = Service::new("web")
+            .id(id)
+            .address("127.0.0.1")
+            .port(backend.address.port());
+        (
+            backend,
+            runtime
+                .block_on(client.register(service))
+                .expect("registering succeeds"),
+        )
     };
     let _first = start_instance("first");
     wait::until_true("every server to list the instance", LONG, || {
-        servers
-            .iter()
-            .all(|server| server.get("/v1/health/service/web?passing&stale").is_some_and(|rows| rows[0].is_object()))
+        servers.iter().all(|server| {
+            server
+                .get("/v1/health/service/web?passing&stale")
+                .is_some_and(|rows| rows[0].is_object())
+        })
     });
-    let web = client.http::<String>("web", Policy::default()).expect("the name is valid");
+    let web = client
+        .http::<String>("web", Policy::default())
+        .expect("the name is valid");
     let by_sdk = || {
         let response = runtime.block_on(web.get("/")).expect("no call fails");
-        runtime.block_on(response.into_body().text()).expect("the body is complete")
+        runtime
+            .block_on(response.into_body().text())
+            .expect("the body is complete")
     };
     let mut command = Command::new(binaries::sidecar());
-    let sidecar =
-        Process::start(command.args(["--upstream", "web=127.0.0.1:0"]).env("CALLBOARD_HTTP_ADDR", addresses.join(",")));
-    let ports: Value = serde_json::from_str(&sidecar.line(LONG)).expect("the sidecar prints its addresses");
-    let upstream = Http::new(text(&ports["upstreams"]["web"]).parse().expect("an address"));
+    let sidecar = Process::start(
+        command
+            .args(["--upstream", "web=127.0.0.1:0"])
+            .env("CALLBOARD_HTTP_ADDR", addresses.join(",")),
+    );
+    let ports: Value =
+        serde_json::from_str(&sidecar.line(LONG)).expect("the sidecar prints its addresses");
+    let upstream = Http::new(
+        text(&ports["upstreams"]["web"])
+            .parse()
+            .expect("an address"),
+    );
     let by_sidecar = || upstream.get("/").ok().text();
     assert_eq!([by_sdk(), by_sidecar()], ["first"; 2]);
 

@@ -1,4 +1,5 @@
-//! The application beside a sidecar: where it is checked, which signals it gets, and what its registration names.
+//! The application beside a sidecar: where it is checked, which signals it gets, and what its
+//! registration names.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -17,10 +18,14 @@ use crate::sidecar::{LIMIT, Sidecar};
 
 /// Starts a sidecar whose application does not listen on the port of its service.
 fn in_front_of(node: &Node, directory: &Path, application: &str, check: &str) -> Sidecar {
-    let (file, other) = (directory.join("sidecar.toml"), callboard_tests::port::free_port());
+    let (file, other) = (
+        directory.join("sidecar.toml"),
+        callboard_tests::port::free_port(),
+    );
     let settings = format!(
-        "service = {{ name = 'web', port = {other}, address = '127.0.0.1', check_interval = '100ms', {check} }}\n\
-         inbound = {{ listen = '127.0.0.1:0', application = '{application}' }}"
+        "service = {{ name = 'web', port = {other}, address = '127.0.0.1', check_interval = \
+         '100ms', {check} }}\ninbound = {{ listen = '127.0.0.1:0', application = '{application}' \
+         }}"
     );
     fs::write(&file, settings).expect("writing succeeds");
     Sidecar::start(node, &["--config", &file.to_string_lossy()])
@@ -28,7 +33,9 @@ fn in_front_of(node: &Node, directory: &Path, application: &str, check: &str) ->
 
 fn until_check(node: &Node, field: &str, part: &str) {
     wait::until_true(&format!("{part} in {field} of the check"), LIMIT, || {
-        node.http.get("/v1/health/checks/web").json()[0][field].as_str().is_some_and(|text| text.contains(part))
+        node.http.get("/v1/health/checks/web").json()[0][field]
+            .as_str()
+            .is_some_and(|text| text.contains(part))
     });
 }
 
@@ -37,12 +44,21 @@ fn an_application_on_a_unix_socket_is_checked_there() {
     for check in ["check_http = '/health'", "check_tcp = true"] {
         let (node, directory) = (Node::dev(), tempfile::tempdir().unwrap());
         let path = directory.path().join("web.sock");
-        let _sidecar = in_front_of(&node, directory.path(), &format!("unix:{}", path.display()), check);
+        let _sidecar = in_front_of(
+            &node,
+            directory.path(),
+            &format!("unix:{}", path.display()),
+            check,
+        );
         until_check(&node, "Output", "web.sock: no such file");
         let listener = UnixListener::bind(path).unwrap();
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
-                if BufReader::new(&stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                if BufReader::new(&stream)
+                    .lines()
+                    .map_while(Result::ok)
+                    .any(|line| line.is_empty())
+                {
                     // The check may have timed out.
                     let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
                 }
@@ -54,31 +70,64 @@ fn an_application_on_a_unix_socket_is_checked_there() {
 
 #[test]
 fn an_application_on_another_port_is_checked_there() {
-    let (node, directory, application) = (Node::dev(), tempfile::tempdir().unwrap(), Backend::start("web"));
+    let (node, directory, application) = (
+        Node::dev(),
+        tempfile::tempdir().unwrap(),
+        Backend::start("web"),
+    );
     let checks = "check_http = '/', check_tcp = true";
-    let _sidecar = in_front_of(&node, directory.path(), &application.address.to_string(), checks);
+    let _sidecar = in_front_of(
+        &node,
+        directory.path(),
+        &application.address.to_string(),
+        checks,
+    );
     until_check(&node, "Status", "passing");
 }
 
 #[test]
 fn the_registration_names_the_admin_port() {
     let node = Node::dev();
-    let sidecar = Sidecar::start(&node, &["--service", "web", "--port", "1", "--address", "127.0.0.1"]);
+    let sidecar = Sidecar::start(
+        &node,
+        &["--service", "web", "--port", "1", "--address", "127.0.0.1"],
+    );
     let admin = sidecar.address(&sidecar.said["admin"]).address;
-    let row = wait::until("the instance", LIMIT, || node.http.get("/v1/catalog/service/web").json().get(0).cloned());
-    assert_eq!(row["ServiceMeta"]["callboard-admin-port"], admin.port().to_string());
+    let row = wait::until("the instance", LIMIT, || {
+        node.http
+            .get("/v1/catalog/service/web")
+            .json()
+            .get(0)
+            .cloned()
+    });
+    assert_eq!(
+        row["ServiceMeta"]["callboard-admin-port"],
+        admin.port().to_string()
+    );
     assert_eq!(row["ServiceMeta"]["callboard-admin-host"], "127.0.0.1");
 }
 
 /// Runs a shell script as the application, with an access log. It ends with the sidecar.
 fn run(node: &Node, directory: &Path, flags: &[&str], traps: &str) -> Process {
-    let settings = "outbound = '127.0.0.1:0'\naccess_log = { requests = 'all', file = 'access.log' }";
+    let settings =
+        "outbound = '127.0.0.1:0'\naccess_log = { requests = 'all', file = 'access.log' }";
     fs::write(directory.join("sidecar.toml"), settings).expect("writing succeeds");
     let mut command = Command::new(binaries::sidecar());
-    command.current_dir(directory).args(["run", "--config", "sidecar.toml", "--settle", "100ms", "--control"]);
-    command.arg(format!("http://{}", node.http.address)).args(flags).args(["--", "sh", "-c"]);
-    let sidecar =
-        Process::start(command.arg(format!("{traps}; echo running; while kill -0 $PPID; do sleep 0.05; done")));
+    command.current_dir(directory).args([
+        "run",
+        "--config",
+        "sidecar.toml",
+        "--settle",
+        "100ms",
+        "--control",
+    ]);
+    command
+        .arg(format!("http://{}", node.http.address))
+        .args(flags)
+        .args(["--", "sh", "-c"]);
+    let sidecar = Process::start(command.arg(format!(
+        "{traps}; echo running; while kill -0 $PPID; do sleep 0.05; done"
+    )));
     wait::until_true("the start", LIMIT, || {
         sidecar.stdout().contains("running") && sidecar.stderr().contains("sidecar started")
     });
@@ -94,18 +143,33 @@ fn the_signals_of_the_sidecar_do_not_end_the_application() {
     sidecar.signal(Signal::HUP);
     let addresses: serde_json::Value = serde_json::from_str(&sidecar.line(LIMIT)).unwrap();
     let outbound = Http::new(addresses["outbound"].as_str().unwrap().parse().unwrap());
-    wait::until_true("a line in a new log file", LIMIT, || outbound.get("/").status == 404 && log.exists());
+    wait::until_true("a line in a new log file", LIMIT, || {
+        outbound.get("/").status == 404 && log.exists()
+    });
     sidecar.signal(Signal::USR2);
     sidecar.terminate();
-    assert_eq!(sidecar.wait(LIMIT).code(), Some(3), "SIGTERM is the first signal that the application gets");
+    assert_eq!(
+        sidecar.wait(LIMIT).code(),
+        Some(3),
+        "SIGTERM is the first signal that the application gets"
+    );
 }
 
 #[test]
 fn signals_are_passed_on_by_request() {
     let (node, directory) = (Node::dev(), tempfile::tempdir().unwrap());
     let traps = "for name in HUP USR1 USR2; do trap \"echo $name\" $name; done";
-    let sidecar = run(&node, directory.path(), &["--forward-signal", "HUP,USR2"], traps);
-    for (signal, name) in [(Signal::HUP, "HUP"), (Signal::USR1, "USR1"), (Signal::USR2, "USR2")] {
+    let sidecar = run(
+        &node,
+        directory.path(),
+        &["--forward-signal", "HUP,USR2"],
+        traps,
+    );
+    for (signal, name) in [
+        (Signal::HUP, "HUP"),
+        (Signal::USR1, "USR1"),
+        (Signal::USR2, "USR2"),
+    ] {
         sidecar.signal(signal);
         wait::until_true(name, LIMIT, || sidecar.stdout().contains(name));
     }

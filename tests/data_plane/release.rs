@@ -1,4 +1,5 @@
-//! Releases under calls through a sidecar, by the command line at a client agent, with access control.
+//! Releases under calls through a sidecar, by the command line at a client agent, with access
+//! control.
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
 use std::process::Command;
@@ -31,14 +32,19 @@ struct Site {
 fn release(at: Http, token: &str, line: &str) -> Command {
     let mut command = Command::new(binaries::control());
     command.arg("release").args(line.split(' '));
-    command.env("CONSUL_HTTP_ADDR", at.address.to_string()).env("CONSUL_HTTP_TOKEN", token);
+    command
+        .env("CONSUL_HTTP_ADDR", at.address.to_string())
+        .env("CONSUL_HTTP_TOKEN", token);
     command
 }
 
 fn deploy(at: Http, id: &str, version: &str) -> Backend {
     let backend = Backend::start(version);
     let service = json!({"Service": "web", "ID": id, "Port": backend.address.port(), "Meta": {"version": version}});
-    at.put_json("/v1/catalog/register", &json!({"Node": id, "Address": "127.0.0.1", "Service": service}));
+    at.put_json(
+        "/v1/catalog/register",
+        &json!({"Node": id, "Address": "127.0.0.1", "Service": service}),
+    );
     backend
 }
 
@@ -53,9 +59,16 @@ fn sidecar(at: Http, token: &str) -> (Process, Http) {
         "--admin",
         "127.0.0.1:0",
     ]);
-    let process = Process::start(command.env("CALLBOARD_CALLER", "shop").env("CONSUL_HTTP_TOKEN", token));
+    let process = Process::start(
+        command
+            .env("CALLBOARD_CALLER", "shop")
+            .env("CONSUL_HTTP_TOKEN", token),
+    );
     let ports: Value = serde_json::from_str(&process.line(LIMIT)).unwrap();
-    (process, Http::new(text(&ports["upstreams"]["web"]).parse().unwrap()))
+    (
+        process,
+        Http::new(text(&ports["upstreams"]["web"]).parse().unwrap()),
+    )
 }
 
 fn until_all_reach(upstream: Http, version: &str) {
@@ -69,10 +82,13 @@ fn under_calls(upstream: Http, work: impl FnOnce()) -> usize {
     until_all_reach(upstream, "1");
     let (running, ended) = mpsc::channel::<()>();
     let turns = std::iter::from_fn(move || {
-        (ended.recv_timeout(Duration::from_millis(10)) == Err(RecvTimeoutError::Timeout)).then_some(())
+        (ended.recv_timeout(Duration::from_millis(10)) == Err(RecvTimeoutError::Timeout))
+            .then_some(())
     });
     let caller = std::thread::spawn(move || {
-        turns.filter(|()| upstream.request("POST", "/", b"").unwrap().status != 200).count()
+        turns
+            .filter(|()| upstream.request("POST", "/", b"").unwrap().status != 200)
+            .count()
     });
     work();
     drop(running);
@@ -90,20 +106,41 @@ impl Site {
             member.http = member.http.with_token(RECOVERY);
             member
         };
-        let server = |number| start(&format!("s{number}"), &["-server", "-bootstrap-expect", &size.to_string()]);
+        let server = |number| {
+            start(
+                &format!("s{number}"),
+                &["-server", "-bootstrap-expect", &size.to_string()],
+            )
+        };
         let mut servers: Vec<Member> = (0..size).map(server).chain([start("agent", &[])]).collect();
-        servers[1..].iter().for_each(|member| member.join(&servers[0]));
-        servers.iter_mut().for_each(|member| member.http = member.http.with_token(MANAGEMENT));
+        servers[1..]
+            .iter()
+            .for_each(|member| member.join(&servers[0]));
+        servers
+            .iter_mut()
+            .for_each(|member| member.http = member.http.with_token(MANAGEMENT));
         let agent = servers.pop().unwrap();
         wait_for_voters(&servers);
         wait_for_leader(&agent);
-        agent
-            .http
-            .put_json("/v1/acl/policy", &json!({"Name": "deploy", "Rules": r#"service "web" { policy = "write" }"#}));
-        let token = |rights: Value| text(&agent.http.put_json("/v1/acl/token", &rights).json()["SecretID"]);
+        agent.http.put_json(
+            "/v1/acl/policy",
+            &json!({"Name": "deploy", "Rules": r#"service "web" { policy = "write" }"#}),
+        );
+        let token =
+            |rights: Value| text(&agent.http.put_json("/v1/acl/token", &rights).json()["SecretID"]);
         let deployer = token(json!({"Policies": [{"Name": "deploy"}]}));
-        let (_sidecar, upstream) = sidecar(agent.http, &token(json!({"ServiceIdentities": [{"ServiceName": "shop"}]})));
-        Self { servers, agent, deployer, upstream, _sidecar, folder }
+        let (_sidecar, upstream) = sidecar(
+            agent.http,
+            &token(json!({"ServiceIdentities": [{"ServiceName": "shop"}]})),
+        );
+        Self {
+            servers,
+            agent,
+            deployer,
+            upstream,
+            _sidecar,
+            folder,
+        }
     }
 
     fn release(&self, line: &str) -> Command {
@@ -113,7 +150,9 @@ impl Site {
     /// Starts a release that stays at its first step.
     fn begin(&self) -> Process {
         let command = Process::start(&mut self.release(&format!("{START} -step-time 1h")));
-        wait::until_true("the first step", LIMIT, || command.line(LIMIT).contains("running at 20 %"));
+        wait::until_true("the first step", LIMIT, || {
+            command.line(LIMIT).contains("running at 20 %")
+        });
         command
     }
 }
@@ -137,24 +176,38 @@ fn a_good_release_is_promoted_without_a_failed_call_and_leaves_no_rule() {
     let _new = deploy(http, "new", "2");
     let start = || Process::start(&mut site.release(&format!("{START} -step-time 1s")));
     let failed = under_calls(site.upstream, || {
-        assert_ends(&mut start(), 0, "web version 2 is promoted: passed 50 % (new: 0 of");
+        assert_ends(
+            &mut start(),
+            0,
+            "web version 2 is promoted: passed 50 % (new: 0 of",
+        );
         until_all_reach(site.upstream, "2");
         succeed(&mut site.release("abort web"));
         until_all_reach(site.upstream, "1");
         succeed(&mut site.release("promote web"));
         until_all_reach(site.upstream, "2");
         http.put_json("/v1/catalog/deregister", &json!({"Node": "old"}));
-        let is_empty = |kind: &&str| http.get(&format!("/v1/config/service-{kind}")).json() == json!([]);
-        wait::until_true("the rules to go", LIMIT, || ["resolver", "splitter", "defaults"].iter().all(is_empty));
+        let is_empty =
+            |kind: &&str| http.get(&format!("/v1/config/service-{kind}")).json() == json!([]);
+        wait::until_true("the rules to go", LIMIT, || {
+            ["resolver", "splitter", "defaults"].iter().all(is_empty)
+        });
         assert_ends(&mut start(), 0, "is promoted");
     });
     assert_eq!(failed, 0);
     assert!(succeed(&mut site.release("status web")).contains(" ms; old: 0 of"));
     let audit = std::fs::read_to_string(site.folder.path().join("s0.audit")).unwrap();
-    for line in [r#""target":"web","parameters":["abort"]"#, r#""target":"web","operations":["running 50 %"]"#] {
+    for line in [
+        r#""target":"web","parameters":["abort"]"#,
+        r#""target":"web","operations":["running 50 %"]"#,
+    ] {
         assert!(audit.contains(line), "{audit}");
     }
-    assert_ends(&mut Process::start(&mut site.release("start db -version 2")), 4, "");
+    assert_ends(
+        &mut Process::start(&mut site.release("start db -version 2")),
+        4,
+        "",
+    );
 }
 
 #[test]
@@ -167,16 +220,24 @@ fn a_bad_release_is_aborted_although_the_leader_is_killed() {
     under_calls(site.upstream, || {
         let mut command = site.begin();
         let leads = |server: &Member| {
-            server.get("/v1/agent/self").is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
+            server
+                .get("/v1/agent/self")
+                .is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
         };
         let leader = wait::until("a leader", LIMIT, || site.servers.iter().position(leads));
         site.servers[leader].process.kill();
         new.set_status(500);
-        assert_ends(&mut command, 8, "is aborted: at 20 %, the new version fails more often");
+        assert_ends(
+            &mut command,
+            8,
+            "is aborted: at 20 %, the new version fails more often",
+        );
     });
     let _later = deploy(http, "later", "2");
     let _marker = deploy(http, "marker", "1.1");
-    wait::until_true("the sidecar to know the later instances", LIMIT, || site.upstream.get("/").text() == "1.1");
+    wait::until_true("the sidecar to know the later instances", LIMIT, || {
+        site.upstream.get("/").text() == "1.1"
+    });
     wait::until_true("no call to version 2", LIMIT, || {
         (0..100).all(|_| site.upstream.get("/").text().starts_with('1'))
     });
@@ -193,26 +254,51 @@ fn a_rule_that_is_edited_meanwhile_is_not_overwritten() {
     splitter["Splits"][0]["Weight"] = 67.into();
     splitter["Splits"][1]["Weight"] = 33.into();
     http.put_json("/v1/config", &splitter);
-    assert_ends(&mut command, 8, "another writer changed the service-splitter");
+    assert_ends(
+        &mut command,
+        8,
+        "another writer changed the service-splitter",
+    );
     assert_eq!(read()["Splits"][1]["Weight"].as_f64(), Some(33.0));
 }
 
 #[test]
 fn the_primary_decides_and_a_datacenter_without_the_new_version_keeps_its_calls() {
     let folder = tempfile::tempdir().unwrap();
-    let servers =
-        ["dc1", "dc2"].map(|name| WanServer::alone(name, folder.path(), &json!({"primary_datacenter": "dc1"})));
+    let servers = ["dc1", "dc2"]
+        .map(|name| WanServer::alone(name, folder.path(), &json!({"primary_datacenter": "dc1"})));
     servers[1].link(&servers[0]);
     let [primary, secondary] = servers.each_ref().map(|server| server.member.http);
-    primary.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
-    wait::until_true("replication", LIMIT, || secondary.get("/v1/config/service-defaults/web").status == 200);
-    let _instances = [deploy(primary, "old", "1"), deploy(primary, "new", "2"), deploy(secondary, "far", "1")];
+    primary.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
+    );
+    wait::until_true("replication", LIMIT, || {
+        secondary.get("/v1/config/service-defaults/web").status == 200
+    });
+    let _instances = [
+        deploy(primary, "old", "1"),
+        deploy(primary, "new", "2"),
+        deploy(secondary, "far", "1"),
+    ];
     let (_sidecar, upstream) = sidecar(secondary, "");
     let failed = under_calls(upstream, || {
-        assert_ends(&mut Process::start(&mut release(secondary, "", &format!("{START} -timeout 2s"))), 7, "is running");
-        assert!(succeed(&mut release(secondary, "", "status web")).contains("only calls within dc1 decide"));
+        assert_ends(
+            &mut Process::start(&mut release(secondary, "", &format!("{START} -timeout 2s"))),
+            7,
+            "is running",
+        );
+        assert!(
+            succeed(&mut release(secondary, "", "status web"))
+                .contains("only calls within dc1 decide")
+        );
         succeed(&mut release(secondary, "", "promote web"));
-        let is_promoted = || secondary.get("/v1/config/service-resolver/web").text().contains("promoted");
+        let is_promoted = || {
+            secondary
+                .get("/v1/config/service-resolver/web")
+                .text()
+                .contains("promoted")
+        };
         wait::until_true("the promotion to arrive", LIMIT, is_promoted);
         until_all_reach(upstream, "1");
     });

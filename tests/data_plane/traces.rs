@@ -27,18 +27,25 @@ async fn collect(listener: TcpListener, spans: mpsc::Sender<(String, Value)>) {
             let spans = spans.clone();
             async move {
                 assert_eq!(request.uri().path(), "/v1/traces");
-                let batch: Value = serde_json::from_slice(&request.collect().await?.to_bytes()).unwrap();
+                let batch: Value =
+                    serde_json::from_slice(&request.collect().await?.to_bytes()).unwrap();
                 for resource in items(&batch["resourceSpans"]) {
-                    let name = items(&resource["resource"]["attributes"]).find(|pair| pair["key"] == "service.name");
+                    let name = items(&resource["resource"]["attributes"])
+                        .find(|pair| pair["key"] == "service.name");
                     let name = name.unwrap()["value"]["stringValue"].as_str().unwrap();
-                    for span in items(&resource["scopeSpans"]).flat_map(|scope| items(&scope["spans"])) {
+                    for span in
+                        items(&resource["scopeSpans"]).flat_map(|scope| items(&scope["spans"]))
+                    {
                         spans.send((name.to_owned(), span.clone())).unwrap();
                     }
                 }
                 Ok::<_, hyper::Error>(Response::new("{}".to_owned()))
             }
         });
-        tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        tokio::spawn(
+            hyper::server::conn::http1::Builder::new()
+                .serve_connection(TokioIo::new(stream), service),
+        );
     }
 }
 
@@ -55,11 +62,28 @@ fn spans_of_two_services_form_one_trace() {
     runtime.spawn(collect(listener, sender));
     let start = |service: &str, filter: &str| {
         let mut command = Command::new(binaries::example("traced"));
-        command.arg(service).env("CALLBOARD_HTTP_ADDR", node.http.address.to_string()).env("RUST_LOG", filter);
-        Process::start(command.env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &collector).env("NO_PROXY", "127.0.0.1"))
+        command
+            .arg(service)
+            .env("CALLBOARD_HTTP_ADDR", node.http.address.to_string())
+            .env("RUST_LOG", filter);
+        Process::start(
+            command
+                .env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &collector)
+                .env("NO_PROXY", "127.0.0.1"),
+        )
     };
     let mut stock = start("stock", "info");
-    let is_registered = || items(&node.http.get("/v1/health/service/stock?passing").ok().json()).count() == 1;
+    let is_registered = || {
+        items(
+            &node
+                .http
+                .get("/v1/health/service/stock?passing")
+                .ok()
+                .json(),
+        )
+        .count()
+            == 1
+    };
     wait::until_true("the service to be registered", LIMIT, is_registered);
     // The second caller leaves out the spans of the SDK.
     for filter in ["info", "traced=info"] {
@@ -71,13 +95,27 @@ fn spans_of_two_services_form_one_trace() {
 
     let spans: Vec<_> = received.try_iter().collect();
     let child = |(_, parent): &&(String, Value)| {
-        spans.iter().find(|(_, span)| span["traceId"] == parent["traceId"] && span["parentSpanId"] == parent["spanId"])
+        spans.iter().find(|(_, span)| {
+            span["traceId"] == parent["traceId"] && span["parentSpanId"] == parent["spanId"]
+        })
     };
-    let name = |(service, span): &(String, Value)| format!("{service}: {}", span["name"].as_str().unwrap());
-    let roots = spans.iter().filter(|(_, span)| span["parentSpanId"].as_str().is_none_or(str::is_empty));
-    let traces: Vec<Vec<_>> = roots.map(|root| std::iter::successors(Some(root), child).map(name).collect()).collect();
+    let name = |(service, span): &(String, Value)| {
+        format!("{service}: {}", span["name"].as_str().unwrap())
+    };
+    let roots = spans
+        .iter()
+        .filter(|(_, span)| span["parentSpanId"].as_str().is_none_or(str::is_empty));
+    let traces: Vec<Vec<_>> = roots
+        .map(|root| std::iter::successors(Some(root), child).map(name).collect())
+        .collect();
     let expected = [
-        vec!["shop: checkout", "shop: GET stock", "shop: attempt", "stock: GET", "stock: count_items"],
+        vec![
+            "shop: checkout",
+            "shop: GET stock",
+            "shop: attempt",
+            "stock: GET",
+            "stock: count_items",
+        ],
         vec!["shop: checkout", "stock: GET", "stock: count_items"],
     ];
     assert_eq!(traces, expected, "{spans:#?}");

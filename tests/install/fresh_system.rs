@@ -1,4 +1,5 @@
-//! The life of the packages on a fresh Debian from `debootstrap`: installation, start and stop as the units say, upgrade, removal.
+//! The life of the packages on a fresh Debian from `debootstrap`: installation, start and stop as
+//! the units say, upgrade, removal.
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
@@ -43,11 +44,18 @@ struct Unit {
 }
 
 impl System {
-    /// The mount of `/proc` ends with the command, because `ip netns exec` gives it mounts of its own.
+    /// The mount of `/proc` ends with the command, because `ip netns exec` gives it mounts of its
+    /// own.
     fn command(&self, user: &str) -> Command {
         let mut command = self.network.inside(Path::new("sh"));
-        command.args(["-c", r#"mount -t proc proc "$0/proc" && exec chroot "$@""#]).arg(&self.root);
-        command.args(["--userspec", user]).arg(&self.root).env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+        command
+            .args(["-c", r#"mount -t proc proc "$0/proc" && exec chroot "$@""#])
+            .arg(&self.root);
+        command
+            .args(["--userspec", user])
+            .arg(&self.root)
+            .env_clear()
+            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
         command
     }
 
@@ -58,23 +66,43 @@ impl System {
 
     /// Starts the `ExecStart` of a unit as its user, and waits until it is ready.
     fn start(&self, name: &str) -> Unit {
-        let unit = self.run(&format!("rm -f /run/{name}.notify; cat /lib/systemd/system/{name}.service"));
-        let setting = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-        let user = setting("User").or(setting("DynamicUser").and(Some(DYNAMIC_USER))).expect("the unit has a user");
+        let unit = self.run(&format!(
+            "rm -f /run/{name}.notify; cat /lib/systemd/system/{name}.service"
+        ));
+        let setting = |key: &str| {
+            unit.lines()
+                .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+        };
+        let user = setting("User")
+            .or(setting("DynamicUser").and(Some(DYNAMIC_USER)))
+            .expect("the unit has a user");
         if let Some(folders) = setting("StateDirectory") {
-            self.run(&format!("cd /var/lib; install -d -o {user} -g {user} -m 700 {folders}"));
+            self.run(&format!(
+                "cd /var/lib; install -d -o {user} -g {user} -m 700 {folders}"
+            ));
         }
         if let Some(folder) = setting("CacheDirectory") {
-            self.run(&format!("install -d -m 700 /var/cache/{folder}; chown {user} /var/cache/{folder}"));
+            self.run(&format!(
+                "install -d -m 700 /var/cache/{folder}; chown {user} /var/cache/{folder}"
+            ));
         }
         let socket = self.root.join(format!("run/{name}.notify"));
         let messages = UnixDatagram::bind(&socket).expect("binding a socket succeeds");
-        messages.set_read_timeout(Some(LIMIT)).expect("setting a time limit succeeds");
-        fs::set_permissions(&socket, Permissions::from_mode(0o777)).expect("setting permissions succeeds");
+        messages
+            .set_read_timeout(Some(LIMIT))
+            .expect("setting a time limit succeeds");
+        fs::set_permissions(&socket, Permissions::from_mode(0o777))
+            .expect("setting permissions succeeds");
         let mut command = self.command(user);
-        command.args(setting("ExecStart").expect("the unit has a command").split(' '));
-        let unit =
-            Unit { process: Process::start(command.env("NOTIFY_SOCKET", format!("/run/{name}.notify"))), messages };
+        command.args(
+            setting("ExecStart")
+                .expect("the unit has a command")
+                .split(' '),
+        );
+        let unit = Unit {
+            process: Process::start(command.env("NOTIFY_SOCKET", format!("/run/{name}.notify"))),
+            messages,
+        };
         unit.until("READY=1");
         unit
     }
@@ -84,7 +112,10 @@ impl Unit {
     fn until(&self, text: &str) {
         let mut message = [0; 256];
         loop {
-            let length = self.messages.recv(&mut message).unwrap_or_else(|error| panic!("waiting for {text}: {error}"));
+            let length = self
+                .messages
+                .recv(&mut message)
+                .unwrap_or_else(|error| panic!("waiting for {text}: {error}"));
             if String::from_utf8_lossy(&message[..length]).contains(text) {
                 return;
             }
@@ -95,7 +126,11 @@ impl Unit {
         self.process.terminate();
         self.until("STOPPING=1");
         meanwhile();
-        assert!(self.process.wait(LIMIT).success(), "{}", self.process.stderr());
+        assert!(
+            self.process.wait(LIMIT).success(),
+            "{}",
+            self.process.stderr()
+        );
     }
 }
 
@@ -105,10 +140,24 @@ fn long_the_packages_install_upgrade_and_leave_nothing_behind() {
     let packages = binaries::packages();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let root = folder.path().join("root");
-    let arguments = ["--mount", "debootstrap", "--variant=minbase", "--include=systemd,procps", "bookworm"];
+    let arguments = [
+        "--mount",
+        "debootstrap",
+        "--variant=minbase",
+        "--include=systemd,procps",
+        "bookworm",
+    ];
     succeed(Command::new("unshare").args(arguments).arg(&root));
-    succeed(Command::new("sh").args(["-c", r#"cp "$0"/*.deb "$1/tmp""#]).arg(packages).arg(&root));
-    let system = System { root, network: Namespace::make("fresh") };
+    succeed(
+        Command::new("sh")
+            .args(["-c", r#"cp "$0"/*.deb "$1/tmp""#])
+            .arg(packages)
+            .arg(&root),
+    );
+    let system = System {
+        root,
+        network: Namespace::make("fresh"),
+    };
 
     // The first installation is that of the same packages with a lower version.
     system.run(
@@ -121,33 +170,55 @@ fn long_the_packages_install_upgrade_and_leave_nothing_behind() {
          done
          dpkg --install old/*.deb",
     );
-    assert_eq!(system.run("systemd-analyze verify callboard.service callboard-sidecar.service"), "");
+    assert_eq!(
+        system.run("systemd-analyze verify callboard.service callboard-sidecar.service"),
+        ""
+    );
     system.run("echo 'node_name = \"edited\"' >> /etc/callboard/control/callboard.hcl");
     let node = system.start("callboard");
-    system.run("callboard kv put greeting hello; callboard services register -name slow -port 8080");
+    system
+        .run("callboard kv put greeting hello; callboard services register -name slow -port 8080");
 
-    assert!(system.run("dpkg --install /tmp/*.deb").contains("~old)"), "dpkg names the version that it replaces");
-    assert_eq!(system.run("callboard kv get greeting"), "hello\n", "the node goes on during the upgrade");
+    assert!(
+        system.run("dpkg --install /tmp/*.deb").contains("~old)"),
+        "dpkg names the version that it replaces"
+    );
+    assert_eq!(
+        system.run("callboard kv get greeting"),
+        "hello\n",
+        "the node goes on during the upgrade"
+    );
     node.stop(|| {});
     let node = system.start("callboard");
-    assert_eq!(system.run("callboard kv get greeting; callboard nodes list -o name"), "hello\nedited\n");
+    assert_eq!(
+        system.run("callboard kv get greeting; callboard nodes list -o name"),
+        "hello\nedited\n"
+    );
     a_call_in_flight_survives_the_stop_of_the_sidecar(&system);
     node.stop(|| {});
 
-    system.run("dpkg --remove callboard callboard-sidecar; test ! -e /usr/bin/callboard; ls /var/lib/callboard/*");
+    system.run(
+        "dpkg --remove callboard callboard-sidecar; test ! -e /usr/bin/callboard; ls \
+         /var/lib/callboard/*",
+    );
     system.run("dpkg --purge callboard callboard-sidecar");
     assert_eq!(system.run("find /etc /usr /var -name '*callboard*'"), "");
 
     system.run("cd /tmp; dpkg --install callboard_*.deb; callboard init; sh cluster/s1/install.sh");
     let node = system.start("callboard");
     system.run("cd /tmp/cluster; . ./env.sh; sh finish.sh; callboard doctor");
-    assert!(system.run("! sh /tmp/cluster/s1/install.sh").contains("has the data of a cluster"));
+    assert!(
+        system
+            .run("! sh /tmp/cluster/s1/install.sh")
+            .contains("has the data of a cluster")
+    );
     node.stop(|| {});
 }
 
 fn a_call_in_flight_survives_the_stop_of_the_sidecar(system: &System) {
     let inside = |program: &str| system.network.inside(Path::new(program));
-    let (application, mut input) = Process::with_input(inside("python3").args(["-c", SLOW_APPLICATION]));
+    let (application, mut input) =
+        Process::with_input(inside("python3").args(["-c", SLOW_APPLICATION]));
     assert_eq!(application.line(LIMIT), "listening");
     let sidecar = system.start("callboard-sidecar");
     let mut call = Process::start(inside("curl").args([
@@ -160,8 +231,12 @@ fn a_call_in_flight_survives_the_stop_of_the_sidecar(system: &System) {
     ]));
     assert_eq!(application.line(LIMIT), "called");
     sidecar.stop(|| {
-        wait::until_true("a closed port", LIMIT, || !succeed(inside("ss").arg("-ltn")).contains(":9100"));
-        input.write_all(b"\n").expect("the application reads its input");
+        wait::until_true("a closed port", LIMIT, || {
+            !succeed(inside("ss").arg("-ltn")).contains(":9100")
+        });
+        input
+            .write_all(b"\n")
+            .expect("the application reads its input");
     });
     assert!(call.wait(LIMIT).success(), "{}", call.stderr());
     assert_eq!(call.stdout(), "done\n");

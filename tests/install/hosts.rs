@@ -1,5 +1,5 @@
-//! Hosts in a network that reaches nothing else. Each is a root shell with a network namespace, and with `/etc` and `/var`
-//! of its own (`host.sh`).
+//! Hosts in a network that reaches nothing else. Each is a root shell with a network namespace, and
+//! with `/etc` and `/var` of its own (`host.sh`).
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
@@ -28,7 +28,10 @@ pub(crate) struct Host {
 }
 
 fn configure(network: &Namespace, line: &str) {
-    let arguments: Vec<_> = ["-n", network.name()].into_iter().chain(line.split(' ')).collect();
+    let arguments: Vec<_> = ["-n", network.name()]
+        .into_iter()
+        .chain(line.split(' '))
+        .collect();
     ip(&arguments).expect("configuring the network succeeds");
 }
 
@@ -42,29 +45,58 @@ impl Switch {
     /// Adds a host with an address in 10.0.0.0/8.
     pub(crate) fn host(&self, name: &str, address: &str) -> Host {
         let network = Namespace::make(&format!("host-{name}"));
-        configure(&self.0, &format!("link add to-{name} type veth peer name eth0 netns {}", network.name()));
+        configure(
+            &self.0,
+            &format!(
+                "link add to-{name} type veth peer name eth0 netns {}",
+                network.name()
+            ),
+        );
         configure(&self.0, &format!("link set to-{name} master switch up"));
         configure(&network, &format!("addr add {address}/8 dev eth0"));
         configure(&network, "link set eth0 up");
         let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let mut command = network.inside(Path::new("unshare"));
-        command.args(["--mount", "bash", "-e"]).current_dir(&home).process_group(0);
-        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-        command.env("BINARIES", binaries::control().parent().expect("a binary is in a directory"));
+        command
+            .args(["--mount", "bash", "-e"])
+            .current_dir(&home)
+            .process_group(0);
+        command
+            .env_clear()
+            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.env(
+            "BINARIES",
+            binaries::control()
+                .parent()
+                .expect("a binary is in a directory"),
+        );
         let (process, mut input) = Process::with_input(&mut command);
         // If a mount fails, the shell ends before a command can change this machine.
-        writeln!(input, "{}\nset +e; trap 'failed=$?' ERR; echo ready", include_str!("host.sh"))
-            .expect("the shell runs");
+        writeln!(
+            input,
+            "{}\nset +e; trap 'failed=$?' ERR; echo ready",
+            include_str!("host.sh")
+        )
+        .expect("the shell runs");
         assert_eq!(process.line(LIMIT), "ready");
-        Host { shell: Session(process), input, home, _network: network }
+        Host {
+            shell: Session(process),
+            input,
+            home,
+            _network: network,
+        }
     }
 }
 
 impl Host {
-    /// Types commands into the shell, and returns what they print; as an error if one of them fails.
+    /// Types commands into the shell, and returns what they print; as an error if one of them
+    /// fails.
     pub(crate) fn run(&mut self, commands: &str) -> Result<String, String> {
-        writeln!(self.input, "failed=0; {{\n{commands}\n}} </dev/null 2>&1; echo; echo \"exit code $failed\"")
-            .expect("the shell runs");
+        writeln!(
+            self.input,
+            "failed=0; {{\n{commands}\n}} </dev/null 2>&1; echo; echo \"exit code $failed\""
+        )
+        .expect("the shell runs");
         let mut printed = String::new();
         loop {
             let line = self.shell.0.line(LIMIT);

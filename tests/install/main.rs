@@ -1,8 +1,9 @@
 //! Tests of what a new user does: install the crates or packages, and follow the manual.
 //!
-//! `quickstart` builds a project with the SDK. `packages`, `container` and `fresh_system` install what `cargo debian` builds.
-//! `pages` tries the blocks of every page with `shell`. The tutorials that need more have `first_steps`, `migration`,
-//! `kubernetes` and `secure_cluster`, which runs on a `site` of `hosts`, as the planned changes of `week` do.
+//! `quickstart` builds a project with the SDK. `packages`, `container` and `fresh_system` install
+//! what `cargo debian` builds. `pages` tries the blocks of every page with `shell`. The tutorials
+//! that need more have `first_steps`, `migration`, `kubernetes` and `secure_cluster`, which runs on
+//! a `site` of `hosts`, as the planned changes of `week` do.
 
 mod container;
 mod first_steps;

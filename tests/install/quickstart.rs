@@ -1,5 +1,6 @@
-//! New projects outside the repository, made from the page of the SDK's crate alone: its dependency lines and its program,
-//! beside a clone, with the repository as a git dependency, and with the packaged crates.
+//! New projects outside the repository, made from the page of the SDK's crate alone: its dependency
+//! lines and its program, beside a clone, with the repository as a git dependency, and with the
+//! packaged crates.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,14 +27,31 @@ fn cargo(folder: &Path) -> Command {
 fn packages(into: &Path) -> Vec<(&'static str, PathBuf)> {
     let built = workspace().join("target/quickstart");
     let mut package = cargo(workspace());
-    package.args(["package", "--quiet", "--no-verify", "--allow-dirty", "--target-dir"]).arg(&built);
+    package
+        .args([
+            "package",
+            "--quiet",
+            "--no-verify",
+            "--allow-dirty",
+            "--target-dir",
+        ])
+        .arg(&built);
     succeed(package.args(PACKAGES.iter().flat_map(|name| ["--package", name])));
     let unpack = |name: &'static str| {
         let file = format!("{name}-{}", env!("CARGO_PKG_VERSION"));
         let archive = built.join("package").join(format!("{file}.crate"));
-        succeed(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(into));
+        succeed(
+            Command::new("tar")
+                .arg("-xzf")
+                .arg(archive)
+                .arg("-C")
+                .arg(into),
+        );
         for needed in ["README.md", "LICENSE-MIT", "LICENSE-APACHE"] {
-            assert!(into.join(&file).join(needed).is_file(), "{name} has no {needed}");
+            assert!(
+                into.join(&file).join(needed).is_file(),
+                "{name} has no {needed}"
+            );
         }
         (name, into.join(file))
     };
@@ -42,25 +60,40 @@ fn packages(into: &Path) -> Vec<(&'static str, PathBuf)> {
 
 /// Returns the first code block of a language.
 fn block<'a>(page: &'a str, language: &str) -> &'a str {
-    let (_, rest) = page.split_once(&format!("```{language}")).expect("the page has such a block");
+    let (_, rest) = page
+        .split_once(&format!("```{language}"))
+        .expect("the page has such a block");
     let (_, code) = rest.split_once('\n').expect("a block has lines");
     code.split_once("```").expect("a block ends").0
 }
 
-/// Builds a project from the page, and returns its program. `source` replaces [`PATH`], and `more` is added to the manifest.
+/// Builds a project from the page, and returns its program. `source` replaces [`PATH`], and `more`
+/// is added to the manifest.
 fn build(folder: &Path, name: &str, source: &str, more: &str) -> PathBuf {
-    let page = std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page");
-    let (before, after) = block(&page, "toml").split_once(PATH).expect("the page names the SDK by its path");
+    let page =
+        std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page");
+    let (before, after) = block(&page, "toml")
+        .split_once(PATH)
+        .expect("the page names the SDK by its path");
     let project = folder.join("project");
     std::fs::create_dir_all(project.join("src")).expect("creating a directory succeeds");
-    let package = format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n");
+    let package =
+        format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n");
     let manifest = format!("{package}\n{before}{source}{after}\n{more}");
     std::fs::write(project.join("Cargo.toml"), manifest).expect("writing succeeds");
     std::fs::write(project.join("src/main.rs"), block(&page, "rust")).expect("writing succeeds");
     // The projects share their dependencies.
     let built = workspace().join("target/quickstart/build");
     succeed(
-        cargo(&project).args(["build", "--quiet", "--config", "profile.dev.debug=false", "--target-dir"]).arg(&built),
+        cargo(&project)
+            .args([
+                "build",
+                "--quiet",
+                "--config",
+                "profile.dev.debug=false",
+                "--target-dir",
+            ])
+            .arg(&built),
     );
     built.join("debug").join(name)
 }
@@ -69,19 +102,28 @@ fn build(folder: &Path, name: &str, source: &str, more: &str) -> PathBuf {
 #[ignore = "downloads and compiles crates: cargo verify"]
 fn the_program_of_the_crate_page_runs_when_pasted() {
     let folder = tempfile::tempdir().expect("creating a directory succeeds");
-    std::os::unix::fs::symlink(workspace(), folder.path().join("callboard")).expect("creating a link succeeds");
+    std::os::unix::fs::symlink(workspace(), folder.path().join("callboard"))
+        .expect("creating a link succeeds");
     greets(&build(folder.path(), "from-path", PATH, ""));
 }
 
 #[test]
 #[ignore = "downloads and compiles crates: cargo verify long quickstart"]
 fn long_the_repository_is_a_git_dependency() {
-    let is_repository = Command::new("git").current_dir(workspace()).args(["rev-parse", "--verify", "HEAD"]).output();
+    let is_repository = Command::new("git")
+        .current_dir(workspace())
+        .args(["rev-parse", "--verify", "HEAD"])
+        .output();
     if !is_repository.is_ok_and(|output| output.status.success()) {
         callboard_tests::needs::unavailable("a git repository");
     }
     let folder = tempfile::tempdir().expect("creating a directory succeeds");
-    greets(&build(folder.path(), "from-git", &format!("git = \"file://{}\"", workspace().display()), ""));
+    greets(&build(
+        folder.path(),
+        "from-git",
+        &format!("git = \"file://{}\"", workspace().display()),
+        "",
+    ));
 }
 
 #[test]
@@ -92,7 +134,12 @@ fn long_the_packaged_crates_are_complete() {
     for (name, path) in packages(folder.path()) {
         patch.push_str(&format!("{name} = {{ path = {path:?} }}\n"));
     }
-    greets(&build(folder.path(), "from-packages", &format!("version = {:?}", env!("CARGO_PKG_VERSION")), &patch));
+    greets(&build(
+        folder.path(),
+        "from-packages",
+        &format!("version = {:?}", env!("CARGO_PKG_VERSION")),
+        &patch,
+    ));
 }
 
 /// Runs two instances of the page's program.
@@ -104,13 +151,21 @@ fn greets(program: &Path) {
     };
     let greetings = |process: &Process| (0..4).map(|_| process.line(LIMIT)).collect::<Vec<_>>();
     let mut first = start();
-    assert!(greetings(&first).iter().all(|line| line.ends_with(&first.pid().to_string())));
+    assert!(
+        greetings(&first)
+            .iter()
+            .all(|line| line.ends_with(&first.pid().to_string()))
+    );
     let mut second = start();
     let both = greetings(&second);
     let called: BTreeSet<String> = both.iter().cloned().collect();
     let expected = [&first, &second].map(|process| format!("hello from process {}", process.pid()));
     assert_eq!(called, expected.into(), "calls reach both instances");
-    assert_eq!(both.iter().filter(|line| **line == both[0]).count(), 2, "each gets half of the calls: {both:?}");
+    assert_eq!(
+        both.iter().filter(|line| **line == both[0]).count(),
+        2,
+        "each gets half of the calls: {both:?}"
+    );
     for process in [&mut first, &mut second] {
         process.terminate();
         assert!(process.wait(LIMIT).success(), "{}", process.stderr());

@@ -12,7 +12,9 @@ pub(crate) struct Session(pub(crate) Process);
 impl Session {
     /// Runs a script that ends at the first error. `bash` is a command that runs a shell.
     pub(crate) fn start(mut bash: Command, script: &str) -> Session {
-        Session(Process::start(bash.args(["-e", "-c", script]).process_group(0)))
+        Session(Process::start(
+            bash.args(["-e", "-c", script]).process_group(0),
+        ))
     }
 }
 
@@ -27,5 +29,8 @@ impl Drop for Session {
 
 /// The commands of a page: the blocks marked as `sh`.
 pub(crate) fn commands(page: &str) -> Vec<&str> {
-    page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect()
+    page.split("```sh\n")
+        .skip(1)
+        .filter_map(|rest| rest.split("```").next())
+        .collect()
 }

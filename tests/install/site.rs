@@ -1,5 +1,5 @@
-//! Hosts on which a page is followed: runs each block of commands on the hosts that its first line names, and compares the
-//! output with the page.
+//! Hosts on which a page is followed: runs each block of commands on the hosts that its first line
+//! names, and compares the output with the page.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -13,8 +13,15 @@ use crate::pages::run::shows;
 
 /// The reader's own computer.
 pub(crate) const OWN: &str = "own";
-/// Blocks that begin with these commands only read, so they are repeated until the state is reached.
-const READS: [&str; 5] = ["curl ", "dig ", "promtool ", "callboard doctor", "callboard operator "];
+/// Blocks that begin with these commands only read, so they are repeated until the state is
+/// reached.
+const READS: [&str; 5] = [
+    "curl ",
+    "dig ",
+    "promtool ",
+    "callboard doctor",
+    "callboard operator ",
+];
 
 pub(crate) struct Site {
     /// The directory that the reader copies to each host, and its address.
@@ -26,15 +33,27 @@ pub(crate) struct Site {
 impl Site {
     pub(crate) fn new(plan: &'static [(&str, &str)]) -> Site {
         let switch = Switch::make();
-        Site { plan, hosts: [(OWN.to_owned(), switch.host(OWN, "10.0.0.100"))].into(), switch }
+        Site {
+            plan,
+            hosts: [(OWN.to_owned(), switch.host(OWN, "10.0.0.100"))].into(),
+            switch,
+        }
     }
 
     pub(crate) fn host(&mut self, name: &str) -> &mut Host {
         if !self.hosts.contains_key(name) {
-            let (folder, address) =
-                self.plan.iter().find(|(it, _)| it.ends_with(&format!("/{name}"))).expect("a known host");
+            let (folder, address) = self
+                .plan
+                .iter()
+                .find(|(it, _)| it.ends_with(&format!("/{name}")))
+                .expect("a known host");
             let host = self.switch.host(name, address);
-            succeed(Command::new("cp").arg("-r").arg(self.hosts[OWN].home.path().join(folder)).arg(host.home.path()));
+            succeed(
+                Command::new("cp")
+                    .arg("-r")
+                    .arg(self.hosts[OWN].home.path().join(folder))
+                    .arg(host.home.path()),
+            );
             self.hosts.insert(name.to_owned(), host);
         }
         self.hosts.get_mut(name).expect("the host exists")
@@ -42,11 +61,16 @@ impl Site {
 
     #[track_caller]
     pub(crate) fn check(&mut self, name: &str, commands: &str, expected: &str) {
-        let (is_read, start) = (READS.iter().any(|read| commands.starts_with(read)), Instant::now());
+        let (is_read, start) = (
+            READS.iter().any(|read| commands.starts_with(read)),
+            Instant::now(),
+        );
         loop {
             match self.host(name).run(commands) {
                 Ok(printed) if shows(&printed, expected) => return,
-                _ if is_read && start.elapsed() < LIMIT => std::thread::sleep(Duration::from_millis(300)),
+                _ if is_read && start.elapsed() < LIMIT => {
+                    std::thread::sleep(Duration::from_millis(300))
+                }
                 Ok(printed) | Err(printed) => {
                     panic!("on {name}:\n{commands}\nprinted:\n{printed}\nexpected:\n{expected}")
                 }
@@ -63,13 +87,26 @@ impl Site {
     /// A block for several hosts is written for the first of them.
     pub(crate) fn follow(&mut self, page: &str) {
         let blocks = Page::parse("", page).blocks;
-        for (at, block) in blocks.iter().enumerate().filter(|(_, block)| block.language == "sh") {
-            let output = blocks.get(at + 1).filter(|next| next.is_adjacent && next.language == "text");
-            let (block, expected) = (block.text.as_str(), output.map_or("", |output| &output.text));
-            let (names, commands) =
-                block.strip_prefix("# On ").and_then(|it| it.split_once('\n')).unwrap_or((OWN, block));
-            let names: Vec<_> =
-                names.split([' ', ',']).filter(|word| !["", "and", "likewise", "on"].contains(word)).collect();
+        for (at, block) in blocks
+            .iter()
+            .enumerate()
+            .filter(|(_, block)| block.language == "sh")
+        {
+            let output = blocks
+                .get(at + 1)
+                .filter(|next| next.is_adjacent && next.language == "text");
+            let (block, expected) = (
+                block.text.as_str(),
+                output.map_or("", |output| &output.text),
+            );
+            let (names, commands) = block
+                .strip_prefix("# On ")
+                .and_then(|it| it.split_once('\n'))
+                .unwrap_or((OWN, block));
+            let names: Vec<_> = names
+                .split([' ', ','])
+                .filter(|word| !["", "and", "likewise", "on"].contains(word))
+                .collect();
             for name in &names {
                 self.check(name, &commands.replace(names[0], name), expected);
             }

@@ -1,5 +1,6 @@
-//! A gRPC server inside the test: an instance of the service `greeter` that responds to each call with its name. It accepts TLS
-//! with the certificate of its service, too, so that Envoy can call it without a second proxy.
+//! A gRPC server inside the test: an instance of the service `greeter` that responds to each call
+//! with its name. It accepts TLS with the certificate of its service, too, so that Envoy can call
+//! it without a second proxy.
 
 use std::convert::Infallible;
 use std::net::TcpListener;
@@ -23,7 +24,8 @@ use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
-/// A running server. Dropping it closes its port and all connections, as when its process is killed.
+/// A running server. Dropping it closes its port and all connections, as when its process is
+/// killed.
 pub(crate) struct Greeter {
     pub(crate) name: &'static str,
     pub(crate) port: u16,
@@ -40,27 +42,40 @@ struct Shared {
 
 impl Greeter {
     pub(crate) fn start(name: &'static str) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build();
         let runtime = runtime.expect("starting a runtime succeeds");
         let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-        listener.set_nonblocking(true).expect("a socket can be non-blocking");
-        let port = listener.local_addr().expect("a bound listener has an address").port();
+        listener
+            .set_nonblocking(true)
+            .expect("a socket can be non-blocking");
+        let port = listener
+            .local_addr()
+            .expect("a bound listener has an address")
+            .port();
         let shared = Arc::<Shared>::default();
         let state = shared.clone();
         runtime.spawn(async move {
-            let listener = tokio::net::TcpListener::from_std(listener).expect("the runtime accepts the socket");
+            let listener = tokio::net::TcpListener::from_std(listener)
+                .expect("the runtime accepts the socket");
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(serve(stream, name, state.clone()));
             }
         });
-        Self { name, port, shared, _runtime: runtime }
+        Self {
+            name,
+            port,
+            shared,
+            _runtime: runtime,
+        }
     }
 
     /// Registers the instance, with a check that the test sets. `more` are further fields.
     pub(crate) fn register(&self, http: &Http, service: &str, more: &Value) {
         let check = json!({"CheckID": self.name, "TTL": "1h", "Status": "passing"});
-        let mut row =
-            json!({"Name": service, "ID": self.name, "Address": "127.0.0.1", "Port": self.port, "Check": check});
+        let mut row = json!({"Name": service, "ID": self.name, "Address": "127.0.0.1", "Port": self.port, "Check": check});
         row["Connect"] = json!({"Native": true});
         self.shared.tls.get_or_init(|| acceptor(http, service));
         for (key, value) in more.as_object().into_iter().flatten() {
@@ -81,16 +96,30 @@ impl Greeter {
 
     /// Sets its check: `pass`, `warn` or `fail`.
     pub(crate) fn turn(&self, http: &Http, status: &str) {
-        let _ = http.put(&format!("/v1/agent/check/{status}/{}", self.name), "").ok();
+        let _ = http
+            .put(&format!("/v1/agent/check/{status}/{}", self.name), "")
+            .ok();
     }
 }
 
 fn acceptor(http: &Http, service: &str) -> TlsAcceptor {
-    let leaf = http.get(&format!("/v1/agent/connect/ca/leaf/{service}")).ok().json();
-    let pem = |field: &str| leaf[field].as_str().expect("a leaf has certificate and key").as_bytes();
-    let chain = CertificateDer::pem_slice_iter(pem("CertPEM")).collect::<Result<_, _>>().expect("it is PEM");
+    let leaf = http
+        .get(&format!("/v1/agent/connect/ca/leaf/{service}"))
+        .ok()
+        .json();
+    let pem = |field: &str| {
+        leaf[field]
+            .as_str()
+            .expect("a leaf has certificate and key")
+            .as_bytes()
+    };
+    let chain = CertificateDer::pem_slice_iter(pem("CertPEM"))
+        .collect::<Result<_, _>>()
+        .expect("it is PEM");
     let key = PrivateKeyDer::from_pem_slice(pem("PrivateKeyPEM")).expect("it is PEM");
-    let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+    let config = rustls::ServerConfig::builder()
+        .with_no_client_auth()
+        .with_single_cert(chain, key);
     Arc::new(config.expect("the key belongs to the certificate")).into()
 }
 
@@ -109,11 +138,15 @@ async fn serve(stream: TcpStream, name: &'static str, shared: Arc<Shared>) -> st
         answer(request, name, shared.fails.load(Ordering::Relaxed))
     });
     let builder = Builder::new(TokioExecutor::new());
-    builder.serve_connection(TokioIo::new(stream), answer).await.map_err(std::io::Error::other)
+    builder
+        .serve_connection(TokioIo::new(stream), answer)
+        .await
+        .map_err(std::io::Error::other)
 }
 
-/// The response of a unary call: a `google.protobuf.StringValue`. The header `x-seen` has the name, the path and the user;
-/// the path `/silent` is never answered, `/500` has that status, and `/plain` is not declared as gRPC.
+/// The response of a unary call: a `google.protobuf.StringValue`. The header `x-seen` has the name,
+/// the path and the user; the path `/silent` is never answered, `/500` has that status, and
+/// `/plain` is not declared as gRPC.
 async fn answer(
     request: Request<Incoming>,
     name: &str,
@@ -124,14 +157,33 @@ async fn answer(
     if head.uri.path() == "/silent" {
         std::future::pending::<()>().await;
     }
-    let users: Vec<_> = head.headers.get_all("x-user").iter().filter_map(|user| user.to_str().ok()).collect();
-    let user = if users.is_empty() { "-".to_owned() } else { users.join(",") };
+    let users: Vec<_> = head
+        .headers
+        .get_all("x-user")
+        .iter()
+        .filter_map(|user| user.to_str().ok())
+        .collect();
+    let user = if users.is_empty() {
+        "-".to_owned()
+    } else {
+        users.join(",")
+    };
     let response = Response::builder()
         .status(if head.uri.path() == "/500" { 500 } else { 200 })
-        .header("content-type", if head.uri.path() == "/plain" { "text/plain" } else { "application/grpc" })
+        .header(
+            "content-type",
+            if head.uri.path() == "/plain" {
+                "text/plain"
+            } else {
+                "application/grpc"
+            },
+        )
         .header("x-seen", format!("{name} {} {user}", head.uri.path()));
     if fails {
-        return Ok(response.header("grpc-status", "14").body(BoxBody::default()).expect("the headers are valid"));
+        return Ok(response
+            .header("grpc-status", "14")
+            .body(BoxBody::default())
+            .expect("the headers are valid"));
     }
     let length = u8::try_from(name.len()).expect("names are short");
     // A frame without compression, its length, and field 1 with the length of the text.

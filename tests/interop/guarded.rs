@@ -1,6 +1,7 @@
 //! Control nodes with access control and the default policy `deny`, for programs that send a token.
 //!
-//! Each program has the smallest policy that it needs. `control/docs/security.md` lists the policies of this file.
+//! Each program has the smallest policy that it needs. `control/docs/security.md` lists the
+//! policies of this file.
 
 use std::path::Path;
 
@@ -31,7 +32,10 @@ const POLICIES: [(&str, &str); 12] = [
         "Go client",
         r#"key_prefix "go/" { policy = "write" } mesh = "write" node "outside" { policy = "write" } node_prefix "" { policy = "read" } service_prefix "go" { policy = "write" } session_prefix "" { policy = "write" }"#,
     ),
-    ("Spring Cloud Consul, settings", r#"key_prefix "config/" { policy = "read" }"#),
+    (
+        "Spring Cloud Consul, settings",
+        r#"key_prefix "config/" { policy = "read" }"#,
+    ),
     (
         "consul-template",
         r#"agent_prefix "" { policy = "read" } key_prefix "template/" { policy = "read" } node_prefix "" { policy = "read" } peering = "read" service_prefix "" { policy = "read" } service "web" { policy = "write" }"#,
@@ -51,23 +55,37 @@ const POLICIES: [(&str, &str); 12] = [
 ];
 
 const DNS: &str = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }"#;
-const DISCOVERY: &str =
-    r#"agent_prefix "" { policy = "read" } node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }"#;
+const DISCOVERY: &str = r#"agent_prefix "" { policy = "read" } node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }"#;
 
 /// The token of the program under test.
 pub(crate) const TOKEN: &str = "7d3f1c52-96f4-4a54-8d3b-5a1c3f0e9b21";
 /// The token of the node's DNS server.
 const DNS_TOKEN: &str = "0b7f4a0e-2d5c-4c8e-9a43-6c1de8a3f7c4";
 
-/// Starts a node with a data directory, on which [`TOKEN`] has the policy of `program`. The requests of the test itself may
-/// do everything.
+/// Starts a node with a data directory, on which [`TOKEN`] has the policy of `program`. The
+/// requests of the test itself may do everything.
 pub(crate) fn node_for(program: &str, folder: &Path) -> Node {
-    let mut node = Node::guarded(folder, json!({"default_policy": "deny", "tokens": {"dns": DNS_TOKEN}}));
+    let mut node = Node::guarded(
+        folder,
+        json!({"default_policy": "deny", "tokens": {"dns": DNS_TOKEN}}),
+    );
     node.http = node.http.with_token(MANAGEMENT);
     for (name, token) in [(program, TOKEN), (HAPROXY, DNS_TOKEN)] {
-        let (_, rules) = POLICIES.iter().find(|(known, _)| *known == name).expect("the program has a policy");
-        let policy = node.http.put_json("/v1/acl/policy", &json!({"Name": &token[..8], "Rules": rules})).json();
-        node.http.put_json("/v1/acl/token", &json!({"SecretID": token, "Policies": [{"ID": policy["ID"]}]}));
+        let (_, rules) = POLICIES
+            .iter()
+            .find(|(known, _)| *known == name)
+            .expect("the program has a policy");
+        let policy = node
+            .http
+            .put_json(
+                "/v1/acl/policy",
+                &json!({"Name": &token[..8], "Rules": rules}),
+            )
+            .json();
+        node.http.put_json(
+            "/v1/acl/token",
+            &json!({"SecretID": token, "Policies": [{"ID": policy["ID"]}]}),
+        );
     }
     node
 }
@@ -81,10 +99,21 @@ pub(crate) fn restarted(node: Node) -> Node {
 
 #[test]
 fn the_policies_are_documented() {
-    let page = std::fs::read_to_string(workspace().join("control/docs/security.md")).expect("the page exists");
-    let table = page.lines().skip_while(|line| *line != "| Program | Policy |");
+    let page = std::fs::read_to_string(workspace().join("control/docs/security.md"))
+        .expect("the page exists");
+    let table = page
+        .lines()
+        .skip_while(|line| *line != "| Program | Policy |");
     let rows = table.take_while(|line| line.starts_with("| ")).skip(2);
     let listed: Vec<&str> = rows.collect();
-    let expected: Vec<String> = POLICIES.iter().map(|(program, rules)| format!("| {program} | `{rules}` |")).collect();
-    assert_eq!(listed, expected, "control/docs/security.md should have these rows:\n{}", expected.join("\n"));
+    let expected: Vec<String> = POLICIES
+        .iter()
+        .map(|(program, rules)| format!("| {program} | `{rules}` |"))
+        .collect();
+    assert_eq!(
+        listed,
+        expected,
+        "control/docs/security.md should have these rows:\n{}",
+        expected.join("\n")
+    );
 }

@@ -1,5 +1,5 @@
-//! The npm package `consul`: every method, and its watch, which fails without an index and reports every new index as a
-//! change.
+//! The npm package `consul`: every method, and its watch, which fails without an index and reports
+//! every new index as a change.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::process::Command;
@@ -25,7 +25,9 @@ fn the_watch_of_node_consul_reports_changes_only() {
     let said = run("node_consul.mjs", &[&port, guarded::TOKEN]);
     assert!(said.ends_with("done\n"), "the script runs to its end");
     let mut client = Client::new("npm package consul, watch").version(&version());
-    client.did("the watch reports a service as absent, registered, critical, passing and deregistered");
+    client.did(
+        "the watch reports a service as absent, registered, critical, passing and deregistered",
+    );
     client.did("the watch is not woken by identical writes or by other services");
     client.hold();
 }
@@ -51,7 +53,10 @@ fn version() -> String {
     let path = tools::NPM.file("node_modules").join("consul/package.json");
     let text = std::fs::read_to_string(path).expect("reading package.json succeeds");
     let package: Value = serde_json::from_str(&text).expect("package.json is valid");
-    package["version"].as_str().expect("package.json contains the version").to_owned()
+    package["version"]
+        .as_str()
+        .expect("package.json contains the version")
+        .to_owned()
 }
 
 /// Runs a script with the package, prints its figures, and returns its output.

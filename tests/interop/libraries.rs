@@ -1,4 +1,5 @@
-//! The programs of `examples/libraries` with real servers. The old primary keeps running when its tag moves.
+//! The programs of `examples/libraries` with real servers. The old primary keeps running when its
+//! tag moves.
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
 use std::process::Command;
@@ -18,13 +19,25 @@ use crate::patroni::User;
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn example(name: &str, node: &Node) -> Process {
-    let mut command = Command::new(binaries::workspace().join("target/libraries/debug").join(name));
-    Process::start(command.env("CALLBOARD_HTTP_ADDR", node.http.address.to_string()).env("PGUSER", "postgres"))
+    let mut command = Command::new(
+        binaries::workspace()
+            .join("target/libraries/debug")
+            .join(name),
+    );
+    Process::start(
+        command
+            .env("CALLBOARD_HTTP_ADDR", node.http.address.to_string())
+            .env("PGUSER", "postgres"),
+    )
 }
 
 fn promote(node: &Node, service: &str, ports: [u16; 2], primary: u16) {
     for port in ports {
-        let tag = if port == primary { "primary" } else { "replica" };
+        let tag = if port == primary {
+            "primary"
+        } else {
+            "replica"
+        };
         let instance = json!({"ID": format!("{service}-{port}"), "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": [tag]});
         node.http.put_json("/v1/agent/service/register", &instance);
     }
@@ -43,19 +56,29 @@ fn long_a_pool_of_sqlx_follows_the_primary() {
     let servers = ports.map(|port| {
         let data = tempfile::tempdir().unwrap();
         user.own(data.path());
-        succeed(user.command(&needs::postgres().join("initdb")).args(["--no-sync", "-U", "postgres"]).arg(data.path()));
+        succeed(
+            user.command(&needs::postgres().join("initdb"))
+                .args(["--no-sync", "-U", "postgres"])
+                .arg(data.path()),
+        );
         let mut postgres = user.command(&needs::postgres().join("postgres"));
-        postgres.args(["-h", "127.0.0.1", "-k", "", "-p", &port.to_string(), "-D"]).arg(data.path());
+        postgres
+            .args(["-h", "127.0.0.1", "-k", "", "-p", &port.to_string(), "-D"])
+            .arg(data.path());
         (Process::start(&mut postgres), data)
     });
     let node = Node::dev();
     let mut program = example("sqlx_pool", &node);
     for port in ports.repeat(2) {
         promote(&node, "postgres", ports, port);
-        wait::until_true("a query at the primary", LIMIT, || program.line(LIMIT) == format!("primary: {port}"));
+        wait::until_true("a query at the primary", LIMIT, || {
+            program.line(LIMIT) == format!("primary: {port}")
+        });
     }
     stop(&mut program, Signal::TERM);
-    servers.into_iter().for_each(|(mut server, _data)| stop(&mut server, Signal::INT));
+    servers
+        .into_iter()
+        .for_each(|(mut server, _data)| stop(&mut server, Signal::INT));
 }
 
 #[test]
@@ -63,7 +86,14 @@ fn long_a_pool_of_sqlx_follows_the_primary() {
 fn long_a_pool_of_redis_rs_follows_the_primary() {
     let ports = [free_port(), free_port()];
     let _servers = ports.map(|port| {
-        let arguments = ["--bind", "127.0.0.1", "--save", "", "--port", &port.to_string()];
+        let arguments = [
+            "--bind",
+            "127.0.0.1",
+            "--save",
+            "",
+            "--port",
+            &port.to_string(),
+        ];
         Process::start(Command::new(needs::program("redis-server")).args(arguments))
     });
     let node = Node::dev();
@@ -71,7 +101,9 @@ fn long_a_pool_of_redis_rs_follows_the_primary() {
     for port in ports {
         promote(&node, "redis", ports, port);
         // The servers do not replicate, so each counts from the beginning.
-        wait::until_true("a write at the primary", LIMIT, || program.line(LIMIT) == "visits: 1");
+        wait::until_true("a write at the primary", LIMIT, || {
+            program.line(LIMIT) == "visits: 1"
+        });
         assert_eq!(program.line(LIMIT), "visits: 2");
     }
 }

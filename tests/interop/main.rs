@@ -1,7 +1,8 @@
 //! Clients and tools of other projects against control nodes.
 //!
-//! `cargo verify install` installs them, and `cargo verify interop` runs the tests; `cargo verify long clients` does both for
-//! the peripheral ones. Each test writes a section of `control/docs/conformance/clients.md`.
+//! `cargo verify install` installs them, and `cargo verify interop` runs the tests; `cargo verify
+//! long clients` does both for the peripheral ones. Each test writes a section of
+//! `control/docs/conformance/clients.md`.
 
 mod differential;
 mod discovery;
@@ -39,5 +40,7 @@ use callboard_tests::port::free_port;
 
 /// The path of a file in the directory of this suite.
 fn file(name: &str) -> std::path::PathBuf {
-    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("interop").join(name)
+    std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("interop")
+        .join(name)
 }

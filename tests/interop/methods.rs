@@ -1,5 +1,6 @@
-//! Every method of the two Python packages for Consul. The scripts beside this file contain a case for each; they find
-//! the methods by inspecting the package, so a method without a case fails. A refused case states the reason.
+//! Every method of the two Python packages for Consul. The scripts beside this file contain a case
+//! for each; they find the methods by inspecting the package, so a method without a case fails. A
+//! refused case states the reason.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::path::Path;
@@ -25,7 +26,11 @@ const SCRIPT_MAX: Duration = Duration::from_secs(120);
 #[ignore = "needs Python packages: cargo verify"]
 fn every_method_of_python_consul_is_compatible() {
     let node = Node::dev_with(&["-enable-script-checks"]);
-    every_method(PYTHON_CONSUL, "python_consul.py", &json!({"http": node.http.address.port()}));
+    every_method(
+        PYTHON_CONSUL,
+        "python_consul.py",
+        &json!({"http": node.http.address.port()}),
+    );
 }
 
 #[test]
@@ -62,32 +67,58 @@ pub(crate) struct Guest {
 impl Guest {
     pub(crate) fn start(folder: &Path) -> Self {
         let mut command = Command::new(binaries::control());
-        command.args(["agent", "-node", "n2", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "-1"]);
+        command.args([
+            "agent",
+            "-node",
+            "n2",
+            "-bind",
+            "127.0.0.1",
+            "-client",
+            "127.0.0.1",
+            "-dns-port",
+            "-1",
+        ]);
         command.args(["-http-port", "0"]).args(FREE_NODE_PORTS);
         let process = Process::start(command.arg("-data-dir").arg(folder.join("n2")));
-        let own = Http::new(addresses(&process).http).get("/v1/agent/self").ok().json();
-        Self { process, gossip: format!("127.0.0.1:{}", own["Member"]["Port"]) }
+        let own = Http::new(addresses(&process).http)
+            .get("/v1/agent/self")
+            .ok()
+            .json();
+        Self {
+            process,
+            gossip: format!("127.0.0.1:{}", own["Member"]["Port"]),
+        }
     }
 }
 
-/// Runs a script with the Python environment of a client, prints its figures, and writes the section of the page.
+/// Runs a script with the Python environment of a client, prints its figures, and writes the
+/// section of the page.
 fn every_method(tool: Tool, script: &str, settings: &Value) {
     let (python, package) = (tool.python(), tool.name);
     // Read before the script runs, because its last case stops the node.
-    let port =
-        settings["http"].as_u64().and_then(|port| u16::try_from(port).ok()).expect("the settings contain a port");
+    let port = settings["http"]
+        .as_u64()
+        .and_then(|port| u16::try_from(port).ok())
+        .expect("the settings contain a port");
     let paths = description::paths(&Http::new(([127, 0, 0, 1], port).into()), None);
     let mut command = Command::new(&python);
     // Python must not write bytecode beside the sources.
-    command.arg("-B").arg(file(script)).arg(settings.to_string());
+    command
+        .arg("-B")
+        .arg(file(script))
+        .arg(settings.to_string());
     let mut process = Process::start(&mut command);
     let status = process.wait(SCRIPT_MAX);
     let said = process.stdout();
     assert!(status.success(), "{said}{}", process.stderr());
-    for line in said.lines().filter(|line| line.starts_with("figure:") || line.contains(" refused ")) {
+    for line in said
+        .lines()
+        .filter(|line| line.starts_with("figure:") || line.contains(" refused "))
+    {
         println!("{line}");
     }
-    let mut client = Client::new(&format!("{package}, every method")).version(&version_of(&python, package));
+    let mut client =
+        Client::new(&format!("{package}, every method")).version(&version_of(&python, package));
     client.methods(&said, &paths);
     client.hold();
 }

@@ -1,5 +1,5 @@
-//! DNS as other tools use it: HAProxy finds servers and their weights by SRV records, dnsmasq forwards the domain, and
-//! `dig` queries every form of a name.
+//! DNS as other tools use it: HAProxy finds servers and their weights by SRV records, dnsmasq
+//! forwards the domain, and `dig` queries every form of a name.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,11 @@ fn haproxy_follows_the_records_of_a_service() {
     let program = needs::program("haproxy");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for(HAPROXY, &folder.path().join("node"));
-    let backends = [Backend::start("one"), Backend::start("two"), Backend::start("three")];
+    let backends = [
+        Backend::start("one"),
+        Backend::start("two"),
+        Backend::start("three"),
+    ];
     let register = |number: usize, weight: u32| {
         let body = json!({"ID": format!("web-{number}"), "Name": "web", "Address": "127.0.0.1",
             "Port": backends[number].address.port(), "Check": {"TTL": "10m", "Status": "passing"},
@@ -39,15 +43,23 @@ fn haproxy_follows_the_records_of_a_service() {
     register(1, 64 * 256);
     let (proxy, mut haproxy) = Proxy::start(&program, folder.path(), &node);
     let ports = |wanted: &[(usize, u32)]| -> BTreeMap<u16, u32> {
-        wanted.iter().map(|(number, weight)| (backends[*number].address.port(), *weight)).collect()
+        wanted
+            .iter()
+            .map(|(number, weight)| (backends[*number].address.port(), *weight))
+            .collect()
     };
-    wait::until_true("two servers with their weights", STATE_MAX, || proxy.servers() == ports(&[(0, 192), (1, 64)]));
+    wait::until_true("two servers with their weights", STATE_MAX, || {
+        proxy.servers() == ports(&[(0, 192), (1, 64)])
+    });
 
     let before = [backends[0].requests(), backends[1].requests()];
     for _ in 0..80 {
         assert_eq!(proxy.web.get("/").status, 200);
     }
-    let shares = [backends[0].requests() - before[0], backends[1].requests() - before[1]];
+    let shares = [
+        backends[0].requests() - before[0],
+        backends[1].requests() - before[1],
+    ];
     assert!(
         (58..=62).contains(&shares[0]) && shares[0] + shares[1] == 80,
         "weights 3 and 1 of 80 requests: {shares:?}"
@@ -55,21 +67,41 @@ fn haproxy_follows_the_records_of_a_service() {
 
     let begun = Instant::now();
     let _ = node.http.put("/v1/agent/check/fail/service:web-0", "").ok();
-    wait::until_true("the critical instance to be removed", STATE_MAX, || proxy.servers() == ports(&[(1, 64)]));
-    println!("figure: HAProxy removed a critical instance after {:?}, with a query every 200 ms", begun.elapsed());
+    wait::until_true("the critical instance to be removed", STATE_MAX, || {
+        proxy.servers() == ports(&[(1, 64)])
+    });
+    println!(
+        "figure: HAProxy removed a critical instance after {:?}, with a query every 200 ms",
+        begun.elapsed()
+    );
     let begun = Instant::now();
     register(2, 128 * 256);
-    wait::until_true("the new instance to be added", STATE_MAX, || proxy.servers() == ports(&[(1, 64), (2, 128)]));
-    println!("figure: HAProxy found a new instance after {:?}", begun.elapsed());
+    wait::until_true("the new instance to be added", STATE_MAX, || {
+        proxy.servers() == ports(&[(1, 64), (2, 128)])
+    });
+    println!(
+        "figure: HAProxy found a new instance after {:?}",
+        begun.elapsed()
+    );
     let _ = node.http.put("/v1/agent/service/deregister/web-1", "").ok();
     let _ = node.http.put("/v1/agent/service/deregister/web-2", "").ok();
-    wait::until_true("all servers to be removed", STATE_MAX, || proxy.servers().is_empty());
-    assert_eq!(proxy.web.get("/").status, 503, "a name that no longer resolves has no server");
+    wait::until_true("all servers to be removed", STATE_MAX, || {
+        proxy.servers().is_empty()
+    });
+    assert_eq!(
+        proxy.web.get("/").status,
+        503,
+        "a name that no longer resolves has no server"
+    );
     haproxy.terminate();
     let _ = haproxy.wait(STATE_MAX);
     let mut client = Client::new("HAProxy").installed(&program, "-v");
-    client.did("finds servers and their weights by SRV records: weights of 3 and 1 divide 80 requests accordingly");
-    client.did("removes a critical instance, adds a new one, and calls none after the last has gone");
+    client.did(
+        "finds servers and their weights by SRV records: weights of 3 and 1 divide 80 requests \
+         accordingly",
+    );
+    client
+        .did("removes a critical instance, adds a new one, and calls none after the last has gone");
     client.hold();
 }
 
@@ -80,8 +112,13 @@ fn haproxy_uses_ten_instances_on_one_address() {
     let program = needs::program("haproxy");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     // HAProxy finds the restarted node by its port.
-    let node = Node::durable_with(&folder.path().join("data"), &["-dns-port", &free_port().to_string()]);
-    let backends: Vec<Backend> = (0..10).map(|number| Backend::start(&number.to_string())).collect();
+    let node = Node::durable_with(
+        &folder.path().join("data"),
+        &["-dns-port", &free_port().to_string()],
+    );
+    let backends: Vec<Backend> = (0..10)
+        .map(|number| Backend::start(&number.to_string()))
+        .collect();
     for (number, backend) in backends.iter().enumerate() {
         let port = backend.address.port();
         let body = json!({"ID": format!("web-{number}"), "Name": "web", "Address": "127.0.0.1", "Port": port});
@@ -89,7 +126,11 @@ fn haproxy_uses_ten_instances_on_one_address() {
     }
     let (proxy, mut haproxy) = Proxy::start(&program, folder.path(), &node);
     wait::until_true("ten servers", STATE_MAX, || proxy.servers().len() == 10);
-    let answered = || (0..40).filter_map(|_| Some(proxy.web.request("GET", "/", b"").ok()?.text())).collect();
+    let answered = || {
+        (0..40)
+            .filter_map(|_| Some(proxy.web.request("GET", "/", b"").ok()?.text()))
+            .collect()
+    };
     let all: BTreeSet<String> = answered();
     assert_eq!(all.len(), 10, "every instance is called: {all:?}");
 
@@ -117,30 +158,54 @@ impl Proxy {
     fn start(program: &Path, folder: &Path, node: &Node) -> (Proxy, Process) {
         let (port, stats) = (free_port(), free_port());
         let dns = node.dns().address.port();
-        let fields = [("dns", dns.to_string()), ("port", port.to_string()), ("stats", stats.to_string())];
+        let fields = [
+            ("dns", dns.to_string()),
+            ("port", port.to_string()),
+            ("stats", stats.to_string()),
+        ];
         let settings = filled("haproxy.cfg", folder, &fields);
         let process = Process::start(Command::new(program).args(["-db", "-f"]).arg(settings));
         let at = |port: u16| Http::new(([127, 0, 0, 1], port).into());
-        (Proxy { web: at(port), stats: at(stats) }, process)
+        (
+            Proxy {
+                web: at(port),
+                stats: at(stats),
+            },
+            process,
+        )
     }
 
     /// Port and weight of each server in use.
     fn servers(&self) -> BTreeMap<u16, u32> {
-        let Ok(reply) = self.stats.request("GET", "/stats;csv;norefresh", b"") else { return BTreeMap::new() };
+        let Ok(reply) = self.stats.request("GET", "/stats;csv;norefresh", b"") else {
+            return BTreeMap::new();
+        };
         let text = reply.text();
         let mut lines = text.lines();
-        let Some(names) = lines.next() else { return BTreeMap::new() };
+        let Some(names) = lines.next() else {
+            return BTreeMap::new();
+        };
         let names: Vec<&str> = names.trim_start_matches("# ").split(',').collect();
         let column = |name: &str| names.iter().position(|known| *known == name);
-        let (Some(proxy), Some(status), Some(weight), Some(address), Some(name)) =
-            (column("pxname"), column("status"), column("weight"), column("addr"), column("svname"))
-        else {
+        let (Some(proxy), Some(status), Some(weight), Some(address), Some(name)) = (
+            column("pxname"),
+            column("status"),
+            column("weight"),
+            column("addr"),
+            column("svname"),
+        ) else {
             return BTreeMap::new();
         };
         lines
             .map(|line| line.split(',').collect::<Vec<_>>())
-            .filter(|row| row.get(proxy) == Some(&"web") && row.get(name).is_some_and(|name| name.starts_with("web")))
-            .filter(|row| row.get(status).is_some_and(|status| *status == "UP" || *status == "no check"))
+            .filter(|row| {
+                row.get(proxy) == Some(&"web")
+                    && row.get(name).is_some_and(|name| name.starts_with("web"))
+            })
+            .filter(|row| {
+                row.get(status)
+                    .is_some_and(|status| *status == "UP" || *status == "no check")
+            })
             .filter_map(|row| {
                 let port = row.get(address)?.rsplit_once(':')?.1.parse().ok()?;
                 Some((port, row.get(weight)?.parse().ok()?))
@@ -158,9 +223,15 @@ fn dnsmasq_forwards_the_domain() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let port = free_port();
     let dns = node.dns().address.port();
-    let settings = filled("dnsmasq.conf", folder.path(), &[("dns", dns.to_string()), ("port", port.to_string())]);
+    let settings = filled(
+        "dnsmasq.conf",
+        folder.path(),
+        &[("dns", dns.to_string()), ("port", port.to_string())],
+    );
     let mut dnsmasq = Command::new(&program);
-    dnsmasq.arg("--keep-in-foreground").arg(format!("--conf-file={}", settings.display()));
+    dnsmasq
+        .arg("--keep-in-foreground")
+        .arg(format!("--conf-file={}", settings.display()));
     if needs::is_root() {
         dnsmasq.arg("--user=root");
     }
@@ -168,13 +239,28 @@ fn dnsmasq_forwards_the_domain() {
     wait::until_true("dnsmasq to forward", STATE_MAX, || {
         asked(&dig, port, &["web.service.consul", "A"]) == ["10.1.2.3"]
     });
-    assert_eq!(asked(&dig, port, &["web.service.consul", "A", "+tcp"]), ["10.1.2.3"]);
-    assert_eq!(asked(&dig, port, &["web.service.consul", "SRV"]), ["1 1 8080 0a010203.addr.dc1.consul."]);
-    assert_eq!(asked(&dig, port, &["0a010203.addr.dc1.consul", "A"]), ["10.1.2.3"]);
+    assert_eq!(
+        asked(&dig, port, &["web.service.consul", "A", "+tcp"]),
+        ["10.1.2.3"]
+    );
+    assert_eq!(
+        asked(&dig, port, &["web.service.consul", "SRV"]),
+        ["1 1 8080 0a010203.addr.dc1.consul."]
+    );
+    assert_eq!(
+        asked(&dig, port, &["0a010203.addr.dc1.consul", "A"]),
+        ["10.1.2.3"]
+    );
     assert_eq!(asked(&dig, port, &["n1.node.consul", "A"]), ["127.0.0.1"]);
-    assert_eq!(asked(&dig, port, &["-x", "10.1.2.3"]), ["web.service.consul."]);
+    assert_eq!(
+        asked(&dig, port, &["-x", "10.1.2.3"]),
+        ["web.service.consul."]
+    );
     assert!(header(&dig, port, &["missing.service.consul", "A"]).contains("status: NXDOMAIN"));
-    assert!(header(&dig, port, &["example.test", "A"]).contains("status: REFUSED"), "other domains are not forwarded");
+    assert!(
+        header(&dig, port, &["example.test", "A"]).contains("status: REFUSED"),
+        "other domains are not forwarded"
+    );
 
     let _ = node.http.put("/v1/agent/check/fail/service:web", "").ok();
     // Records and negative responses have a TTL of 0 by default.
@@ -227,11 +313,20 @@ fn dig_finds_every_form_of_a_name() {
         (&["_web._tcp.dc1.consul", "SRV"], &[&record]),
         (&["_web._v2.service.consul", "SRV"], &[]),
         (&["_web._tcp.service.consul", "A"], &["10.1.2.3"]),
-        (&["db.service.consul", "SRV"], &["1 1 5432 ext.node.dc1.consul."]),
-        (&["web.connect.consul", "SRV"], &["1 1 21000 n1.node.dc1.consul."]),
+        (
+            &["db.service.consul", "SRV"],
+            &["1 1 5432 ext.node.dc1.consul."],
+        ),
+        (
+            &["web.connect.consul", "SRV"],
+            &["1 1 21000 n1.node.dc1.consul."],
+        ),
         (&["7f000001.addr.dc1.consul", "A"], &["127.0.0.1"]),
         (&["7f000001.addr.consul", "A"], &["127.0.0.1"]),
-        (&["20010db8000000000000000000000007.addr.dc1.consul", "AAAA"], &["2001:db8::7"]),
+        (
+            &["20010db8000000000000000000000007.addr.dc1.consul", "AAAA"],
+            &["2001:db8::7"],
+        ),
         (&["-x", "10.1.2.3"], &["web.service.consul."]),
         (&["-x", "2001:db8::7"], &["ext.node.dc1.consul."]),
         (&["consul", "NS"], &[&name_server]),
@@ -242,24 +337,34 @@ fn dig_finds_every_form_of_a_name() {
         .iter()
         .map(|(question, expected)| (question, asked(&dig, port, question), expected))
         .filter(|(_, found, expected)| found.as_slice() != **expected)
-        .map(|(question, found, expected)| format!("{question:?}: {found:?} instead of {expected:?}"))
+        .map(|(question, found, expected)| {
+            format!("{question:?}: {found:?} instead of {expected:?}")
+        })
         .collect();
     assert!(differing.is_empty(), "{differing:#?}");
     let start = asked(&dig, port, &["consul", "SOA"]);
-    assert!(start[0].starts_with("ns.consul. hostmaster.consul. "), "{start:?}");
+    assert!(
+        start[0].starts_with("ns.consul. hostmaster.consul. "),
+        "{start:?}"
+    );
     let status = |question: &[&str]| header(&dig, port, question);
     assert!(status(&["missing.service.consul", "A"]).contains("status: NXDOMAIN"));
     assert!(status(&["web.service.consul", "AAAA"]).contains("status: NOERROR"));
     assert!(status(&["web.service.elsewhere.consul", "A"]).contains("status: NXDOMAIN"));
     assert!(status(&["example.test", "A"]).contains("status: REFUSED"));
     assert!(status(&["consul", "AXFR"]).contains("Transfer failed"));
-    println!("figure: dig received the expected response for {} forms of a name", forms.len());
+    println!(
+        "figure: dig received the expected response for {} forms of a name",
+        forms.len()
+    );
     let mut client = Client::new("dig").installed(&dig, "-v");
     for (question, _) in forms {
         client.did(&format!("`{}`", question.join(" ")));
     }
-    client
-        .did("absent names, absent record types, foreign domains and zone transfers have the expected response codes");
+    client.did(
+        "absent names, absent record types, foreign domains and zone transfers have the expected \
+         response codes",
+    );
     client.hold();
 }
 
@@ -287,7 +392,10 @@ fn services() -> Node {
 
 /// The sorted answer records of a query.
 fn asked(dig: &Path, port: u16, question: &[&str]) -> Vec<String> {
-    let mut lines: Vec<String> = run(dig, port, question, "+short").lines().map(str::to_owned).collect();
+    let mut lines: Vec<String> = run(dig, port, question, "+short")
+        .lines()
+        .map(str::to_owned)
+        .collect();
     lines.sort();
     lines
 }
@@ -299,20 +407,36 @@ fn header(dig: &Path, port: u16, question: &[&str]) -> String {
 
 fn run(dig: &Path, port: u16, question: &[&str], form: &str) -> String {
     let output = Command::new(dig)
-        .args(["@127.0.0.1", "-p", &port.to_string(), "+time=2", "+tries=2", form])
+        .args([
+            "@127.0.0.1",
+            "-p",
+            &port.to_string(),
+            "+time=2",
+            "+tries=2",
+            form,
+        ])
         .args(question)
         .output()
         .expect("starting dig succeeds");
-    String::from_utf8_lossy(&output.stdout).lines().filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+    String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .filter(|line| !line.is_empty())
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Writes a configuration file of this suite into `folder`, with its placeholders replaced.
 fn filled(settings: &str, folder: &Path, fields: &[(&str, String)]) -> std::path::PathBuf {
-    let mut text = std::fs::read_to_string(file(settings)).expect("reading the configuration succeeds");
+    let mut text =
+        std::fs::read_to_string(file(settings)).expect("reading the configuration succeeds");
     for (name, value) in fields {
         text = text.replace(&format!("{{{name}}}"), value);
     }
     let path = folder.join(settings);
-    std::fs::write(&path, text.replace("{folder}", &folder.display().to_string())).expect("writing the file succeeds");
+    std::fs::write(
+        &path,
+        text.replace("{folder}", &folder.display().to_string()),
+    )
+    .expect("writing the file succeeds");
     path
 }

@@ -1,5 +1,6 @@
-//! The conformance page of clients: what each client did, and for client libraries, the operations that each method
-//! used. A test writes the section of its client; without the client, the section stays unchanged.
+//! The conformance page of clients: what each client did, and for client libraries, the operations
+//! that each method used. A test writes the section of its client; without the client, the section
+//! stays unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,7 +19,11 @@ pub(crate) struct Client(Section);
 impl Client {
     /// Creates a section. The title up to the first comma is the name of the client.
     pub(crate) fn new(title: &str) -> Self {
-        Self(Section::new("clients", title, &["Use", "Operations", "Result"]))
+        Self(Section::new(
+            "clients",
+            title,
+            &["Use", "Operations", "Result"],
+        ))
     }
 
     /// Adds the version, for clients whose version this repository chooses.
@@ -33,7 +38,10 @@ impl Client {
 
     /// Adds the version of a program of this machine, which may be another one elsewhere.
     pub(crate) fn installed(self, program: &Path, flag: &str) -> Self {
-        let output = Command::new(program).arg(flag).output().expect("starting the program succeeds");
+        let output = Command::new(program)
+            .arg(flag)
+            .output()
+            .expect("starting the program succeeds");
         let text = [output.stdout, output.stderr].concat();
         match number(&String::from_utf8_lossy(&text)) {
             Some(version) => self.tried_with(version),
@@ -41,10 +49,16 @@ impl Client {
         }
     }
 
-    /// Adds the version of a Debian package of this machine, for a program that does not print its own.
+    /// Adds the version of a Debian package of this machine, for a program that does not print its
+    /// own.
     pub(crate) fn packaged(self, package: &str) -> Self {
-        let output = Command::new("dpkg-query").args(["--show", "--showformat=${Version}", package]).output();
-        let version = output.ok().filter(|output| output.status.success()).map(|output| output.stdout);
+        let output = Command::new("dpkg-query")
+            .args(["--show", "--showformat=${Version}", package])
+            .output();
+        let version = output
+            .ok()
+            .filter(|output| output.status.success())
+            .map(|output| output.stdout);
         let version = version.map(|version| String::from_utf8_lossy(&version).into_owned());
         match version.as_deref().and_then(number) {
             Some(version) => self.tried_with(version),
@@ -71,14 +85,26 @@ impl Client {
             };
             let operation = match description::template(paths, path) {
                 None => "an unknown path".to_owned(),
-                Some(path) if paths[path][verb.to_lowercase()].is_null() => format!("no {verb} of {path}"),
+                Some(path) if paths[path][verb.to_lowercase()].is_null() => {
+                    format!("no {verb} of {path}")
+                }
                 Some(path) => format!("{verb} {path}"),
             };
             asked.entry(method).or_default().insert(operation);
         }
-        for line in said.lines().filter_map(|line| line.strip_prefix("method: ")) {
-            let (method, result) = line.split_once(' ').expect("a line contains a method and its result");
-            let operations = asked.remove(method).unwrap_or_default().into_iter().collect::<Vec<_>>().join(", ");
+        for line in said
+            .lines()
+            .filter_map(|line| line.strip_prefix("method: "))
+        {
+            let (method, result) = line
+                .split_once(' ')
+                .expect("a line contains a method and its result");
+            let operations = asked
+                .remove(method)
+                .unwrap_or_default()
+                .into_iter()
+                .collect::<Vec<_>>()
+                .join(", ");
             self.0.row([method, &operations, result]);
         }
     }
@@ -92,13 +118,22 @@ impl Client {
 /// The first number with a dot in a text.
 fn number(text: &str) -> Option<&str> {
     let words = text.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
-    words.map(|word| word.trim_matches('.')).find(|word| word.contains('.'))
+    words
+        .map(|word| word.trim_matches('.'))
+        .find(|word| word.contains('.'))
 }
 
 /// Returns the version of a Python package.
 pub(crate) fn version_of(python: &Path, package: &str) -> String {
     let script = format!("import importlib.metadata as m; print(m.version({package:?}))");
-    let output = Command::new(python).args(["-B", "-c", &script]).output().expect("starting Python succeeds");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = Command::new(python)
+        .args(["-B", "-c", &script])
+        .output()
+        .expect("starting Python succeeds");
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }

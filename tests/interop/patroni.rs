@@ -1,6 +1,7 @@
-//! Patroni with a real PostgreSQL: three members elect a leader by a key in a control node. The test kills the leader's
-//! Patroni and PostgreSQL; when its session expires, another member acquires the lock and continues with the replicated
-//! data, and the old leader returns as a replica.
+//! Patroni with a real PostgreSQL: three members elect a leader by a key in a control node. The
+//! test kills the leader's Patroni and PostgreSQL; when its session expires, another member
+//! acquires the lock and continues with the replicated data, and the old leader returns as a
+//! replica.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -35,20 +36,40 @@ fn long_patroni_fails_over_when_its_leader_is_killed() {
     let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Patroni", &home.path().join("node"));
     let user = User::of_postgres();
-    std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755)).expect("setting the mode succeeds");
+    std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755))
+        .expect("setting the mode succeeds");
     // That user may have no access to the cache directory of this one.
-    succeed(Command::new("cp").arg("-a").arg(environment).arg(home.path().join("python")));
+    succeed(
+        Command::new("cp")
+            .arg("-a")
+            .arg(environment)
+            .arg(home.path().join("python")),
+    );
     let python = home.path().join("python/bin/python");
     let mut members: Vec<Member> = (1..=3)
-        .map(|number| Member::start(&format!("p{number}"), home.path(), &user, &python, &programs, node.http))
+        .map(|number| {
+            Member::start(
+                &format!("p{number}"),
+                home.path(),
+                &user,
+                &python,
+                &programs,
+                node.http,
+            )
+        })
         .collect();
 
     let (first, session) = wait::until("a leader", STATE_MAX, || holder(&node.http));
     wait::until_true("a leader and two streaming replicas", STATE_MAX, || {
         roles(&members) == ["leader", "replica", "replica"]
     });
-    let leader = members.iter().position(|member| member.name == first).expect("the leader is a member");
-    members[leader].sql("CREATE TABLE kept (word text); INSERT INTO kept VALUES ('before')").expect("writing succeeds");
+    let leader = members
+        .iter()
+        .position(|member| member.name == first)
+        .expect("the leader is a member");
+    members[leader]
+        .sql("CREATE TABLE kept (word text); INSERT INTO kept VALUES ('before')")
+        .expect("writing succeeds");
     for member in &members {
         wait::until_true("the row to be on every member", STATE_MAX, || {
             member.words().is_ok_and(|words| words == ["before"])
@@ -60,12 +81,18 @@ fn long_patroni_fails_over_when_its_leader_is_killed() {
 
     let begun = Instant::now();
     members[leader].kill();
-    let (second, moved) =
-        wait::until("another leader", FAILOVER_MAX, || holder(&node.http).filter(|(name, _)| *name != first));
+    let (second, moved) = wait::until("another leader", FAILOVER_MAX, || {
+        holder(&node.http).filter(|(name, _)| *name != first)
+    });
     let lock = begun.elapsed();
-    let successor = members.iter().position(|member| member.name == second).expect("the leader is a member");
+    let successor = members
+        .iter()
+        .position(|member| member.name == second)
+        .expect("the leader is a member");
     wait::until_true("the new leader to accept writes", FAILOVER_MAX, || {
-        members[successor].sql("INSERT INTO kept VALUES ('after')").is_ok()
+        members[successor]
+            .sql("INSERT INTO kept VALUES ('after')")
+            .is_ok()
     });
     let took = begun.elapsed();
     assert_ne!(session, moved, "another session holds the lock");
@@ -75,15 +102,29 @@ fn long_patroni_fails_over_when_its_leader_is_killed() {
         ["after", "before"],
         "replicated rows are kept"
     );
-    println!("figure: Patroni's lock moved {lock:?} after kill -9, and the new leader wrote after {took:?}");
+    println!(
+        "figure: Patroni's lock moved {lock:?} after kill -9, and the new leader wrote after \
+         {took:?}"
+    );
 
     members[leader].revive();
     wait::until_true("the old leader to return as a replica", STATE_MAX, || {
         roles(&members) == ["leader", "replica", "replica"]
-            && members[leader].words().is_ok_and(|words| words == ["after", "before"])
+            && members[leader]
+                .words()
+                .is_ok_and(|words| words == ["after", "before"])
     });
-    assert_eq!(holder(&node.http).map(|(name, _)| name), Some(second), "the old leader did not take the lock back");
-    assert!(members[leader].sql("INSERT INTO kept VALUES ('no')").is_err(), "a replica refuses writes");
+    assert_eq!(
+        holder(&node.http).map(|(name, _)| name),
+        Some(second),
+        "the old leader did not take the lock back"
+    );
+    assert!(
+        members[leader]
+            .sql("INSERT INTO kept VALUES ('no')")
+            .is_err(),
+        "a replica refuses writes"
+    );
     for member in &mut members {
         member.process.terminate();
     }
@@ -91,10 +132,14 @@ fn long_patroni_fails_over_when_its_leader_is_killed() {
         let status = member.process.wait(STATE_MAX);
         assert!(status.success(), "{}", member.process.stderr());
     }
-    let mut client = Client::new("Patroni, with PostgreSQL").version(&version_of(&python, "patroni"));
+    let mut client =
+        Client::new("Patroni, with PostgreSQL").version(&version_of(&python, "patroni"));
     client.did("three members elect a leader by a key and a session, and replicas stream from it");
     client.did("DNS resolves the name of the leader");
-    client.did("after the leader is killed, another member acquires the lock and accepts writes within thirty seconds");
+    client.did(
+        "after the leader is killed, another member acquires the lock and accepts writes within \
+         thirty seconds",
+    );
     client.did("the old leader returns as a replica");
     client.hold();
 }
@@ -113,14 +158,22 @@ fn holder(node: &Http) -> Option<(String, String)> {
 /// The sorted roles of all running members, as the first responding member reports them.
 fn roles(members: &[Member]) -> Vec<String> {
     let told = members.iter().find_map(|member| {
-        let reply = Http::new(([127, 0, 0, 1], member.rest).into()).request("GET", "/cluster", b"").ok()?;
+        let reply = Http::new(([127, 0, 0, 1], member.rest).into())
+            .request("GET", "/cluster", b"")
+            .ok()?;
         serde_json::from_slice::<Value>(&reply.body).ok()
     });
     let Some(told) = told else { return Vec::new() };
     let running = |member: &&Value| member["state"] == "running" || member["state"] == "streaming";
-    let listed = told["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let mut roles: Vec<String> =
-        listed.iter().filter(running).map(|member| member["role"].as_str().unwrap_or_default().to_owned()).collect();
+    let listed = told["members"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    let mut roles: Vec<String> = listed
+        .iter()
+        .filter(running)
+        .map(|member| member["role"].as_str().unwrap_or_default().to_owned())
+        .collect();
     roles.sort();
     roles
 }
@@ -132,21 +185,35 @@ pub(crate) struct User {
 
 impl User {
     pub(crate) fn of_postgres() -> Self {
-        Self { name: needs::is_root().then_some("postgres") }
+        Self {
+            name: needs::is_root().then_some("postgres"),
+        }
     }
 
     pub(crate) fn command(&self, program: &Path) -> Command {
-        let Some(name) = self.name else { return Command::new(program) };
+        let Some(name) = self.name else {
+            return Command::new(program);
+        };
         let mut command = Command::new("setpriv");
-        command.arg(format!("--reuid={name}")).arg(format!("--regid={name}")).arg("--clear-groups").arg(program);
+        command
+            .arg(format!("--reuid={name}"))
+            .arg(format!("--regid={name}"))
+            .arg("--clear-groups")
+            .arg(program);
         command
     }
 
     pub(crate) fn own(&self, folder: &Path) {
         let Some(name) = self.name else { return };
         let id = |which: &str| -> u32 {
-            let output = Command::new("id").args([which, name]).output().expect("starting `id` succeeds");
-            String::from_utf8_lossy(&output.stdout).trim().parse().expect("the user postgres exists")
+            let output = Command::new("id")
+                .args([which, name])
+                .output()
+                .expect("starting `id` succeeds");
+            String::from_utf8_lossy(&output.stdout)
+                .trim()
+                .parse()
+                .expect("the user postgres exists")
         };
         chown(folder, Some(id("-u")), Some(id("-g"))).expect("changing the owner succeeds");
     }
@@ -165,7 +232,14 @@ struct Member {
 }
 
 impl Member {
-    fn start(name: &str, home: &Path, user: &User, python: &Path, programs: &Path, node: Http) -> Self {
+    fn start(
+        name: &str,
+        home: &Path,
+        user: &User,
+        python: &Path,
+        programs: &Path,
+        node: Http,
+    ) -> Self {
         let folder = home.join(name);
         std::fs::create_dir(&folder).expect("creating the directory succeeds");
         user.own(&folder);
@@ -194,15 +268,26 @@ impl Member {
     }
 
     fn revive(&mut self) {
-        self.process = Process::start(&mut patroni(&User { name: self.user }, &self.python, &self.folder));
+        self.process = Process::start(&mut patroni(
+            &User { name: self.user },
+            &self.python,
+            &self.folder,
+        ));
     }
 
     /// Kills Patroni and PostgreSQL, as a power failure would.
     fn kill(&mut self) {
         self.process.kill();
-        // The first line of this file is the id of PostgreSQL's main process; its other processes end with it.
-        let Ok(text) = std::fs::read_to_string(self.folder.join("data/postmaster.pid")) else { return };
-        let pid = text.lines().next().and_then(|line| line.trim().parse().ok()).and_then(Pid::from_raw);
+        // The first line of this file is the id of PostgreSQL's main process; its other processes
+        // end with it.
+        let Ok(text) = std::fs::read_to_string(self.folder.join("data/postmaster.pid")) else {
+            return;
+        };
+        let pid = text
+            .lines()
+            .next()
+            .and_then(|line| line.trim().parse().ok())
+            .and_then(Pid::from_raw);
         if let Some(pid) = pid {
             // Fails if the process has already ended.
             let _ = kill_process(pid, Signal::KILL);
@@ -214,14 +299,24 @@ impl Member {
         let output = Command::new(self.programs.join("psql"))
             .env("PGPASSWORD", "postgres")
             .env("PGCONNECT_TIMEOUT", "3")
-            .args(["--host=127.0.0.1", "--username=postgres", "--dbname=postgres", "--no-psqlrc", "--tuples-only"])
+            .args([
+                "--host=127.0.0.1",
+                "--username=postgres",
+                "--dbname=postgres",
+                "--no-psqlrc",
+                "--tuples-only",
+            ])
             .args(["--no-align", "--set=ON_ERROR_STOP=1"])
             .arg(format!("--port={}", self.port))
             .arg(format!("--command={statement}"))
             .output()
             .map_err(|error| error.to_string())?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        if output.status.success() {
+            Ok(text(&output.stdout))
+        } else {
+            Err(text(&output.stderr))
+        }
     }
 
     fn words(&self) -> Result<Vec<String>, String> {
@@ -239,6 +334,10 @@ impl Drop for Member {
 fn patroni(user: &User, python: &Path, folder: &Path) -> Command {
     let mut command = user.command(python);
     // Python must not write bytecode beside the packages, which belong to another user.
-    command.args(["-B", "-m", "patroni"]).arg(folder.join("patroni.yml")).current_dir(folder).env("HOME", folder);
+    command
+        .args(["-B", "-m", "patroni"])
+        .arg(folder.join("patroni.yml"))
+        .current_dir(folder)
+        .env("HOME", folder);
     command
 }

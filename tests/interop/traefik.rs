@@ -1,5 +1,5 @@
-//! Traefik with its `consulCatalog` provider, with blocking queries and with polling, and with its key-value provider:
-//! it reads routes from tags and keys, balances by weight, and follows changes.
+//! Traefik with its `consulCatalog` provider, with blocking queries and with polling, and with its
+//! key-value provider: it reads routes from tags and keys, balances by weight, and follows changes.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::process::Command;
@@ -33,7 +33,11 @@ fn traefik_follows_the_catalog_by_polling() {
 
 fn follows_the_catalog(watch: bool) {
     let mut stage = Stage::start(watch);
-    let backends = [Backend::start("one"), Backend::start("two"), Backend::start("three")];
+    let backends = [
+        Backend::start("one"),
+        Backend::start("two"),
+        Backend::start("three"),
+    ];
     let http = stage.node.http;
     let register = |number: usize, weight: u32| {
         let tags = [
@@ -50,38 +54,68 @@ fn follows_the_catalog(watch: bool) {
     let silent = json!({"Name": "silent", "Address": "127.0.0.1", "Port": backends[2].address.port(),
         "Tags": ["traefik.http.routers.silent.rule=PathPrefix(`/silent`)"]});
     http.put_json("/v1/agent/service/register", &silent);
-    // With a weight of 3, Traefik's order varies between rounds, so a count depends on where it starts.
+    // With a weight of 3, Traefik's order varies between rounds, so a count depends on where it
+    // starts.
     register(0, 4);
     register(1, 1);
-    wait::until_true("Traefik to list the instances", STATE_MAX, || stage.answers("/app", 8) == ["one", "two"]);
-    assert_eq!(stage.status("/silent"), Some(404), "a service without the tag is not exposed");
+    wait::until_true("Traefik to list the instances", STATE_MAX, || {
+        stage.answers("/app", 8) == ["one", "two"]
+    });
+    assert_eq!(
+        stage.status("/silent"),
+        Some(404),
+        "a service without the tag is not exposed"
+    );
 
     let before = [backends[0].requests(), backends[1].requests()];
     assert_eq!(stage.answers("/app", 80), ["one", "two"]);
-    let shares = [backends[0].requests() - before[0], backends[1].requests() - before[1]];
+    let shares = [
+        backends[0].requests() - before[0],
+        backends[1].requests() - before[1],
+    ];
     assert_eq!(shares, [64, 16], "weights 4 and 1 of 80 requests");
 
     let begun = Instant::now();
     let _ = http.put("/v1/agent/check/fail/service:app-0", "").ok();
-    wait::until_true("the critical instance to be removed", STATE_MAX, || stage.answers("/app", 4) == ["two"]);
-    let how = if watch { "blocking queries" } else { "polling every second" };
-    println!("figure: Traefik with {how} removed a critical instance after {:?}", begun.elapsed());
+    wait::until_true("the critical instance to be removed", STATE_MAX, || {
+        stage.answers("/app", 4) == ["two"]
+    });
+    let how = if watch {
+        "blocking queries"
+    } else {
+        "polling every second"
+    };
+    println!(
+        "figure: Traefik with {how} removed a critical instance after {:?}",
+        begun.elapsed()
+    );
     let _ = http.put("/v1/agent/check/pass/service:app-0", "").ok();
     register(2, 1);
-    wait::until_true("the recovered and the new instance to be added", STATE_MAX, || {
-        stage.answers("/app", 10) == ["one", "three", "two"]
-    });
+    wait::until_true(
+        "the recovered and the new instance to be added",
+        STATE_MAX,
+        || stage.answers("/app", 10) == ["one", "three", "two"],
+    );
     for number in 0..3 {
-        let _ = http.put(&format!("/v1/agent/service/deregister/app-{number}"), "").ok();
+        let _ = http
+            .put(&format!("/v1/agent/service/deregister/app-{number}"), "")
+            .ok();
     }
-    wait::until_true("the route to be removed", STATE_MAX, || stage.status("/app") == Some(404));
+    wait::until_true("the route to be removed", STATE_MAX, || {
+        stage.status("/app") == Some(404)
+    });
     stage.end();
-    let title = if watch { "Traefik, catalog by blocking queries" } else { "Traefik, catalog by polling" };
+    let title = if watch {
+        "Traefik, catalog by blocking queries"
+    } else {
+        "Traefik, catalog by polling"
+    };
     let mut client = Client::new(title).version(&tools::TRAEFIK.version());
     client.did("reads routes from tags; services without the tag are not exposed");
     client.did("divides 80 requests into 64 and 16 for weights of 4 and 1");
     client.did(
-        "removes a critical instance, adds a recovered and a new one, and removes the route with the last instance",
+        "removes a critical instance, adds a recovered and a new one, and removes the route with \
+         the last instance",
     );
     client.hold();
 }
@@ -99,16 +133,27 @@ fn traefik_follows_its_keys() {
     set("services/kv/loadbalancer/servers/0/url", &url(&first));
     set("routers/kv/rule", "PathPrefix(`/kv`)");
     set("routers/kv/service", "kv");
-    wait::until_true("the route", STATE_MAX, || stage.answers("/kv", 2) == ["first"]);
+    wait::until_true("the route", STATE_MAX, || {
+        stage.answers("/kv", 2) == ["first"]
+    });
 
     let begun = Instant::now();
     set("services/kv/loadbalancer/servers/0/url", &url(&second));
-    wait::until_true("the changed key", STATE_MAX, || stage.answers("/kv", 2) == ["second"]);
-    println!("figure: Traefik followed a changed key after {:?}", begun.elapsed());
+    wait::until_true("the changed key", STATE_MAX, || {
+        stage.answers("/kv", 2) == ["second"]
+    });
+    println!(
+        "figure: Traefik followed a changed key after {:?}",
+        begun.elapsed()
+    );
     set("services/kv/loadbalancer/servers/1/url", &url(&first));
-    wait::until_true("the added key", STATE_MAX, || stage.answers("/kv", 4) == ["first", "second"]);
+    wait::until_true("the added key", STATE_MAX, || {
+        stage.answers("/kv", 4) == ["first", "second"]
+    });
     let _ = http.delete("/v1/kv/traefik/http/routers/?recurse").ok();
-    wait::until_true("the route to be removed", STATE_MAX, || stage.status("/kv") == Some(404));
+    wait::until_true("the route to be removed", STATE_MAX, || {
+        stage.status("/kv") == Some(404)
+    });
     stage.end();
     let mut client = Client::new("Traefik, keys").version(&tools::TRAEFIK.version());
     client.did("reads a route and its servers from keys");
@@ -130,7 +175,13 @@ impl Stage {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let node = node_for("Traefik", &folder.path().join("node"));
         // The key-value provider fails to start without its root key.
-        let _ = node.http.put("/v1/kv/traefik/http/middlewares/none/stripprefix/prefixes/0", "/none").ok();
+        let _ = node
+            .http
+            .put(
+                "/v1/kv/traefik/http/middlewares/none/stripprefix/prefixes/0",
+                "/none",
+            )
+            .ok();
         let (port, api) = (free_port(), free_port());
         let settings = std::fs::read_to_string(file("traefik.yml"))
             .expect("reading the configuration succeeds")
@@ -143,21 +194,35 @@ impl Stage {
         std::fs::write(&path, settings).expect("writing the file succeeds");
 
         let mut command = Command::new(program);
-        command.arg(format!("--configFile={}", path.display())).current_dir(folder.path());
+        command
+            .arg(format!("--configFile={}", path.display()))
+            .current_dir(folder.path());
         let process = Process::start(&mut command);
-        let stage = Self { node, web: Http::new(([127, 0, 0, 1], port).into()), process, _folder: folder };
+        let stage = Self {
+            node,
+            web: Http::new(([127, 0, 0, 1], port).into()),
+            process,
+            _folder: folder,
+        };
         let api = Http::new(([127, 0, 0, 1], api).into());
         wait::until_true("both providers to start", STATE_MAX, || {
-            let Ok(reply) = api.request("GET", "/api/overview", b"") else { return false };
+            let Ok(reply) = api.request("GET", "/api/overview", b"") else {
+                return false;
+            };
             let overview: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-            overview["providers"].as_array().is_some_and(|providers| providers.len() >= 2)
+            overview["providers"]
+                .as_array()
+                .is_some_and(|providers| providers.len() >= 2)
         });
         stage
     }
 
     /// The status of a request; `None` while there is no response.
     fn status(&self, path: &str) -> Option<u16> {
-        self.web.request("GET", path, b"").ok().map(|reply| reply.status)
+        self.web
+            .request("GET", path, b"")
+            .ok()
+            .map(|reply| reply.status)
     }
 
     /// The servers that answered `count` requests, sorted; empty if a request failed.
@@ -176,6 +241,11 @@ impl Stage {
 
     fn end(&mut self) {
         self.process.terminate();
-        assert!(self.process.wait(STATE_MAX).success(), "{}{}", self.process.stdout(), self.process.stderr());
+        assert!(
+            self.process.wait(STATE_MAX).success(),
+            "{}{}",
+            self.process.stdout(),
+            self.process.stderr()
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Clients of HTTP, WebSocket and gRPC through the sidecar, as programs use them: each takes the local port for its server.
+//! Clients of HTTP, WebSocket and gRPC through the sidecar, as programs use them: each takes the
+//! local port for its server.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,12 +27,19 @@ impl Stage {
     /// Starts a server, which prints its port, and a sidecar with a port for it.
     fn of(server: &mut Command, protocol: &str) -> Self {
         let server = Process::start(server);
-        let port: u16 = server.line(LIMIT).parse().expect("the server prints its port");
+        let port: u16 = server
+            .line(LIMIT)
+            .parse()
+            .expect("the server prints its port");
         let node = Node::dev();
         let service = json!({"Name": "shop", "Address": "127.0.0.1", "Port": port, "Meta": {"protocol": protocol}});
         node.http.put_json("/v1/agent/service/register", &service);
         let (sidecar, port) = sidecar(&node, "shop");
-        Self { address: format!("127.0.0.1:{port}"), _processes: [server, sidecar], _node: node }
+        Self {
+            address: format!("127.0.0.1:{port}"),
+            _processes: [server, sidecar],
+            _node: node,
+        }
     }
 
     /// Runs a client, which prints `done` when it got what it expects.
@@ -39,17 +47,29 @@ impl Stage {
         let mut process = Process::start(client.arg(&self.address));
         let status = process.wait(LIMIT);
         let (said, log) = (process.stdout(), process.stderr());
-        assert!(status.success() && said.ends_with("done\n"), "{client:?}: {status}\n{said}{log}");
+        assert!(
+            status.success() && said.ends_with("done\n"),
+            "{client:?}: {status}\n{said}{log}"
+        );
     }
 }
 
 fn http(python: &Path) -> Stage {
-    Stage::of(Command::new(python).arg("-B").arg(file("http_server.py")), "http")
+    Stage::of(
+        Command::new(python).arg("-B").arg(file("http_server.py")),
+        "http",
+    )
 }
 
 fn grpc() -> (Stage, PathBuf, PathBuf) {
     let (node, modules) = (needs::program("node"), tools::NPM.file("node_modules"));
-    let stage = Stage::of(Command::new(&node).arg(file("grpc_js.mjs")).arg(&modules).arg("serve"), "grpc");
+    let stage = Stage::of(
+        Command::new(&node)
+            .arg(file("grpc_js.mjs"))
+            .arg(&modules)
+            .arg("serve"),
+        "grpc",
+    );
     (stage, node, modules)
 }
 
@@ -73,14 +93,23 @@ fn python_clients_call_through_the_sidecar() {
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_clients_call_through_the_sidecar() {
     let (stage, node, modules) = grpc();
-    stage.passes(Command::new(node).arg(file("grpc_js.mjs")).arg(modules).arg("call"));
-    stage.passes(&mut python_client(&tools::PYTHON_CLIENTS.python(), "grpcio"));
+    stage.passes(
+        Command::new(node)
+            .arg(file("grpc_js.mjs"))
+            .arg(modules)
+            .arg("call"),
+    );
+    stage.passes(&mut python_client(
+        &tools::PYTHON_CLIENTS.python(),
+        "grpcio",
+    ));
 }
 
 #[test]
 #[ignore = "needs Python packages and Node.js: cargo verify"]
 fn fetch_calls_through_the_sidecar() {
-    http(&tools::PYTHON_CLIENTS.python()).passes(Command::new(needs::program("node")).arg(file("fetch.mjs")));
+    http(&tools::PYTHON_CLIENTS.python())
+        .passes(Command::new(needs::program("node")).arg(file("fetch.mjs")));
 }
 
 #[test]

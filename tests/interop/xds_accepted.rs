@@ -1,7 +1,9 @@
-//! Envoy and grpcio accept the resources of any config entries that the node accepts; a rejection is reported.
+//! Envoy and grpcio accept the resources of any config entries that the node accepts; a rejection
+//! is reported.
 //!
-//! `xds_entries.json` is a grammar of odd and extreme entries: each name has a list of alternatives. `"$name"` stands for one
-//! of them, `"$long:N"` for N letters and `{"$join": […]}` for joined texts. A key that ends in `?` is optional.
+//! `xds_entries.json` is a grammar of odd and extreme entries: each name has a list of
+//! alternatives. `"$name"` stands for one of them, `"$long:N"` for N letters and `{"$join": […]}`
+//! for joined texts. A key that ends in `?` is optional.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -21,7 +23,8 @@ use crate::{file, free_port};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The entries of a case besides the router: kind, name, and rule of the grammar. Envoy is the proxy of `web`.
+/// The entries of a case besides the router: kind, name, and rule of the grammar. Envoy is the
+/// proxy of `web`.
 const ENTRIES: [(&str, &str, &str); 10] = [
     ("proxy-defaults", "global", "$proxy"),
     ("mesh", "mesh", "$mesh"),
@@ -45,21 +48,36 @@ impl Generator {
         match template {
             Value::String(name) if name.starts_with('$') => {
                 if let Some(length) = name.strip_prefix("$long:") {
-                    return "x".repeat(length.parse().expect("a length is a number")).into();
+                    return "x"
+                        .repeat(length.parse().expect("a length is a number"))
+                        .into();
                 }
-                let all = self.grammar[&name[1..]].as_array().unwrap_or_else(|| panic!("the grammar lacks {name}"));
-                let chosen = self.random.choice(all).expect("a rule has an alternative").clone();
+                let all = self.grammar[&name[1..]]
+                    .as_array()
+                    .unwrap_or_else(|| panic!("the grammar lacks {name}"));
+                let chosen = self
+                    .random
+                    .choice(all)
+                    .expect("a rule has an alternative")
+                    .clone();
                 self.expand(&chosen)
             }
             Value::Array(items) => items.iter().map(|item| self.expand(item)).collect(),
             Value::Object(fields) => {
                 if let Some(parts) = template["$join"].as_array() {
-                    return parts.iter().map(|part| text(&self.expand(part))).collect::<String>().into();
+                    return parts
+                        .iter()
+                        .map(|part| text(&self.expand(part)))
+                        .collect::<String>()
+                        .into();
                 }
                 let mut object = Map::new();
                 for (key, value) in fields {
                     if !key.ends_with('?') || self.random.bool() {
-                        object.insert(text(&self.expand(&key.trim_end_matches('?').into())), self.expand(value));
+                        object.insert(
+                            text(&self.expand(&key.trim_end_matches('?').into())),
+                            self.expand(value),
+                        );
                     }
                 }
                 object.into()
@@ -85,21 +103,43 @@ impl Generator {
 }
 
 fn clients_accept(cases: usize) {
-    let (python, program, node) = (tools::PYTHON_CLIENTS.python(), tools::ENVOY.program(), node());
+    let (python, program, node) = (
+        tools::PYTHON_CLIENTS.python(),
+        tools::ENVOY.program(),
+        node(),
+    );
     let grammar = std::fs::read(file("xds_entries.json")).expect("reading the grammar succeeds");
     let grammar = serde_json::from_slice(&grammar).expect("the grammar is JSON");
-    let (http, mut generator) = (&node.http, Generator { grammar, random: fastrand::Rng::with_seed(seed()) });
-    let _instances = [("a", "greeter", 1), ("b", "greeter", 65535), ("c", "other", 1), ("0", "0", 1), ("1", "1", 1)]
-        .map(|(name, service, weight)| {
-            let instance = Greeter::start(name);
-            instance.register(http, service, &json!({"Weights": {"Passing": weight, "Warning": 1}}));
-            instance
-        });
+    let (http, mut generator) = (
+        &node.http,
+        Generator {
+            grammar,
+            random: fastrand::Rng::with_seed(seed()),
+        },
+    );
+    let _instances = [
+        ("a", "greeter", 1),
+        ("b", "greeter", 65535),
+        ("c", "other", 1),
+        ("0", "0", 1),
+        ("1", "1", 1),
+    ]
+    .map(|(name, service, weight)| {
+        let instance = Greeter::start(name);
+        instance.register(
+            http,
+            service,
+            &json!({"Weights": {"Passing": weight, "Warning": 1}}),
+        );
+        instance
+    });
     let (_proxy, upstream) = envoy_for_greeter(&program, http);
     let _ = http.delete("/v1/config/service-defaults/greeter").ok();
     let mut calls = Calls::start(&mut script(&python, "calls", http), http);
     for case in 0..cases {
-        let mut written = ENTRIES.map(|(kind, name, rule)| generator.write(http, kind, name, &rule.into())).to_vec();
+        let mut written = ENTRIES
+            .map(|(kind, name, rule)| generator.write(http, kind, name, &rule.into()))
+            .to_vec();
         // The first route alternates between two services, which shows when a client has this case.
         let mark = (case % 2).to_string();
         let mut routes = vec![json!({
@@ -108,11 +148,25 @@ fn clients_accept(cases: usize) {
         })];
         // Each route is tried in a router of its own, because few long routers would be accepted.
         let one = json!({"Routes": ["$route"]});
-        routes.extend((0..8).map(|_| generator.write(http, "service-router", "other", &one)["Routes"][0].take()));
-        written.push(generator.write(http, "service-router", "greeter", &json!({"Routes": routes})));
+        routes.extend(
+            (0..8).map(|_| {
+                generator.write(http, "service-router", "other", &one)["Routes"][0].take()
+            }),
+        );
+        written.push(generator.write(
+            http,
+            "service-router",
+            "greeter",
+            &json!({"Routes": routes}),
+        ));
         let is_rejected = || node.metric("callboard_xds_refused_total") != Some(0.0);
         let at_envoy = || {
-            let reply = Connection::open(upstream.address).ok()?.request_with(&[("x-user", "probe")], "GET", "/", b"");
+            let reply = Connection::open(upstream.address).ok()?.request_with(
+                &[("x-user", "probe")],
+                "GET",
+                "/",
+                b"",
+            );
             reply.ok()?.header("x-mark").map(str::to_owned)
         };
         let mut seen = (None, String::new());
@@ -157,14 +211,23 @@ fn unusable_parts_of_stored_entries_stop_no_client() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let path = folder.path().join("node.json");
     std::fs::write(&path, settings.to_string()).expect("writing the file succeeds");
-    let node = Node::dev_with(&["-grpc-port", &free_port().to_string(), "-config-file", &path.to_string_lossy()]);
+    let node = Node::dev_with(&[
+        "-grpc-port",
+        &free_port().to_string(),
+        "-config-file",
+        &path.to_string_lossy(),
+    ]);
     let instance = Greeter::start("a");
     instance.register(&node.http, "other", &json!({}));
     let (_proxy, upstream) = envoy_for_greeter(&program, &node.http);
-    wait::until_true("Envoy to follow the last route", LIMIT, || upstream.get("/").header("x-seen") == Some("a / u"));
+    wait::until_true("Envoy to follow the last route", LIMIT, || {
+        upstream.get("/").header("x-seen") == Some("a / u")
+    });
     assert!(node.metric("callboard_xds_ignored_rules") >= Some(3.0));
     let mut calls = Calls::start(&mut script(&python, "calls", &node.http), &node.http);
-    wait::until_true("gRPC to follow the last route", LIMIT, || calls.once("") == "a");
+    wait::until_true("gRPC to follow the last route", LIMIT, || {
+        calls.once("") == "a"
+    });
     assert_eq!(node.metric("callboard_xds_refused_total"), Some(0.0));
 }
 
@@ -173,9 +236,13 @@ fn unusable_parts_of_stored_entries_stop_no_client() {
 fn doctor_shows_a_rejection_at_every_node_until_it_is_corrected() {
     let program = tools::ENVOY.program();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let [first, second] =
-        ["s1", "s2"].map(|name| Member::start(name, folder.path(), &["-server", "-bootstrap-expect", "2"]));
-    let agent = Member::start("agent", folder.path(), &["-grpc-port", &free_port().to_string()]);
+    let [first, second] = ["s1", "s2"]
+        .map(|name| Member::start(name, folder.path(), &["-server", "-bootstrap-expect", "2"]));
+    let agent = Member::start(
+        "agent",
+        folder.path(),
+        &["-grpc-port", &free_port().to_string()],
+    );
     second.join(&first);
     agent.join(&first);
     let members = [&first, &second, &agent];
@@ -184,19 +251,48 @@ fn doctor_shows_a_rejection_at_every_node_until_it_is_corrected() {
     let register = |port: u16| {
         let proxy = json!({"Upstreams": [{"DestinationName": "api", "LocalBindPort": port}]});
         let sidecar = json!({"SidecarService": {"Port": public, "Proxy": proxy}});
-        agent.http.put_json("/v1/agent/service/register", &json!({"Name": "web", "Port": 1, "Connect": sidecar}));
+        agent.http.put_json(
+            "/v1/agent/service/register",
+            &json!({"Name": "web", "Port": 1, "Connect": sidecar}),
+        );
     };
     let taken = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-    register(taken.local_addr().expect("a bound listener has an address").port());
+    register(
+        taken
+            .local_addr()
+            .expect("a bound listener has an address")
+            .port(),
+    );
     let _proxy = envoy(&program, &agent.http, "web");
     let is_shown = |member: &Member| {
         let mut doctor = Command::new(binaries::control());
-        let output = doctor.args(["doctor", "-o", "json", "-http-addr", &member.http.address.to_string()]).output();
-        let report: Value = serde_json::from_slice(&output.expect("doctor starts").stdout).expect("it prints JSON");
-        let mut failed = report["Findings"].as_array().into_iter().flatten().filter(|one| one["Outcome"] == "failed");
-        failed.any(|one| ["web-sidecar-proxy", "already in use"].iter().all(|part| text(&one["Text"]).contains(part)))
+        let output = doctor
+            .args([
+                "doctor",
+                "-o",
+                "json",
+                "-http-addr",
+                &member.http.address.to_string(),
+            ])
+            .output();
+        let report: Value =
+            serde_json::from_slice(&output.expect("doctor starts").stdout).expect("it prints JSON");
+        let mut failed = report["Findings"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|one| one["Outcome"] == "failed");
+        failed.any(|one| {
+            ["web-sidecar-proxy", "already in use"]
+                .iter()
+                .all(|part| text(&one["Text"]).contains(part))
+        })
     };
-    wait::until_true("every node to show the rejection", LIMIT, || members.into_iter().all(is_shown));
+    wait::until_true("every node to show the rejection", LIMIT, || {
+        members.into_iter().all(is_shown)
+    });
     register(free_port());
-    wait::until_true("no node to show it", LIMIT, || !members.into_iter().any(is_shown));
+    wait::until_true("no node to show it", LIMIT, || {
+        !members.into_iter().any(is_shown)
+    });
 }

@@ -1,4 +1,5 @@
-//! The effect of each field of routers, splitters, resolvers and upstream settings on the calls through a real Envoy.
+//! The effect of each field of routers, splitters, resolvers and upstream settings on the calls
+//! through a real Envoy.
 //!
 //! `tests/node/conformance/data/effects.txt` names these tests.
 
@@ -18,7 +19,8 @@ use crate::xds::node;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Envoy with the upstream `greeter`, whose instances are `a` and `b`. The service `other` has `c` and `d`, each a subset.
+/// Envoy with the upstream `greeter`, whose instances are `a` and `b`. The service `other` has `c`
+/// and `d`, each a subset.
 struct Stage {
     upstream: Http,
     instances: [Greeter; 4],
@@ -28,16 +30,35 @@ struct Stage {
 
 impl Stage {
     fn start() -> Stage {
-        let (program, node, instances) = (tools::ENVOY.program(), node(), ["a", "b", "c", "d"].map(Greeter::start));
-        for (instance, service) in instances.iter().zip(["greeter", "greeter", "other", "other"]) {
+        let (program, node, instances) = (
+            tools::ENVOY.program(),
+            node(),
+            ["a", "b", "c", "d"].map(Greeter::start),
+        );
+        for (instance, service) in instances
+            .iter()
+            .zip(["greeter", "greeter", "other", "other"])
+        {
             instance.register(&node.http, service, &json!({}));
         }
         let (proxy, upstream) = envoy_for_greeter(&program, &node.http);
-        let stage = Stage { upstream, instances, _proxy: proxy, node };
-        stage.write("proxy-defaults", json!({"Name": "global", "Config": {"protocol": "grpc"}}));
+        let stage = Stage {
+            upstream,
+            instances,
+            _proxy: proxy,
+            node,
+        };
+        stage.write(
+            "proxy-defaults",
+            json!({"Name": "global", "Config": {"protocol": "grpc"}}),
+        );
         stage.write("service-defaults", json!({}));
-        let subsets = json!({"c": {"Filter": "Service.ID == c"}, "d": {"Filter": "Service.ID == d"}});
-        stage.write("service-resolver", json!({"Name": "other", "Subsets": subsets}));
+        let subsets =
+            json!({"c": {"Filter": "Service.ID == c"}, "d": {"Filter": "Service.ID == d"}});
+        stage.write(
+            "service-resolver",
+            json!({"Name": "other", "Subsets": subsets}),
+        );
         stage.until_called("ab");
         stage
     }
@@ -54,30 +75,48 @@ impl Stage {
     }
 
     fn upstream_defaults(&self, settings: &Value) {
-        self.write("service-defaults", json!({"Name": "web", "UpstreamConfig": {"Defaults": settings}}));
+        self.write(
+            "service-defaults",
+            json!({"Name": "web", "UpstreamConfig": {"Defaults": settings}}),
+        );
     }
 
     /// `None` without a response within 3 s, which is less than any default timeout.
     fn get(&self, path: &str, headers: &[(&str, &str)]) -> Option<Reply> {
-        let mut connection = Connection::open(self.upstream.address).ok()?.timeout(Duration::from_secs(3)).ok()?;
+        let mut connection = Connection::open(self.upstream.address)
+            .ok()?
+            .timeout(Duration::from_secs(3))
+            .ok()?;
         connection.request_with(headers, "GET", path, b"").ok()
     }
 
     fn until_status(&self, path: &str, status: u16) {
         wait::until_true(&format!("status {status}"), LIMIT, || {
-            self.get(path, &[]).is_some_and(|reply| reply.status == status)
+            self.get(path, &[])
+                .is_some_and(|reply| reply.status == status)
         });
     }
 
-    /// The instances that 30 requests reach, with `-` for a failure. `#` in the path stands for the request's number.
+    /// The instances that 30 requests reach, with `-` for a failure. `#` in the path stands for the
+    /// request's number.
     fn called(&self, path: &str, headers: &[(&str, &str)]) -> String {
-        let name =
-            |number: u8| self.get(&path.replace('#', &number.to_string()), headers)?.header("x-seen")?.chars().next();
-        (0..30).map(|number| name(number).unwrap_or('-')).collect::<BTreeSet<char>>().into_iter().collect()
+        let name = |number: u8| {
+            self.get(&path.replace('#', &number.to_string()), headers)?
+                .header("x-seen")?
+                .chars()
+                .next()
+        };
+        (0..30)
+            .map(|number| name(number).unwrap_or('-'))
+            .collect::<BTreeSet<char>>()
+            .into_iter()
+            .collect()
     }
 
     fn until_called(&self, names: &str) {
-        wait::until_true(&format!("calls to {names}"), LIMIT, || self.called("/#", &[]) == names);
+        wait::until_true(&format!("calls to {names}"), LIMIT, || {
+            self.called("/#", &[]) == names
+        });
     }
 
     fn arrived(&self) -> usize {
@@ -98,21 +137,46 @@ fn envoy_routes_by_each_condition() {
         test["Name"] = "X-User".into();
         json!({"Header": [test]})
     };
-    // A condition, a request that fulfils it and one that does not: a path, or the value of the header.
+    // A condition, a request that fulfils it and one that does not: a path, or the value of the
+    // header.
     let cases = [
         (json!({"PathExact": "/a"}), "/a", "/ab"),
         (json!({"PathPrefix": "/b"}), "/bc", "/B"),
-        (json!({"PathPrefix": "/c", "CaseInsensitive": true}), "/C", "/"),
-        (json!({"PathRegex": "/users/[^/]{1,64}"}), "/users/u", "/users/u/x"),
-        (json!({"QueryParam": [{"Name": "p", "Present": true}]}), "/?p", "/?q"),
-        (json!({"QueryParam": [{"Name": "q", "Exact": "1"}]}), "/?q=1", "/?q=12"),
-        (json!({"QueryParam": [{"Name": "r", "Regex": r"\d+"}]}), "/?r=12", "/?r=1x"),
+        (
+            json!({"PathPrefix": "/c", "CaseInsensitive": true}),
+            "/C",
+            "/",
+        ),
+        (
+            json!({"PathRegex": "/users/[^/]{1,64}"}),
+            "/users/u",
+            "/users/u/x",
+        ),
+        (
+            json!({"QueryParam": [{"Name": "p", "Present": true}]}),
+            "/?p",
+            "/?q",
+        ),
+        (
+            json!({"QueryParam": [{"Name": "q", "Exact": "1"}]}),
+            "/?q=1",
+            "/?q=12",
+        ),
+        (
+            json!({"QueryParam": [{"Name": "r", "Regex": r"\d+"}]}),
+            "/?r=12",
+            "/?r=1x",
+        ),
         (header(json!({"Present": true})), "u", "/"),
         (header(json!({"Exact": "u"})), "u", "uv"),
         (header(json!({"Exact": "u", "Invert": true})), "v", "u"),
         (header(json!({"Prefix": "u"})), "uv", "vu"),
         (header(json!({"Suffix": "u"})), "vu", "uv"),
-        (header(json!({"Contains": "w", "IgnoreCase": true})), "uWu", "u"),
+        (
+            header(json!({"Contains": "w", "IgnoreCase": true})),
+            "uWu",
+            "u",
+        ),
         (header(json!({"Regex": "x+"})), "xx", "xy"),
     ];
     let called = |request: &str| match request.starts_with('/') {
@@ -121,8 +185,13 @@ fn envoy_routes_by_each_condition() {
     };
     for (condition, yes, no) in cases {
         let to = json!({"Service": "other", "ServiceSubset": "c"});
-        stage.write("service-router", json!({"Routes": [{"Match": {"HTTP": condition}, "Destination": to}]}));
-        wait::until_true(&condition.to_string(), LIMIT, || called(yes) == "c" && called(no) == "ab");
+        stage.write(
+            "service-router",
+            json!({"Routes": [{"Match": {"HTTP": condition}, "Destination": to}]}),
+        );
+        wait::until_true(&condition.to_string(), LIMIT, || {
+            called(yes) == "c" && called(no) == "ab"
+        });
     }
 }
 
@@ -131,11 +200,31 @@ fn envoy_routes_by_each_condition() {
 fn envoy_changes_headers_in_routes_and_splits() {
     let stage = Stage::start();
     let cases = [
-        ("RequestHeaders", json!({"Add": {"X-User": "100%"}}), Some("c / u,100%")),
-        ("RequestHeaders", json!({"Set": {"X-User": "%PROTOCOL% %C3%A9"}}), Some("c / HTTP/1.1 %C3%A9")),
-        ("RequestHeaders", json!({"Remove": ["X-User"]}), Some("c / -")),
-        ("ResponseHeaders", json!({"Set": {"X-Seen": "set"}}), Some("set")),
-        ("ResponseHeaders", json!({"Add": {"X-Added": "added"}}), Some("added")),
+        (
+            "RequestHeaders",
+            json!({"Add": {"X-User": "100%"}}),
+            Some("c / u,100%"),
+        ),
+        (
+            "RequestHeaders",
+            json!({"Set": {"X-User": "%PROTOCOL% %C3%A9"}}),
+            Some("c / HTTP/1.1 %C3%A9"),
+        ),
+        (
+            "RequestHeaders",
+            json!({"Remove": ["X-User"]}),
+            Some("c / -"),
+        ),
+        (
+            "ResponseHeaders",
+            json!({"Set": {"X-Seen": "set"}}),
+            Some("set"),
+        ),
+        (
+            "ResponseHeaders",
+            json!({"Add": {"X-Added": "added"}}),
+            Some("added"),
+        ),
         ("ResponseHeaders", json!({"Remove": ["X-Seen"]}), None),
     ];
     for is_split in [true, false] {
@@ -148,8 +237,12 @@ fn envoy_changes_headers_in_routes_and_splits() {
                 stage.route(&to);
             }
             wait::until_true(&to.to_string(), LIMIT, || {
-                let reply = stage.get("/", &[("x-user", "u")]).filter(|reply| reply.status == 200);
-                reply.is_some_and(|reply| reply.header("x-added").or(reply.header("x-seen")) == *expected)
+                let reply = stage
+                    .get("/", &[("x-user", "u")])
+                    .filter(|reply| reply.status == 200);
+                reply.is_some_and(|reply| {
+                    reply.header("x-added").or(reply.header("x-seen")) == *expected
+                })
             });
         }
     }
@@ -165,19 +258,28 @@ fn envoy_retries_and_times_out() {
         to["ResponseHeaders"] = json!({"Set": {"x-mark": mark}});
         stage.route(&to);
         wait::until_true(&mark, LIMIT, || {
-            stage.get("/", &[]).is_some_and(|reply| reply.header("x-mark") == Some(&mark))
+            stage
+                .get("/", &[])
+                .is_some_and(|reply| reply.header("x-mark") == Some(&mark))
         });
     };
     stage.upstream_defaults(&json!({"PassiveHealthCheck": {"EnforcingConsecutive5xx": 0}}));
-    for (to, attempts) in [(json!({"RetryOn": ["5xx"], "NumRetries": 2}), 3), (json!({"RetryOnStatusCodes": [500]}), 2)]
-    {
+    for (to, attempts) in [
+        (json!({"RetryOn": ["5xx"], "NumRetries": 2}), 3),
+        (json!({"RetryOnStatusCodes": [500]}), 2),
+    ] {
         route(to);
         let before = stage.arrived();
-        assert_eq!((stage.upstream.get("/500").status, stage.arrived() - before), (500, attempts));
+        assert_eq!(
+            (stage.upstream.get("/500").status, stage.arrived() - before),
+            (500, attempts)
+        );
     }
     route(json!({"IdleTimeout": "200ms"}));
     wait::until_true("the idle timeout", LIMIT, || {
-        stage.get("/silent", &[]).is_some_and(|reply| reply.text() == "stream timeout")
+        stage
+            .get("/silent", &[])
+            .is_some_and(|reply| reply.text() == "stream timeout")
     });
     stage.write("service-resolver", json!({"RequestTimeout": "200ms"}));
     route(json!({}));
@@ -192,14 +294,24 @@ fn envoy_retries_and_times_out() {
     let silent = SilentHost::start();
     stage.register_port("far", silent.address.port());
     stage.register_port("farther", silent.address.port());
-    stage.write("service-resolver", json!({"Name": "far", "ConnectTimeout": "100ms"}));
+    stage.write(
+        "service-resolver",
+        json!({"Name": "far", "ConnectTimeout": "100ms"}),
+    );
     route(json!({"Service": "far"}));
-    let times_out = || stage.get("/", &[]).is_some_and(|reply| reply.text().contains("connection timeout"));
+    let times_out = || {
+        stage
+            .get("/", &[])
+            .is_some_and(|reply| reply.text().contains("connection timeout"))
+    };
     wait::until_true("the resolver's connect timeout", LIMIT, times_out);
     let own = json!({"Overrides": [{"Name": "greeter", "ConnectTimeoutMs": 100}]});
     for settings in [own, json!({"Defaults": {"ConnectTimeoutMs": 100}})] {
         route(json!({"Service": "other"}));
-        stage.write("service-defaults", json!({"Name": "web", "UpstreamConfig": settings}));
+        stage.write(
+            "service-defaults",
+            json!({"Name": "web", "UpstreamConfig": settings}),
+        );
         route(json!({"Service": "farther"}));
         wait::until_true("the caller's connect timeout", LIMIT, times_out);
     }
@@ -212,10 +324,24 @@ fn envoy_follows_subsets_redirects_and_failover() {
     stage.instances[0].turn(&stage.node.http, "warn");
     let failover = |to: Value| json!({"DefaultSubset": "none", "Subsets": {"none": {"Filter": "Service.ID == x"}}, "Failover": {"*": to}});
     for (resolver, called) in [
-        (json!({"DefaultSubset": "well", "Subsets": {"well": {"OnlyPassing": true}}}), "b"),
-        (json!({"Redirect": {"Service": "other", "ServiceSubset": "c"}}), "c"),
-        (failover(json!({"Service": "other", "ServiceSubset": "d"})), "d"),
-        (failover(json!({"Targets": [{"Service": "absent"}, {"Service": "other", "ServiceSubset": "c"}]})), "c"),
+        (
+            json!({"DefaultSubset": "well", "Subsets": {"well": {"OnlyPassing": true}}}),
+            "b",
+        ),
+        (
+            json!({"Redirect": {"Service": "other", "ServiceSubset": "c"}}),
+            "c",
+        ),
+        (
+            failover(json!({"Service": "other", "ServiceSubset": "d"})),
+            "d",
+        ),
+        (
+            failover(
+                json!({"Targets": [{"Service": "absent"}, {"Service": "other", "ServiceSubset": "c"}]}),
+            ),
+            "c",
+        ),
     ] {
         stage.write("service-resolver", resolver);
         stage.until_called(called);
@@ -227,11 +353,13 @@ fn envoy_follows_subsets_redirects_and_failover() {
 fn envoy_hashes_by_each_source() {
     let stage = Stage::start();
     let write = |sources: Value, ring: Value| {
-        let balancer = json!({"Policy": "ring_hash", "HashPolicies": sources, "RingHashConfig": ring});
+        let balancer =
+            json!({"Policy": "ring_hash", "HashPolicies": sources, "RingHashConfig": ring});
         stage.write("service-resolver", json!({"LoadBalancer": balancer}));
     };
     let query = json!({"Field": "query_parameter", "FieldValue": "k"});
-    let user = |terminal: bool| json!({"Field": "header", "FieldValue": "X-User", "Terminal": terminal});
+    let user =
+        |terminal: bool| json!({"Field": "header", "FieldValue": "X-User", "Terminal": terminal});
     let called = || stage.called("/?k=#", &[("x-user", "u"), ("cookie", "id=1")]);
     // Each of these keeps requests with different queries at one instance.
     for (sources, ring) in [
@@ -246,10 +374,17 @@ fn envoy_hashes_by_each_source() {
         write(sources, ring);
         wait::until_true(&what, LIMIT, || matches!(&*called(), "a" | "b"));
     }
-    for (cookie, end) in
-        [(json!({"TTL": "60s", "Path": "/p"}), "\"; Max-Age=60; Path=/p"), (json!({"Session": true}), "\"")]
-    {
-        write(json!([{"Field": "cookie", "FieldValue": "id", "CookieConfig": cookie}]), json!({}));
+    for (cookie, end) in [
+        (
+            json!({"TTL": "60s", "Path": "/p"}),
+            "\"; Max-Age=60; Path=/p",
+        ),
+        (json!({"Session": true}), "\""),
+    ] {
+        write(
+            json!([{"Field": "cookie", "FieldValue": "id", "CookieConfig": cookie}]),
+            json!({}),
+        );
         wait::until_true(&cookie.to_string(), LIMIT, || {
             stage
                 .upstream
@@ -264,19 +399,29 @@ fn envoy_hashes_by_each_source() {
 #[ignore = "needs Envoy: cargo verify"]
 fn envoy_limits_and_ejects() {
     let stage = Stage::start();
-    // With the defaults, one instance would stay, and the other would be ejected later and for 30 s.
+    // With the defaults, one instance would stay, and the other would be ejected later and for 30
+    // s.
     let check = json!({"MaxFailures": 1, "MaxEjectionPercent": 100, "BaseEjectionTime": "1s", "Interval": "100ms"});
-    stage.upstream_defaults(&json!({"PassiveHealthCheck": check, "Limits": {"MaxConcurrentRequests": 0}}));
+    stage.upstream_defaults(
+        &json!({"PassiveHealthCheck": check, "Limits": {"MaxConcurrentRequests": 0}}),
+    );
     stage.route(&json!({"Service": "other"}));
     stage.until_called("cd");
     // Successes in between keep the default of five failures in a row from being reached.
     wait::until_true("both instances to be ejected", LIMIT, || {
-        ["/500", "/500", "/", "/"].iter().any(|path| stage.upstream.get(path).text() == "no healthy upstream")
+        ["/500", "/500", "/", "/"]
+            .iter()
+            .any(|path| stage.upstream.get(path).text() == "no healthy upstream")
     });
-    wait::until_true("them to return", Duration::from_secs(25), || stage.called("/", &[]) == "cd");
+    wait::until_true("them to return", Duration::from_secs(25), || {
+        stage.called("/", &[]) == "cd"
+    });
 
     // In HTTP/1.1, each request needs a connection.
-    stage.write("proxy-defaults", json!({"Name": "global", "Config": {"protocol": "http"}}));
+    stage.write(
+        "proxy-defaults",
+        json!({"Name": "global", "Config": {"protocol": "http"}}),
+    );
     stage.upstream_defaults(&json!({"Limits": {"MaxConnections": 1, "MaxPendingRequests": 3}}));
     stage.route(&json!({"Service": "other", "ServiceSubset": "c"}));
     stage.until_called("c");
@@ -284,14 +429,18 @@ fn envoy_limits_and_ejects() {
     let before = stage.arrived();
     let mut send = || {
         let mut connection = Connection::open(stage.upstream.address).expect("Envoy listens");
-        connection.send(b"GET /silent HTTP/1.1\r\nHost: h\r\n\r\n").expect("Envoy reads");
+        connection
+            .send(b"GET /silent HTTP/1.1\r\nHost: h\r\n\r\n")
+            .expect("Envoy reads");
         open.push(connection);
     };
     send();
     wait::until_true("the first request", LIMIT, || stage.arrived() > before);
     (0..10).for_each(|_| send());
     wait::until_true("a full queue", LIMIT, || {
-        stage.get("/", &[]).is_some_and(|reply| reply.text().contains("overflow"))
+        stage
+            .get("/", &[])
+            .is_some_and(|reply| reply.text().contains("overflow"))
     });
     assert_eq!(stage.arrived(), before + 1);
 }

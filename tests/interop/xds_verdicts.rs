@@ -13,11 +13,12 @@ use crate::xds::{node, script};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Sends the summaries of six processes, each with this many errors in four calls to the instance `a`.
+/// Sends the summaries of six processes, each with this many errors in four calls to the instance
+/// `a`.
 fn report(http: &Http, errors: u8) {
     let node = &http.get("/v1/agent/self").json()["Config"]["NodeName"];
-    let rows =
-        [("a", errors), ("b", 0)].map(|(id, errors)| json!({"ID": id, "Node": node, "Calls": 4, "Errors": errors}));
+    let rows = [("a", errors), ("b", 0)]
+        .map(|(id, errors)| json!({"ID": id, "Node": node, "Calls": 4, "Errors": errors}));
     for process in 0..6 {
         let services = json!([{"Service": "greeter", "Endpoints": rows}]);
         http.put_json(
@@ -30,12 +31,21 @@ fn report(http: &Http, errors: u8) {
 #[test]
 #[ignore = "needs Python packages and Envoy: cargo verify"]
 fn clients_follow_a_verdict_and_leave_an_empty_subset() {
-    let (python, program, node) = (tools::PYTHON_CLIENTS.python(), tools::ENVOY.program(), node());
+    let (python, program, node) = (
+        tools::PYTHON_CLIENTS.python(),
+        tools::ENVOY.program(),
+        node(),
+    );
     let (http, instances) = (&node.http, ["a", "b"].map(Greeter::start));
-    instances.iter().for_each(|instance| instance.register(http, "greeter", &json!({})));
+    instances
+        .iter()
+        .for_each(|instance| instance.register(http, "greeter", &json!({})));
     let (_proxy, upstream) = envoy_for_greeter(&program, http);
     let mut direct = Calls::start(&mut script(&python, "calls", http), http);
-    let mut proxied = Calls::start(script(&python, "calls", http).arg(upstream.address.to_string()), http);
+    let mut proxied = Calls::start(
+        script(&python, "calls", http).arg(upstream.address.to_string()),
+        http,
+    );
     let mut until_called = |names: &str, errors: u8| {
         for calls in [&mut direct, &mut proxied] {
             wait::until_true(&format!("calls to {names}"), LIMIT, || {
@@ -48,16 +58,25 @@ fn clients_follow_a_verdict_and_leave_an_empty_subset() {
     until_called("b", 4);
     until_called("ab", 0);
 
-    let subsets = json!({"a": {"Filter": "Service.ID == a"}, "none": {"Filter": "Service.ID == none"}});
+    let subsets =
+        json!({"a": {"Filter": "Service.ID == a"}, "none": {"Filter": "Service.ID == none"}});
     let splits = ["a", "none"].map(|name| json!({"Weight": 50, "ServiceSubset": name}));
-    http.put_json("/v1/config", &json!({"Kind": "service-resolver", "Name": "greeter", "Subsets": subsets}));
-    http.put_json("/v1/config", &json!({"Kind": "service-splitter", "Name": "greeter", "Splits": splits}));
+    http.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-resolver", "Name": "greeter", "Subsets": subsets}),
+    );
+    http.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-splitter", "Name": "greeter", "Splits": splits}),
+    );
     until_called("a", 0);
     let strict = json!({"callboard-strict-subsets": "true"});
     http.put_json(
         "/v1/config",
         &json!({"Kind": "service-resolver", "Name": "greeter", "Subsets": subsets, "Meta": strict}),
     );
-    wait::until_true("a call to the strict subset to fail", LIMIT, || proxied.once("") != "a");
+    wait::until_true("a call to the strict subset to fail", LIMIT, || {
+        proxied.once("") != "a"
+    });
     assert_eq!(node.metric("callboard_xds_refused_total"), Some(0.0));
 }

@@ -1,5 +1,5 @@
-//! TLS as operators configure it: certificates created by the program itself, HTTPS beside HTTP, and certificates
-//! replaced while the node runs.
+//! TLS as operators configure it: certificates created by the program itself, HTTPS beside HTTP,
+//! and certificates replaced while the node runs.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -26,7 +26,8 @@ fn node(folder: &Path, more: &str) -> Node {
     let config = folder.join("tls.hcl");
     let file = |name: &str| folder.join(name).display().to_string();
     let text = format!(
-        "ports {{ https = 0 }}\ntls {{\n  https {{\n    ca_file = {:?}\n    cert_file = {:?}\n    key_file = {:?}\n    {more}\n  }}\n}}\n",
+        "ports {{ https = 0 }}\ntls {{\n  https {{\n    ca_file = {:?}\n    cert_file = {:?}\n    \
+         key_file = {:?}\n    {more}\n  }}\n}}\n",
         file("consul-agent-ca.pem"),
         file("dc1-server-consul-0.pem"),
         file("dc1-server-consul-0-key.pem"),
@@ -59,25 +60,38 @@ fn certificates_are_replaced_while_the_node_runs() {
     certificates(served.path());
     certificates(other.path());
     let before = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    std::fs::copy(served.path().join("consul-agent-ca.pem"), before.path().join("consul-agent-ca.pem"))
-        .expect("copied");
+    std::fs::copy(
+        served.path().join("consul-agent-ca.pem"),
+        before.path().join("consul-agent-ca.pem"),
+    )
+    .expect("copied");
     let node = node(served.path(), "");
     let port = node.https_port();
-    assert!(ask(port, before.path(), &["members"], &[]).expect("the command succeeds").contains("n1"));
-    let refused = ask(port, other.path(), &["members"], &[]).expect_err("the certificate is of another authority");
+    assert!(
+        ask(port, before.path(), &["members"], &[])
+            .expect("the command succeeds")
+            .contains("n1")
+    );
+    let refused = ask(port, other.path(), &["members"], &[])
+        .expect_err("the certificate is of another authority");
     assert!(refused.contains("certificate"), "{refused}");
     let name = ["-tls-server-name", "server.dc1.consul"];
     ask(port, before.path(), &["members"], &name).expect("the certificate is valid for this name");
     let name = ["-tls-server-name", "server.dc2.consul"];
-    ask(port, before.path(), &["members"], &name).expect_err("the certificate is not valid for this name");
+    ask(port, before.path(), &["members"], &name)
+        .expect_err("the certificate is not valid for this name");
 
-    // Only the certificate is replaced: it does not match the key, and the node continues with the old pair.
+    // Only the certificate is replaced: it does not match the key, and the node continues with the
+    // old pair.
     let copy = |name: &str| {
-        std::fs::copy(other.path().join(name), served.path().join(name)).expect("copying the file succeeds");
+        std::fs::copy(other.path().join(name), served.path().join(name))
+            .expect("copying the file succeeds");
     };
     copy("dc1-server-consul-0.pem");
     wait::until_true("the mismatch to be logged", RELOAD_MAX, || {
-        node.process.stderr().contains("new certificates are invalid; keeping the old ones")
+        node.process
+            .stderr()
+            .contains("new certificates are invalid; keeping the old ones")
     });
     ask(port, before.path(), &["members"], &[]).expect("the old pair is still in use");
 
@@ -86,7 +100,8 @@ fn certificates_are_replaced_while_the_node_runs() {
     wait::until_true("the new certificate to be in use", RELOAD_MAX, || {
         ask(port, other.path(), &["members"], &[]).is_ok()
     });
-    ask(port, before.path(), &["members"], &[]).expect_err("the new certificate is of another authority");
+    ask(port, before.path(), &["members"], &[])
+        .expect_err("the new certificate is of another authority");
     assert!(node.process.stderr().contains("certificates reloaded"));
 }
 
@@ -94,11 +109,30 @@ fn certificates_are_replaced_while_the_node_runs() {
 fn verify_incoming_requires_a_client_certificate() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     certificates(folder.path());
-    let node = node(folder.path(), "verify_incoming = true\n    tls_min_version = \"TLSv1_3\"");
+    let node = node(
+        folder.path(),
+        "verify_incoming = true\n    tls_min_version = \"TLSv1_3\"",
+    );
     let port = node.https_port();
-    ask(port, folder.path(), &["members"], &[]).expect_err("a client without a certificate is refused");
-    let own = ["-client-cert", "dc1-cli-consul-0.pem", "-client-key", "dc1-cli-consul-0-key.pem"];
-    ask(port, folder.path(), &["kv", "put", "a", "b"], &own).expect("the client certificate is accepted");
-    assert_eq!(ask(port, folder.path(), &["kv", "get", "a"], &own).expect("reading the key succeeds").trim(), "b");
-    assert_eq!(node.http.get("/v1/kv/a?raw").text(), "b", "HTTP and HTTPS serve the same registry");
+    ask(port, folder.path(), &["members"], &[])
+        .expect_err("a client without a certificate is refused");
+    let own = [
+        "-client-cert",
+        "dc1-cli-consul-0.pem",
+        "-client-key",
+        "dc1-cli-consul-0-key.pem",
+    ];
+    ask(port, folder.path(), &["kv", "put", "a", "b"], &own)
+        .expect("the client certificate is accepted");
+    assert_eq!(
+        ask(port, folder.path(), &["kv", "get", "a"], &own)
+            .expect("reading the key succeeds")
+            .trim(),
+        "b"
+    );
+    assert_eq!(
+        node.http.get("/v1/kv/a?raw").text(),
+        "b",
+        "HTTP and HTTPS serve the same registry"
+    );
 }

@@ -30,7 +30,9 @@ impl Backend {
     #[must_use]
     pub fn start(body: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-        let address = listener.local_addr().expect("a bound listener has an address");
+        let address = listener
+            .local_addr()
+            .expect("a bound listener has an address");
         let shared = Arc::new(Shared {
             status: AtomicU16::new(200),
             body: Mutex::new(body.to_owned()),
@@ -73,7 +75,9 @@ impl Drop for Backend {
 
 /// Responds to the requests of one connection until it closes; request bodies are not read.
 fn serve(stream: TcpStream, shared: &Shared) {
-    let Ok(mut out) = stream.try_clone() else { return };
+    let Ok(mut out) = stream.try_clone() else {
+        return;
+    };
     let _ = stream.set_read_timeout(Some(Duration::from_secs(60)));
     let mut lines = BufReader::new(stream);
     let mut line = String::new();
@@ -81,7 +85,9 @@ fn serve(stream: TcpStream, shared: &Shared) {
         let mut begun = false;
         loop {
             line.clear();
-            if !matches!(lines.read_line(&mut line), Ok(1..)) || shared.ended.load(Ordering::Acquire) {
+            if !matches!(lines.read_line(&mut line), Ok(1..))
+                || shared.ended.load(Ordering::Acquire)
+            {
                 return;
             }
             if line.trim_end().is_empty() {
@@ -94,9 +100,14 @@ fn serve(stream: TcpStream, shared: &Shared) {
         }
         shared.asked.fetch_add(1, Ordering::AcqRel);
         let status = shared.status.load(Ordering::Acquire);
-        let body = shared.body.lock().expect("no thread panics while holding the lock").clone();
+        let body = shared
+            .body
+            .lock()
+            .expect("no thread panics while holding the lock")
+            .clone();
         let answer = format!(
-            "HTTP/1.1 {status} {}\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: {}\r\n\r\n{body}",
+            "HTTP/1.1 {status} {}\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: \
+             {}\r\n\r\n{body}",
             if status == 200 { "OK" } else { "Other" },
             body.len()
         );

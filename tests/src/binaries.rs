@@ -1,5 +1,6 @@
-//! The paths of the programs under test. They are built at most once per test process, with the cargo, profile and
-//! target directory of the test; `cargo verify` builds them beforehand and passes the directory.
+//! The paths of the programs under test. They are built at most once per test process, with the
+//! cargo, profile and target directory of the test; `cargo verify` builds them beforehand and
+//! passes the directory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,8 +10,8 @@ use crate::cargo::cargo;
 use crate::needs;
 use crate::tools::{Source, Tool};
 
-/// The environment variable with a directory that already contains the control node and the sidecar; nothing is built
-/// then.
+/// The environment variable with a directory that already contains the control node and the
+/// sidecar; nothing is built then.
 pub const BIN_DIR_VARIABLE: &str = "CALLBOARD_TEST_BIN_DIR";
 
 /// The control node.
@@ -44,25 +45,40 @@ pub const fn release(commit: &'static str) -> Tool {
 /// Requires the control node of a released commit.
 #[must_use]
 pub fn released(commit: &str) -> PathBuf {
-    release(RELEASES.iter().find(|known| **known == commit).expect("the commit is released")).program()
+    release(
+        RELEASES
+            .iter()
+            .find(|known| **known == commit)
+            .expect("the commit is released"),
+    )
+    .program()
 }
 
 /// Requires the directory that `cargo debian` writes.
 #[must_use]
 pub fn packages() -> PathBuf {
     let path = workspace().join("target/debian");
-    if path.is_dir() { path } else { needs::missing("the packages that `cargo debian` builds") }
+    if path.is_dir() {
+        path
+    } else {
+        needs::missing("the packages that `cargo debian` builds")
+    }
 }
 
-/// A command that runs the calling test again in a child process. The test tells the child its role by an environment
-/// variable. The test runner prints lines of its own before those of the test.
+/// A command that runs the calling test again in a child process. The test tells the child its role
+/// by an environment variable. The test runner prints lines of its own before those of the test.
 ///
 /// # Panics
 /// When the caller is not on the thread of a test.
 #[must_use]
 pub fn this_test() -> Command {
-    let mut command = Command::new(std::env::current_exe().expect("the path of this binary is known"));
-    command.arg(std::thread::current().name().expect("the thread of a test has its name"));
+    let mut command =
+        Command::new(std::env::current_exe().expect("the path of this binary is known"));
+    command.arg(
+        std::thread::current()
+            .name()
+            .expect("the thread of a test has its name"),
+    );
     command.args(["--exact", "--include-ignored", "--nocapture", "--quiet"]);
     command
 }
@@ -70,14 +86,24 @@ pub fn this_test() -> Command {
 /// The root of the workspace.
 #[must_use]
 pub fn workspace() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package is in a directory of the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the package is in a directory of the workspace")
 }
 
 /// The command that builds all programs of the workspace.
 #[must_use]
 pub fn build_command() -> Command {
-    // With the whole workspace and an example, dependencies have the features of `cargo test` and are not compiled again.
-    cargo(&["build", "--quiet", "--workspace", "--bins", "--example", "demo"])
+    // With the whole workspace and an example, dependencies have the features of `cargo test` and
+    // are not compiled again.
+    cargo(&[
+        "build",
+        "--quiet",
+        "--workspace",
+        "--bins",
+        "--example",
+        "demo",
+    ])
 }
 
 /// Builds the programs at the first call, and returns their directory.
@@ -102,7 +128,11 @@ fn build() -> PathBuf {
         command.arg("--release");
     }
     let output = command.output().expect("starting cargo succeeds");
-    assert!(output.status.success(), "building the programs failed: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "building the programs failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     folder
 }
 
@@ -111,7 +141,10 @@ fn profile_folder() -> PathBuf {
     let own = std::env::current_exe().expect("the path of this program is known");
     let folder = own.parent().expect("the program is in a directory");
     if folder.file_name().is_some_and(|name| name == "deps") {
-        return folder.parent().expect("deps is in a profile directory").to_path_buf();
+        return folder
+            .parent()
+            .expect("deps is in a profile directory")
+            .to_path_buf();
     }
     folder.to_path_buf()
 }

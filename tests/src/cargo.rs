@@ -1,4 +1,5 @@
-//! Cargo commands, run at the root of the workspace by a program that cargo may have started itself.
+//! Cargo commands, run at the root of the workspace by a program that cargo may have started
+//! itself.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,10 +20,12 @@ pub fn cargo(arguments: &[&str]) -> Command {
 pub fn cargo_by(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.current_dir(workspace());
-    // Cargo sets these for the programs and tests that it starts. If they reached the build, it would compile dependencies
-    // again whose build scripts read them.
+    // Cargo sets these for the programs and tests that it starts. If they reached the build, it
+    // would compile dependencies again whose build scripts read them.
     for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+        if name.to_str().is_some_and(|name| {
+            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+        }) {
             command.env_remove(name);
         }
     }

@@ -1,4 +1,5 @@
-//! The CPU time that one change costs a node, depending on how much stays unchanged. For tests and the benchmark.
+//! The CPU time that one change costs a node, depending on how much stays unchanged. For tests and
+//! the benchmark.
 
 use std::path::Path;
 use std::process::Command;
@@ -47,7 +48,16 @@ impl Scenario {
     #[must_use]
     pub fn start(program: &Path, change: Change) -> Scenario {
         let directory = tempfile::tempdir().expect("creating a directory succeeds");
-        let start = |name, flags| Member::at("127.0.0.1", Command::new(program), name, directory.path(), flags, "{}");
+        let start = |name, flags| {
+            Member::at(
+                "127.0.0.1",
+                Command::new(program),
+                name,
+                directory.path(),
+                flags,
+                "{}",
+            )
+        };
         let (mut node, mut server) = (start("server", &["-server", "-bootstrap"]), None);
         if matches!(change, Change::AgentCheck | Change::DrainedJob) {
             let agent = start("agent", &[]);
@@ -55,7 +65,13 @@ impl Scenario {
             server = Some(std::mem::replace(&mut node, agent));
         }
         wait_for_leader(&node);
-        Scenario { change, node, server, rows: 0, _directory: directory }
+        Scenario {
+            change,
+            node,
+            server,
+            rows: 0,
+            _directory: directory,
+        }
     }
 
     /// Adds rows until there are so many.
@@ -81,20 +97,30 @@ impl Scenario {
     pub fn cost(&self, changes: usize) -> Duration {
         let http = self.node.http;
         let mut stream = (self.change == Change::StreamedKey).then(|| {
-            let mut stream =
-                ChangeStream::open(http, "/v1/kv/keys/?recurse", None, |row| row["Key"].as_str().into_iter().collect());
+            let mut stream = ChangeStream::open(http, "/v1/kv/keys/?recurse", None, |row| {
+                row["Key"].as_str().into_iter().collect()
+            });
             stream.next_line().expect("the stream begins");
             stream
         });
         let mut connection = Connection::open(http.address).expect("the node listens");
-        let times = || until("the CPU time is read", LONG, || threads(self.node.process.pid()).ok());
+        let times = || {
+            until("the CPU time is read", LONG, || {
+                threads(self.node.process.pid()).ok()
+            })
+        };
         let mut costs = Vec::new();
         // An even number leaves the row so that the first change of the next call changes it.
         for number in 0..changes.next_multiple_of(2) {
             let before = times();
             self.change(&mut connection, number % 2);
             if let Some(stream) = &mut stream {
-                while stream.next_line().expect("the stream goes on").get("Set").is_none() {}
+                while stream
+                    .next_line()
+                    .expect("the stream goes on")
+                    .get("Set")
+                    .is_none()
+                {}
             }
             let spent = |(id, (time, _)): (i32, (Duration, u64))| {
                 time.saturating_sub(before.get(&id).map_or(Duration::ZERO, |earlier| earlier.0))
@@ -110,10 +136,16 @@ impl Scenario {
         match self.change {
             Change::AgentCheck => {
                 let status = ["passing", "warning"][state];
-                put(connection, "/v1/agent/check/update/service:s0", &json!({"Status": status}));
+                put(
+                    connection,
+                    "/v1/agent/check/update/service:s0",
+                    &json!({"Status": status}),
+                );
                 let server = self.server.as_ref().expect("an agent has a server");
                 until_true("the server has the status", LONG, || {
-                    server.get("/v1/health/checks/s0").is_some_and(|checks| checks[0]["Status"] == status)
+                    server
+                        .get("/v1/health/checks/s0")
+                        .is_some_and(|checks| checks[0]["Status"] == status)
                 });
                 // The agent's comparison with the registry follows later, and is part of the cost.
                 std::thread::sleep(Duration::from_millis(300));
@@ -129,14 +161,17 @@ impl Scenario {
 /// A summary of a caller with calls to 100 services, whose names no other summary has.
 #[must_use]
 pub fn traffic_summary(number: usize) -> Value {
-    let services: Vec<_> = (0..100).map(|at| json!({"Service": format!("s{number}-{at}"), "Calls": 10})).collect();
+    let services: Vec<_> = (0..100)
+        .map(|at| json!({"Service": format!("s{number}-{at}"), "Calls": 10}))
+        .collect();
     json!({"Caller": format!("c{number}"), "Process": "p", "PeriodMs": 5000, "Services": services})
 }
 
 fn add(change: Change, http: Http, numbers: &[usize]) {
     let connection = &mut Connection::open(http.address).expect("the node listens");
     let service = |number| json!({"Name": format!("s{number}"), "Check": {"TTL": "1h"}});
-    let key = |number| json!({"KV": {"Verb": "set", "Key": format!("keys/{number}"), "Value": "dg=="}});
+    let key =
+        |number| json!({"KV": {"Verb": "set", "Key": format!("keys/{number}"), "Value": "dg=="}});
     for batch in numbers.chunks(if change == Change::StreamedKey { 64 } else { 1 }) {
         match change {
             Change::AgentCheck => put(connection, "/v1/agent/service/register", &service(batch[0])),
@@ -149,9 +184,21 @@ fn add(change: Change, http: Http, numbers: &[usize]) {
 }
 
 fn run_job(connection: &mut Connection, number: usize) {
-    put(connection, "/v1/agent/service/register", &json!({"Name": "job", "ID": format!("job{number}")}));
-    put(connection, &format!("/v1/decisions/maintenance/agent?instance=job{number}"), &json!({}));
-    put(connection, &format!("/v1/agent/service/deregister/job{number}"), &json!({}));
+    put(
+        connection,
+        "/v1/agent/service/register",
+        &json!({"Name": "job", "ID": format!("job{number}")}),
+    );
+    put(
+        connection,
+        &format!("/v1/decisions/maintenance/agent?instance=job{number}"),
+        &json!({}),
+    );
+    put(
+        connection,
+        &format!("/v1/agent/service/deregister/job{number}"),
+        &json!({}),
+    );
 }
 
 fn put_intention(connection: &mut Connection, number: usize, action: &str) {
@@ -163,5 +210,8 @@ fn put_intention(connection: &mut Connection, number: usize, action: &str) {
 }
 
 fn put(connection: &mut Connection, path: &str, body: &Value) {
-    _ = connection.request("PUT", path, body.to_string().as_bytes()).expect("the node responds").ok();
+    _ = connection
+        .request("PUT", path, body.to_string().as_bytes())
+        .expect("the node responds")
+        .ok();
 }

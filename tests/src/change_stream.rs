@@ -30,13 +30,27 @@ impl ChangeStream {
     #[must_use]
     pub fn open(http: Http, path: &str, token: Option<&str>, identity: IdentityOf) -> Self {
         let mut connection = Connection::open(http.address).expect("connecting succeeds");
-        let token = token.map(|token| format!("X-Consul-Token: {token}\r\n")).unwrap_or_default();
-        let head =
-            format!("GET {path} HTTP/1.1\r\nHost: {}\r\nAccept: application/x-ndjson\r\n{token}\r\n", http.address);
+        let token = token
+            .map(|token| format!("X-Consul-Token: {token}\r\n"))
+            .unwrap_or_default();
+        let head = format!(
+            "GET {path} HTTP/1.1\r\nHost: {}\r\nAccept: application/x-ndjson\r\n{token}\r\n",
+            http.address
+        );
         connection.send(head.as_bytes()).expect("sending succeeds");
         let reply = connection.read_head().expect("the head of a response");
-        assert_eq!((reply.status, reply.header("Content-Type")), (200, Some("application/x-ndjson")), "{path}");
-        Self { connection, arrived: Vec::new(), identity, rows: BTreeMap::new(), index: 0 }
+        assert_eq!(
+            (reply.status, reply.header("Content-Type")),
+            (200, Some("application/x-ndjson")),
+            "{path}"
+        );
+        Self {
+            connection,
+            arrived: Vec::new(),
+            identity,
+            rows: BTreeMap::new(),
+            index: 0,
+        }
     }
 
     /// Reads a line and applies it.
@@ -49,7 +63,10 @@ impl ChangeStream {
     pub fn next_line(&mut self) -> io::Result<Value> {
         let mut searched = 0;
         let end = loop {
-            if let Some(end) = self.arrived[searched..].iter().position(|byte| *byte == b'\n') {
+            if let Some(end) = self.arrived[searched..]
+                .iter()
+                .position(|byte| *byte == b'\n')
+            {
                 break searched + end;
             }
             searched = self.arrived.len();
@@ -63,13 +80,26 @@ impl ChangeStream {
         if line.get("All").is_some() {
             self.rows.clear();
         }
-        let owned = |identity: Vec<&str>| identity.into_iter().map(str::to_owned).collect::<Vec<_>>();
-        for row in ["All", "Set"].iter().filter_map(|name| line[name].as_array()).flatten() {
+        let owned =
+            |identity: Vec<&str>| identity.into_iter().map(str::to_owned).collect::<Vec<_>>();
+        for row in ["All", "Set"]
+            .iter()
+            .filter_map(|name| line[name].as_array())
+            .flatten()
+        {
             self.rows.insert(owned((self.identity)(row)), row.clone());
         }
         for gone in line["Gone"].as_array().into_iter().flatten() {
-            let gone = gone.as_array().expect("an identity is a list").iter().filter_map(Value::as_str).collect();
-            assert!(self.rows.remove(&owned(gone)).is_some(), "only rows that were there leave: {line}");
+            let gone = gone
+                .as_array()
+                .expect("an identity is a list")
+                .iter()
+                .filter_map(Value::as_str)
+                .collect();
+            assert!(
+                self.rows.remove(&owned(gone)).is_some(),
+                "only rows that were there leave: {line}"
+            );
         }
         Ok(line)
     }
@@ -81,6 +111,15 @@ impl ChangeStream {
     #[must_use]
     pub fn by_identity(&self, answer: &Value) -> BTreeMap<Vec<String>, Value> {
         let rows = answer.as_array().expect("a list").iter();
-        rows.map(|row| ((self.identity)(row).into_iter().map(str::to_owned).collect(), row.clone())).collect()
+        rows.map(|row| {
+            (
+                (self.identity)(row)
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect(),
+                row.clone(),
+            )
+        })
+        .collect()
     }
 }

@@ -1,8 +1,9 @@
-//! The conformance pages, `control/docs/conformance/*.md`: tables with the results of test runs, never edited by hand.
+//! The conformance pages, `control/docs/conformance/*.md`: tables with the results of test runs,
+//! never edited by hand.
 //!
-//! A page has one or more sections. Each section belongs to one test, which produces all of its rows, so the order of
-//! tests does not matter. A run whose results differ from the page fails; `CALLBOARD_WRITE_TABLES=1` updates the page
-//! instead.
+//! A page has one or more sections. Each section belongs to one test, which produces all of its
+//! rows, so the order of tests does not matter. A run whose results differ from the page fails;
+//! `CALLBOARD_WRITE_TABLES=1` updates the page instead.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -28,7 +29,13 @@ impl Section {
     #[must_use]
     pub fn new(page: &'static str, title: &str, columns: &[&str]) -> Self {
         let columns = columns.iter().map(ToString::to_string).collect();
-        Self { page, title: title.to_owned(), about: String::new(), columns, rows: Vec::new() }
+        Self {
+            page,
+            title: title.to_owned(),
+            about: String::new(),
+            columns,
+            rows: Vec::new(),
+        }
     }
 
     /// Sets the text between title and table.
@@ -44,7 +51,11 @@ impl Section {
     /// When the number of cells differs from the number of columns.
     pub fn row<T: Into<String>>(&mut self, cells: impl IntoIterator<Item = T>) {
         let cells: Vec<String> = cells.into_iter().map(Into::into).collect();
-        assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column: {cells:?}");
+        assert_eq!(
+            cells.len(),
+            self.columns.len(),
+            "a row has a cell for each column: {cells:?}"
+        );
         self.rows.push(cells);
     }
 
@@ -56,10 +67,12 @@ impl Section {
         let made = self.render();
         let path = path(self.page);
         if std::env::var_os("CALLBOARD_WRITE_TABLES").is_none() {
-            let written = sections(&std::fs::read_to_string(&path).unwrap_or_default()).remove(&self.title);
+            let written =
+                sections(&std::fs::read_to_string(&path).unwrap_or_default()).remove(&self.title);
             assert!(
                 written.as_deref().map(without_installed) == Some(without_installed(&made)),
-                "control/docs/conformance/{}.md differs from this run in section {:?}; CALLBOARD_WRITE_TABLES=1 updates it:
+                "control/docs/conformance/{}.md differs from this run in section {:?}; \
+                 CALLBOARD_WRITE_TABLES=1 updates it:
 {made}",
                 self.page,
                 self.title
@@ -67,17 +80,29 @@ impl Section {
             return;
         }
         // Tests in other threads and processes may write other sections of the same page.
-        let page = std::fs::File::options().create(true).append(true).open(&path).expect("opening the page succeeds");
+        let page = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(&path)
+            .expect("opening the page succeeds");
         page.lock().expect("locking the page succeeds");
         let mut all = sections(&std::fs::read_to_string(&path).unwrap_or_default());
         all.insert(self.title, made);
         let text = all.into_values().collect::<Vec<_>>().join("\n");
-        std::fs::write(&path, text).unwrap_or_else(|error| panic!("writing {}: {error}", path.display()));
+        std::fs::write(&path, text)
+            .unwrap_or_else(|error| panic!("writing {}: {error}", path.display()));
     }
 
     fn render(&self) -> String {
         let line = |cells: &[String]| {
-            format!("| {} |\n", cells.iter().map(|cell| escaped(cell)).collect::<Vec<_>>().join(" | "))
+            format!(
+                "| {} |\n",
+                cells
+                    .iter()
+                    .map(|cell| escaped(cell))
+                    .collect::<Vec<_>>()
+                    .join(" | ")
+            )
         };
         let mut page = format!("{HEADING}{}\n\n", self.title);
         if !self.about.is_empty() {
@@ -98,21 +123,37 @@ impl Section {
 #[must_use]
 pub fn written(page: &str) -> BTreeMap<String, Vec<Vec<String>>> {
     let path = path(page);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let rows = |section: &str| section.lines().filter(|line| line.starts_with("| ")).skip(2).map(cells).collect();
-    sections(&text).into_iter().map(|(title, section)| (title, rows(&section))).collect()
+    let text = std::fs::read_to_string(&path)
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let rows = |section: &str| {
+        section
+            .lines()
+            .filter(|line| line.starts_with("| "))
+            .skip(2)
+            .map(cells)
+            .collect()
+    };
+    sections(&text)
+        .into_iter()
+        .map(|(title, section)| (title, rows(&section)))
+        .collect()
 }
 
-/// The beginning of a text that names the version of a program of the machine, which may be another one elsewhere.
+/// The beginning of a text that names the version of a program of the machine, which may be another
+/// one elsewhere.
 pub const INSTALLED: &str = "Tried with version ";
 
 fn without_installed(section: &str) -> String {
-    let lines = section.split_inclusive('\n').filter(|line| !line.starts_with(INSTALLED) && *line != "\n");
+    let lines = section
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with(INSTALLED) && *line != "\n");
     lines.collect()
 }
 
 fn path(page: &str) -> PathBuf {
-    workspace().join("control/docs/conformance").join(format!("{page}.md"))
+    workspace()
+        .join("control/docs/conformance")
+        .join(format!("{page}.md"))
 }
 
 /// Splits a page into its sections, by title; each ends with its last row.
@@ -130,19 +171,28 @@ fn sections(text: &str) -> BTreeMap<String, String> {
         }
     }
     // Sections are separated by an empty line.
-    all.values_mut().for_each(|section| section.truncate(section.trim_end().len() + 1));
+    all.values_mut()
+        .for_each(|section| section.truncate(section.trim_end().len() + 1));
     all
 }
 
 /// Escapes the text of a cell.
 fn escaped(text: &str) -> String {
-    text.replace('|', "\\|").replace('<', "&lt;").replace('\n', " ")
+    text.replace('|', "\\|")
+        .replace('<', "&lt;")
+        .replace('\n', " ")
 }
 
 /// Reads the cells of a line.
 fn cells(line: &str) -> Vec<String> {
-    let inner = line.strip_prefix("| ").and_then(|line| line.strip_suffix(" |")).unwrap_or_default();
-    inner.split(" | ").map(|cell| cell.replace("\\|", "|").replace("&lt;", "<")).collect()
+    let inner = line
+        .strip_prefix("| ")
+        .and_then(|line| line.strip_suffix(" |"))
+        .unwrap_or_default();
+    inner
+        .split(" | ")
+        .map(|cell| cell.replace("\\|", "|").replace("&lt;", "<"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -157,12 +207,21 @@ mod tests {
         let one = section.render();
         assert_eq!(
             one,
-            "### One\n\nTwo of them.\n\n| Asked | Answer |\n| --- | --- |\n| GET /&lt;x> | a\\|b |\n|  | d e |\n"
+            "### One\n\nTwo of them.\n\n| Asked | Answer |\n| --- | --- |\n| GET /&lt;x> | a\\|b \
+             |\n|  | d e |\n"
         );
         let other = Section::new("none", "Other", &["Only"]).render();
         let read = sections(&[other.clone(), one.clone()].join("\n"));
-        assert_eq!(read, BTreeMap::from([("One".to_owned(), one.clone()), ("Other".to_owned(), other)]));
-        let rows: Vec<Vec<String>> = one.lines().filter(|line| line.starts_with("| ")).skip(2).map(cells).collect();
+        assert_eq!(
+            read,
+            BTreeMap::from([("One".to_owned(), one.clone()), ("Other".to_owned(), other)])
+        );
+        let rows: Vec<Vec<String>> = one
+            .lines()
+            .filter(|line| line.starts_with("| "))
+            .skip(2)
+            .map(cells)
+            .collect();
         assert_eq!(rows[0], ["GET /<x>", "a|b"]);
     }
 

@@ -10,8 +10,14 @@ use crate::process::Process;
 use crate::{tools, wait};
 
 /// The arguments of an agent that keeps its data in memory and contacts no other host.
-pub const ARGUMENTS: [&str; 6] =
-    ["agent", "-dev", "-node=n1", "-bind=127.0.0.1", "-client=127.0.0.1", "-hcl=disable_update_check=true"];
+pub const ARGUMENTS: [&str; 6] = [
+    "agent",
+    "-dev",
+    "-node=n1",
+    "-bind=127.0.0.1",
+    "-client=127.0.0.1",
+    "-hcl=disable_update_check=true",
+];
 
 /// A running agent, which is its own server. It is killed when the value is dropped.
 #[derive(Debug)]
@@ -41,12 +47,25 @@ impl Consul {
     pub fn adjusted(adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let mut command = Command::new(tools::CONSUL.program());
-        command.args(ARGUMENTS).args(["-log-level=info", "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"]);
-        for (name, port) in [("http", address.port()), ("server", free_port()), ("serf-lan", free_port())] {
+        command.args(ARGUMENTS).args([
+            "-log-level=info",
+            "-dns-port=-1",
+            "-grpc-port=-1",
+            "-serf-wan-port=-1",
+        ]);
+        for (name, port) in [
+            ("http", address.port()),
+            ("server", free_port()),
+            ("serf-lan", free_port()),
+        ] {
             command.arg(format!("-{name}-port={port}"));
         }
         adjust(&mut command);
-        let mut consul = Self { process: Process::start(&mut command), http: Http::new(address), command };
+        let mut consul = Self {
+            process: Process::start(&mut command),
+            http: Http::new(address),
+            command,
+        };
         consul.until_ready();
         consul
     }
@@ -60,9 +79,16 @@ impl Consul {
 
     fn until_ready(&mut self) {
         wait::until_true("Consul to elect itself", START_LIMIT, || {
-            assert!(self.process.is_alive(), "Consul has ended: {}", self.process.stdout());
-            let reply = self.http.request("GET", "/v1/catalog/nodes?consistent", b"");
-            // The first write of the leader registers its node. The index shows it also where a token is needed.
+            assert!(
+                self.process.is_alive(),
+                "Consul has ended: {}",
+                self.process.stdout()
+            );
+            let reply = self
+                .http
+                .request("GET", "/v1/catalog/nodes?consistent", b"");
+            // The first write of the leader registers its node. The index shows it also where a
+            // token is needed.
             reply.is_ok_and(|reply| reply.status == 200 && reply.index() > 1)
         });
     }

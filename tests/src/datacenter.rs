@@ -26,24 +26,58 @@ impl WanServer {
     /// Starts the only server of a datacenter, named `DATACENTER-1`, and waits until it leads.
     #[must_use]
     pub fn alone(datacenter: &str, folder: &Path, settings: &Value) -> Self {
-        let server = Self::start(datacenter, &format!("{datacenter}-1"), folder, &["-bootstrap"], settings);
+        let server = Self::start(
+            datacenter,
+            &format!("{datacenter}-1"),
+            folder,
+            &["-bootstrap"],
+            settings,
+        );
         member::wait_for_leader(&server.member);
         server
     }
 
     /// Starts a server.
     #[must_use]
-    pub fn start(datacenter: &str, name: &str, folder: &Path, flags: &[&str], settings: &Value) -> Self {
+    pub fn start(
+        datacenter: &str,
+        name: &str,
+        folder: &Path,
+        flags: &[&str],
+        settings: &Value,
+    ) -> Self {
         let [wan, http, rpc, gossip] = [(); 4].map(|()| free_port().to_string());
-        let ports = ["-serf-wan-port", &wan, "-http-port", &http, "-server-port", &rpc, "-serf-lan-port", &gossip];
-        let flags = [&["-server", "-datacenter", datacenter, "-dns-port", "0"], &ports[..], flags].concat();
+        let ports = [
+            "-serf-wan-port",
+            &wan,
+            "-http-port",
+            &http,
+            "-server-port",
+            &rpc,
+            "-serf-lan-port",
+            &gossip,
+        ];
+        let flags = [
+            &["-server", "-datacenter", datacenter, "-dns-port", "0"],
+            &ports[..],
+            flags,
+        ]
+        .concat();
         let member = Member::configured(name, folder, &flags, &settings.to_string());
-        Self { member, datacenter: datacenter.to_owned(), wan: format!("127.0.0.1:{wan}") }
+        Self {
+            member,
+            datacenter: datacenter.to_owned(),
+            wan: format!("127.0.0.1:{wan}"),
+        }
     }
 
     /// Links the two datacenters, and waits until each reaches the other.
     pub fn link(&self, other: &Self) {
-        let _ = self.member.http.put(&format!("/v1/agent/join/{}?wan=1", other.wan), "").ok();
+        let _ = self
+            .member
+            .http
+            .put(&format!("/v1/agent/join/{}?wan=1", other.wan), "")
+            .ok();
         self.until_reached(&other.datacenter);
         other.until_reached(&self.datacenter);
     }
@@ -55,24 +89,43 @@ impl WanServer {
             let threads = std::fs::read_dir(format!("/proc/{}/task", self.member.process.pid()));
             let mut threads = threads.expect("the process exists").flatten();
             threads.all(|thread| {
-                std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
+                std::fs::read_to_string(thread.path().join("stat"))
+                    .is_ok_and(|stat| stat.contains(") T "))
             })
         });
     }
 
     /// Waits until this server reaches a datacenter that has a leader.
     pub fn until_reached(&self, datacenter: &str) {
-        wait::until_true(&format!("a link from {} to {datacenter}", self.member.name), START_LIMIT, || {
-            self.member.http.get(&format!("/v1/catalog/nodes?dc={datacenter}")).status == 200
-        });
+        wait::until_true(
+            &format!("a link from {} to {datacenter}", self.member.name),
+            START_LIMIT,
+            || {
+                self.member
+                    .http
+                    .get(&format!("/v1/catalog/nodes?dc={datacenter}"))
+                    .status
+                    == 200
+            },
+        );
     }
 }
 
-/// Returns the setting `tls` for a `server` or a `client` of a datacenter. All certificates in the directory have one CA.
+/// Returns the setting `tls` for a `server` or a `client` of a datacenter. All certificates in the
+/// directory have one CA.
 #[must_use]
 pub fn tls(folder: &Path, datacenter: &str, role: &str) -> Value {
-    let run = |line: &str| succeed(Command::new(binaries::control()).current_dir(folder).args(line.split(' ')));
-    let (ca, stem) = (folder.join("consul-agent-ca.pem"), format!("{datacenter}-{role}-consul-0"));
+    let run = |line: &str| {
+        succeed(
+            Command::new(binaries::control())
+                .current_dir(folder)
+                .args(line.split(' ')),
+        )
+    };
+    let (ca, stem) = (
+        folder.join("consul-agent-ca.pem"),
+        format!("{datacenter}-{role}-consul-0"),
+    );
     if !ca.exists() {
         run("tls ca create");
     }

@@ -10,8 +10,13 @@ use crate::http::Http;
 /// When the document cannot be read.
 #[must_use]
 pub fn paths(http: &Http, token: Option<&str>) -> Map<String, Value> {
-    let reply = http.request_as(token, "GET", "/v1/openapi.json", b"").expect("the request succeeds").ok();
-    let Value::Object(paths) = reply.json()["paths"].take() else { panic!("the document has no paths") };
+    let reply = http
+        .request_as(token, "GET", "/v1/openapi.json", b"")
+        .expect("the request succeeds")
+        .ok();
+    let Value::Object(paths) = reply.json()["paths"].take() else {
+        panic!("the document has no paths")
+    };
     paths
 }
 
@@ -20,11 +25,18 @@ pub fn paths(http: &Http, token: Option<&str>) -> Map<String, Value> {
 pub fn template<'a>(paths: &'a Map<String, Value>, path: &str) -> Option<&'a str> {
     let path = path.split('?').next().unwrap_or(path);
     let fitting = paths.keys().filter(|template| fits(template, path));
-    fitting.max_by_key(|template| template.split('/').filter(|part| !part.starts_with('{')).count()).map(String::as_str)
+    fitting
+        .max_by_key(|template| {
+            template
+                .split('/')
+                .filter(|part| !part.starts_with('{'))
+                .count()
+        })
+        .map(String::as_str)
 }
 
-/// A parameter matches one path segment; at the end of a template it matches the rest, because keys and ids may contain
-/// slashes.
+/// A parameter matches one path segment; at the end of a template it matches the rest, because keys
+/// and ids may contain slashes.
 fn fits(template: &str, path: &str) -> bool {
     let (mut template, mut path) = (template.split('/').peekable(), path.split('/'));
     loop {
@@ -47,9 +59,18 @@ mod tests {
 
     #[test]
     fn the_most_specific_template_is_found() {
-        let known =
-            ["/v1/kv/{key}", "/v1/query", "/v1/query/{query}", "/v1/a/{id}", "/v1/a/name/{name}", "/v1/b/{id}/c"];
-        let paths: Map<String, Value> = known.iter().map(|path| ((*path).to_owned(), Value::Null)).collect();
+        let known = [
+            "/v1/kv/{key}",
+            "/v1/query",
+            "/v1/query/{query}",
+            "/v1/a/{id}",
+            "/v1/a/name/{name}",
+            "/v1/b/{id}/c",
+        ];
+        let paths: Map<String, Value> = known
+            .iter()
+            .map(|path| ((*path).to_owned(), Value::Null))
+            .collect();
         for (path, meant) in [
             ("/v1/kv/a/b?raw", Some("/v1/kv/{key}")),
             ("/v1/kv/?keys", Some("/v1/kv/{key}")),

@@ -1,8 +1,8 @@
-//! A disk of its own for one process, which can be made to hang: every write waits, as with a dead disk or a storage
-//! network that is gone. Reads of what is in memory go on.
+//! A disk of its own for one process, which can be made to hang: every write waits, as with a dead
+//! disk or a storage network that is gone. Reads of what is in memory go on.
 //!
-//! The disk is a file system in an image file, mounted in a mount namespace that ends with the process. `fsfreeze` stops its
-//! writes. This needs root and loop devices.
+//! The disk is a file system in an image file, mounted in a mount namespace that ends with the
+//! process. `fsfreeze` stops its writes. This needs root and loop devices.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -13,8 +13,10 @@ use crate::needs;
 /// Mounts the image `$0` on the directory `$1` and runs the remaining arguments as a program.
 const RUN: &str = r#"mount -o loop "$0" "$1" && shift && exec "$@""#;
 
-/// Stops the writes below `$0` until standard input ends, which happens too when the test is killed.
-const FREEZE: &str = r#"fsfreeze --freeze "$0" && echo frozen && read -r _; fsfreeze --unfreeze "$0""#;
+/// Stops the writes below `$0` until standard input ends, which happens too when the test is
+/// killed.
+const FREEZE: &str =
+    r#"fsfreeze --freeze "$0" && echo frozen && read -r _; fsfreeze --unfreeze "$0""#;
 
 /// The size of the image, which is sparse.
 const BYTES: u64 = 256 << 20;
@@ -37,14 +39,27 @@ impl Disk {
             needs::program(name);
         }
         needs::root();
-        let disk = Self { image: folder.with_extension("image"), folder: folder.to_path_buf() };
+        let disk = Self {
+            image: folder.with_extension("image"),
+            folder: folder.to_path_buf(),
+        };
         std::fs::create_dir_all(folder).expect("creating the directory succeeds");
         let image = std::fs::File::create(&disk.image).expect("creating the image succeeds");
         image.set_len(BYTES).expect("a sparse file needs no space");
-        let made =
-            Command::new("mkfs.ext4").arg("-q").arg(&disk.image).output().expect("starting the program succeeds");
-        assert!(made.status.success(), "mkfs.ext4: {}", String::from_utf8_lossy(&made.stderr));
-        let tried = disk.inside(Path::new("true")).output().expect("starting the program succeeds");
+        let made = Command::new("mkfs.ext4")
+            .arg("-q")
+            .arg(&disk.image)
+            .output()
+            .expect("starting the program succeeds");
+        assert!(
+            made.status.success(),
+            "mkfs.ext4: {}",
+            String::from_utf8_lossy(&made.stderr)
+        );
+        let tried = disk
+            .inside(Path::new("true"))
+            .output()
+            .expect("starting the program succeeds");
         if !tried.status.success() {
             let reason = String::from_utf8_lossy(&tried.stderr);
             needs::unavailable(&format!("loop devices ({})", reason.trim()));
@@ -62,22 +77,39 @@ impl Disk {
     }
 }
 
-/// Makes every write of a process to its disk wait until the returned value is dropped. The process cannot end meanwhile.
+/// Makes every write of a process to its disk wait until the returned value is dropped. The process
+/// cannot end meanwhile.
 ///
 /// # Panics
 /// When the process has no disk of its own on `folder`.
 #[must_use]
 pub fn hang(process: u32, folder: &Path) -> Hanging {
     let mut command = Command::new("nsenter");
-    command.args(["--mount", "--target", &process.to_string(), "sh", "-c", FREEZE]).arg(folder);
-    let mut child =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("starting the program succeeds");
+    command
+        .args([
+            "--mount",
+            "--target",
+            &process.to_string(),
+            "sh",
+            "-c",
+            FREEZE,
+        ])
+        .arg(folder);
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("starting the program succeeds");
     let output = child.stdout.take().expect("standard output is piped");
     // From here on, dropping the value lets the writes go on.
     let hanging = Hanging(child);
     let mut line = String::new();
     let read = BufReader::new(output).read_line(&mut line);
-    assert!(read.is_ok() && line == "frozen\n", "freezing {} failed", folder.display());
+    assert!(
+        read.is_ok() && line == "frozen\n",
+        "freezing {} failed",
+        folder.display()
+    );
     hanging
 }
 

@@ -34,8 +34,11 @@ impl Dns {
     #[must_use]
     pub fn ask(&self, name: &str, kind: RecordType) -> Message {
         let question = question(name, kind, Some(4096));
-        let answer = self.udp(&question).unwrap_or_else(|error| panic!("asking {kind} {name}: {error}"));
-        Message::from_vec(&answer).unwrap_or_else(|error| panic!("{error} in the response to {kind} {name}"))
+        let answer = self
+            .udp(&question)
+            .unwrap_or_else(|error| panic!("asking {kind} {name}: {error}"));
+        Message::from_vec(&answer)
+            .unwrap_or_else(|error| panic!("{error} in the response to {kind} {name}"))
     }
 
     /// Sends a query over TCP.
@@ -45,8 +48,11 @@ impl Dns {
     #[must_use]
     pub fn ask_tcp(&self, name: &str, kind: RecordType) -> Message {
         let question = question(name, kind, None);
-        let answer = self.tcp(&question).unwrap_or_else(|error| panic!("asking {kind} {name}: {error}"));
-        Message::from_vec(&answer).unwrap_or_else(|error| panic!("{error} in the response to {kind} {name}"))
+        let answer = self
+            .tcp(&question)
+            .unwrap_or_else(|error| panic!("asking {kind} {name}: {error}"));
+        Message::from_vec(&answer)
+            .unwrap_or_else(|error| panic!("{error} in the response to {kind} {name}"))
     }
 
     /// Returns the addresses of a name, sorted.
@@ -56,7 +62,11 @@ impl Dns {
     #[must_use]
     pub fn addresses(&self, name: &str) -> Vec<IpAddr> {
         let answer = self.ask(name, RecordType::A);
-        let mut found: Vec<IpAddr> = answer.answers.iter().filter_map(|record| record.data.ip_addr()).collect();
+        let mut found: Vec<IpAddr> = answer
+            .answers
+            .iter()
+            .filter_map(|record| record.data.ip_addr())
+            .collect();
         found.sort_unstable();
         found
     }
@@ -93,7 +103,11 @@ impl Dns {
     /// # Errors
     /// When none arrives in time.
     pub fn udp_within(&self, bytes: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
-        let socket = UdpSocket::bind(if self.address.ip().is_loopback() { "127.0.0.1:0" } else { "0.0.0.0:0" })?;
+        let socket = UdpSocket::bind(if self.address.ip().is_loopback() {
+            "127.0.0.1:0"
+        } else {
+            "0.0.0.0:0"
+        })?;
         socket.set_read_timeout(Some(timeout))?;
         socket.send_to(bytes, self.address)?;
         let mut answer = vec![0; 65_535];
@@ -137,5 +151,7 @@ pub fn question(name: &str, kind: RecordType, room: Option<u16>) -> Vec<u8> {
         edns.set_max_payload(room);
         message.set_edns(edns);
     }
-    message.to_vec().expect("a query with one name always encodes")
+    message
+        .to_vec()
+        .expect("a query with one name always encodes")
 }

@@ -1,4 +1,5 @@
-//! A service whose checks pass while three of five calls get the status 500, and a sidecar that keeps calling it.
+//! A service whose checks pass while three of five calls get the status 500, and a sidecar that
+//! keeps calling it.
 
 use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -15,7 +16,8 @@ use crate::process::Process;
 /// The pause between two calls.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The service `api` with the instances `api-1` to `api-3`, called by `web`. Dropping it ends the calls.
+/// The service `api` with the instances `api-1` to `api-3`, called by `web`. Dropping it ends the
+/// calls.
 #[derive(Debug)]
 pub struct FailingService {
     _running: Sender<()>,
@@ -37,15 +39,31 @@ impl FailingService {
             backend
         });
         let mut command = Command::new(binaries::sidecar());
-        command.args(["--control", &format!("http://{}", node.address), "--admin", "127.0.0.1:0", "--threads", "1"]);
-        let sidecar = Process::start(command.args(["--upstream", "api=127.0.0.1:0"]).env("CALLBOARD_CALLER", "web"));
-        let ports: Value = serde_json::from_str(&sidecar.line(LONG)).expect("the sidecar prints JSON");
-        let port = ports["upstreams"]["api"].as_str().and_then(|port| port.parse().ok());
+        command.args([
+            "--control",
+            &format!("http://{}", node.address),
+            "--admin",
+            "127.0.0.1:0",
+            "--threads",
+            "1",
+        ]);
+        let sidecar = Process::start(
+            command
+                .args(["--upstream", "api=127.0.0.1:0"])
+                .env("CALLBOARD_CALLER", "web"),
+        );
+        let ports: Value =
+            serde_json::from_str(&sidecar.line(LONG)).expect("the sidecar prints JSON");
+        let port = ports["upstreams"]["api"]
+            .as_str()
+            .and_then(|port| port.parse().ok());
         let api = Http::new(port.expect("the sidecar prints its port"));
         let (running, dropped) = mpsc::channel();
         std::thread::spawn(move || {
             for status in [500, 200, 500, 200, 500].into_iter().cycle() {
-                backends.iter().for_each(|backend| backend.set_status(status));
+                backends
+                    .iter()
+                    .for_each(|backend| backend.set_status(status));
                 let called = api.request("GET", "/", b"");
                 if dropped.recv_timeout(PAUSE) != Err(RecvTimeoutError::Timeout) {
                     return;
@@ -53,6 +71,9 @@ impl FailingService {
                 called.expect("the sidecar responds");
             }
         });
-        Self { _running: running, _sidecar: sidecar }
+        Self {
+            _running: running,
+            _sidecar: sidecar,
+        }
     }
 }

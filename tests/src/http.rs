@@ -1,5 +1,5 @@
-//! A small blocking HTTP/1.1 client. It sends the given bytes unchanged, so suites can also send malformed requests,
-//! and reads bodies with a length, in chunks, or up to the end of the stream.
+//! A small blocking HTTP/1.1 client. It sends the given bytes unchanged, so suites can also send
+//! malformed requests, and reads bodies with a length, in chunks, or up to the end of the stream.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +28,10 @@ impl Reply {
     /// The first value of a header; the name is compared without case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+        self.headers
+            .iter()
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
     }
 
     /// The body as text; invalid bytes are replaced.
@@ -53,7 +56,9 @@ impl Reply {
     /// When it is missing, not a number, or 0, which the API forbids.
     #[must_use]
     pub fn index(&self) -> u64 {
-        let index = self.header("X-Consul-Index").and_then(|value| value.parse().ok());
+        let index = self
+            .header("X-Consul-Index")
+            .and_then(|value| value.parse().ok());
         let index = index.unwrap_or_else(|| panic!("no X-Consul-Index in {self:?}"));
         assert!(index > 0, "an index is never 0");
         index
@@ -82,13 +87,19 @@ impl Http {
     /// Creates a client for an address.
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
-        Self { address, token: None }
+        Self {
+            address,
+            token: None,
+        }
     }
 
     /// The same server, with an ACL token for each request that names none.
     #[must_use]
     pub fn with_token(self, token: &'static str) -> Self {
-        Self { token: Some(token), ..self }
+        Self {
+            token: Some(token),
+            ..self
+        }
     }
 
     /// Sends a request on a new connection.
@@ -103,7 +114,13 @@ impl Http {
     ///
     /// # Errors
     /// When connecting fails or the response is malformed.
-    pub fn request_as(&self, token: Option<&str>, method: &str, path: &str, body: &[u8]) -> io::Result<Reply> {
+    pub fn request_as(
+        &self,
+        token: Option<&str>,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> io::Result<Reply> {
         let header = token.map(|token| ("X-Consul-Token", token));
         Connection::open(self.address)?.request_with(header.as_slice(), method, path, body)
     }
@@ -114,7 +131,8 @@ impl Http {
     /// When the request fails.
     #[must_use]
     pub fn get(&self, path: &str) -> Reply {
-        self.request("GET", path, b"").unwrap_or_else(|error| panic!("GET {path}: {error}"))
+        self.request("GET", path, b"")
+            .unwrap_or_else(|error| panic!("GET {path}: {error}"))
     }
 
     /// PUT.
@@ -123,7 +141,8 @@ impl Http {
     /// When the request fails.
     #[must_use]
     pub fn put(&self, path: &str, body: impl AsRef<[u8]>) -> Reply {
-        self.request("PUT", path, body.as_ref()).unwrap_or_else(|error| panic!("PUT {path}: {error}"))
+        self.request("PUT", path, body.as_ref())
+            .unwrap_or_else(|error| panic!("PUT {path}: {error}"))
     }
 
     /// DELETE.
@@ -132,7 +151,8 @@ impl Http {
     /// When the request fails.
     #[must_use]
     pub fn delete(&self, path: &str) -> Reply {
-        self.request("DELETE", path, b"").unwrap_or_else(|error| panic!("DELETE {path}: {error}"))
+        self.request("DELETE", path, b"")
+            .unwrap_or_else(|error| panic!("DELETE {path}: {error}"))
     }
 
     /// Sends a PUT request with a JSON body.
@@ -149,10 +169,17 @@ impl Http {
     /// When the response is not HTTP.
     pub fn raw(&self, bytes: &[u8], timeout: Duration) -> io::Result<Reply> {
         let mut connection = Connection::open(self.address)?;
-        connection.stream.get_ref().set_read_timeout(Some(timeout))?;
-        // The server may respond and close before it has received everything; only the response matters.
+        connection
+            .stream
+            .get_ref()
+            .set_read_timeout(Some(timeout))?;
+        // The server may respond and close before it has received everything; only the response
+        // matters.
         let _ = connection.stream.get_mut().write_all(bytes);
-        let _ = connection.stream.get_ref().shutdown(std::net::Shutdown::Write);
+        let _ = connection
+            .stream
+            .get_ref()
+            .shutdown(std::net::Shutdown::Write);
         connection.reply("GET")
     }
 }
@@ -174,7 +201,10 @@ impl Connection {
         stream.set_read_timeout(Some(RESPONSE_MAX))?;
         stream.set_write_timeout(Some(RESPONSE_MAX))?;
         stream.set_nodelay(true)?;
-        Ok(Self { stream: BufReader::new(stream), host: address })
+        Ok(Self {
+            stream: BufReader::new(stream),
+            host: address,
+        })
     }
 
     /// Sets how long a response may take.
@@ -189,7 +219,8 @@ impl Connection {
     /// Sends a request and reads the response.
     ///
     /// # Errors
-    /// When the connection closes or the response is not HTTP; the server may have executed the request.
+    /// When the connection closes or the response is not HTTP; the server may have executed the
+    /// request.
     pub fn request(&mut self, method: &str, path: &str, body: &[u8]) -> io::Result<Reply> {
         self.request_with(&[], method, path, body)
     }
@@ -206,9 +237,14 @@ impl Connection {
         body: &[u8],
     ) -> io::Result<Reply> {
         let (host, length) = (self.host, body.len());
-        let more: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-        let mut message =
-            format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n{more}\r\n").into_bytes();
+        let more: String = headers
+            .iter()
+            .map(|(name, value)| format!("{name}: {value}\r\n"))
+            .collect();
+        let mut message = format!(
+            "{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n{more}\r\n"
+        )
+        .into_bytes();
         message.extend_from_slice(body);
         self.send(&message)?;
         self.reply(method)
@@ -242,19 +278,28 @@ impl Connection {
         if method == "HEAD" || status < 200 || status == 204 || status == 304 {
             return Ok(reply);
         }
-        if reply.header("Transfer-Encoding").is_some_and(|coding| coding.eq_ignore_ascii_case("chunked")) {
+        if reply
+            .header("Transfer-Encoding")
+            .is_some_and(|coding| coding.eq_ignore_ascii_case("chunked"))
+        {
             reply.body = self.read_chunks()?;
         } else if let Some(length) = reply.header("Content-Length") {
-            let length: u64 = length.parse().map_err(|_| bad("Content-Length".to_owned()))?;
+            let length: u64 = length
+                .parse()
+                .map_err(|_| bad("Content-Length".to_owned()))?;
             if length > BODY_MAX {
                 return Err(bad(format!("a body of {length} bytes")));
             }
-            (&mut self.stream).take(length).read_to_end(&mut reply.body)?;
+            (&mut self.stream)
+                .take(length)
+                .read_to_end(&mut reply.body)?;
             if reply.body.len() as u64 != length {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         } else {
-            (&mut self.stream).take(BODY_MAX).read_to_end(&mut reply.body)?;
+            (&mut self.stream)
+                .take(BODY_MAX)
+                .read_to_end(&mut reply.body)?;
         }
         Ok(reply)
     }
@@ -273,10 +318,16 @@ impl Connection {
             if line.is_empty() {
                 break;
             }
-            let (name, value) = line.split_once(':').ok_or_else(|| bad(format!("malformed header: {line:?}")))?;
+            let (name, value) = line
+                .split_once(':')
+                .ok_or_else(|| bad(format!("malformed header: {line:?}")))?;
             headers.push((name.trim().to_owned(), value.trim().to_owned()));
         }
-        Ok(Reply { status, headers, body: Vec::new() })
+        Ok(Reply {
+            status,
+            headers,
+            body: Vec::new(),
+        })
     }
 
     fn read_chunks(&mut self) -> io::Result<Vec<u8>> {
@@ -289,7 +340,8 @@ impl Connection {
     pub(crate) fn read_chunk(&mut self, body: &mut Vec<u8>) -> io::Result<bool> {
         let line = self.read_line()?;
         let size = line.split(';').next().unwrap_or_default().trim();
-        let size = u64::from_str_radix(size, 16).map_err(|_| bad(format!("malformed chunk size: {line:?}")))?;
+        let size = u64::from_str_radix(size, 16)
+            .map_err(|_| bad(format!("malformed chunk size: {line:?}")))?;
         if size > BODY_MAX || body.len() as u64 > BODY_MAX {
             return Err(bad("the body exceeds the limit".to_owned()));
         }
@@ -308,7 +360,9 @@ impl Connection {
 
     fn read_line(&mut self) -> io::Result<String> {
         let mut line = Vec::new();
-        (&mut self.stream).take(64 * 1024).read_until(b'\n', &mut line)?;
+        (&mut self.stream)
+            .take(64 * 1024)
+            .read_until(b'\n', &mut line)?;
         if line.pop() != Some(b'\n') {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

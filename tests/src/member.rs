@@ -48,14 +48,32 @@ impl Member {
         Member::start(
             name,
             dir,
-            &[&["-http-port", &http, "-server-port", &rpc, "-serf-lan-port", &gossip], flags].concat(),
+            &[
+                &[
+                    "-http-port",
+                    &http,
+                    "-server-port",
+                    &rpc,
+                    "-serf-lan-port",
+                    &gossip,
+                ],
+                flags,
+            ]
+            .concat(),
         )
     }
 
     /// The same with another configuration.
     #[must_use]
     pub fn configured(name: &str, dir: &Path, flags: &[&str], settings: &str) -> Member {
-        Member::at("127.0.0.1", Command::new(binaries::control()), name, dir, flags, settings)
+        Member::at(
+            "127.0.0.1",
+            Command::new(binaries::control()),
+            name,
+            dir,
+            flags,
+            settings,
+        )
     }
 
     /// The same at a given address, by a command that runs the program there.
@@ -63,14 +81,45 @@ impl Member {
     /// # Panics
     /// When the member does not start.
     #[must_use]
-    pub fn at(address: &str, mut command: Command, name: &str, dir: &Path, flags: &[&str], settings: &str) -> Member {
+    pub fn at(
+        address: &str,
+        mut command: Command,
+        name: &str,
+        dir: &Path,
+        flags: &[&str],
+        settings: &str,
+    ) -> Member {
         let config = dir.join(format!("{name}.json"));
         std::fs::write(&config, settings).expect("writing the configuration succeeds");
         command.arg("agent");
-        command.args(["-bind", address, "-client", address, "-node", name, "-datacenter", "dc1"]);
-        command.arg("-data-dir").arg(dir.join(name)).arg("-config-file").arg(config);
-        command.arg("-pid-file").arg(dir.join(format!("{name}.pid")));
-        command.args(["-http-port", "0", "-dns-port", "-1", "-server-port", "0", "-serf-lan-port", "0"]);
+        command.args([
+            "-bind",
+            address,
+            "-client",
+            address,
+            "-node",
+            name,
+            "-datacenter",
+            "dc1",
+        ]);
+        command
+            .arg("-data-dir")
+            .arg(dir.join(name))
+            .arg("-config-file")
+            .arg(config);
+        command
+            .arg("-pid-file")
+            .arg(dir.join(format!("{name}.pid")));
+        command.args([
+            "-http-port",
+            "0",
+            "-dns-port",
+            "-1",
+            "-server-port",
+            "0",
+            "-serf-lan-port",
+            "0",
+        ]);
         // The flag would override the settings.
         if !settings.contains("serf_wan") {
             command.args(["-serf-wan-port", "0"]);
@@ -78,23 +127,36 @@ impl Member {
         // Of a repeated flag, the last one counts.
         command.args(flags);
         let (process, http, dns, gossip) = run(&mut command);
-        Member { process, http, dns, gossip, name: name.to_owned(), command }
+        Member {
+            process,
+            http,
+            dns,
+            gossip,
+            name: name.to_owned(),
+            command,
+        }
     }
 
-    /// Kills the process with SIGKILL and starts it again on the same data directory. Its ports change.
+    /// Kills the process with SIGKILL and starts it again on the same data directory. Its ports
+    /// change.
     pub fn restart(&mut self) {
         self.process.kill();
         (self.process, self.http, self.dns, self.gossip) = run(&mut self.command);
     }
 
-    /// Kills the process and starts it again on the same data directory, which it must refuse. Returns its log.
+    /// Kills the process and starts it again on the same data directory, which it must refuse.
+    /// Returns its log.
     ///
     /// # Panics
     /// When the process goes on or ends without an error.
     pub fn refused_restart(&mut self) -> String {
         self.process.kill();
         self.process = Process::start(&mut self.command);
-        assert!(!self.process.wait(LONG).success(), "{}", self.process.stderr());
+        assert!(
+            !self.process.wait(LONG).success(),
+            "{}",
+            self.process.stderr()
+        );
         self.process.stderr()
     }
 
@@ -106,8 +168,10 @@ impl Member {
         let own = own_data(&self.http);
         let server = own["DebugConfig"]["ServerPort"].to_string();
         let gossip = own["Member"]["Port"].to_string();
-        self.command.args(["-http-port", &self.http.address.port().to_string()]);
-        self.command.args(["-server-port", &server, "-serf-lan-port", &gossip]);
+        self.command
+            .args(["-http-port", &self.http.address.port().to_string()]);
+        self.command
+            .args(["-server-port", &server, "-serf-lan-port", &gossip]);
     }
 
     /// Joins the cluster of another member.
@@ -125,8 +189,18 @@ impl Member {
     #[must_use]
     pub fn members(&self) -> Vec<(String, u64)> {
         let members = self.http.get("/v1/agent/members").ok().json();
-        let row = |member: &Value| (text(&member["Name"]), member["Status"].as_u64().expect("a number"));
-        members.as_array().expect("an array").iter().map(row).collect()
+        let row = |member: &Value| {
+            (
+                text(&member["Name"]),
+                member["Status"].as_u64().expect("a number"),
+            )
+        };
+        members
+            .as_array()
+            .expect("an array")
+            .iter()
+            .map(row)
+            .collect()
     }
 
     /// Sends a PUT request.
@@ -135,7 +209,11 @@ impl Member {
     /// When it does not succeed.
     pub fn put(&self, path: &str, body: &[u8]) -> Value {
         let reply = self.http.put(path, body).ok();
-        if reply.body.is_empty() { Value::Null } else { reply.json() }
+        if reply.body.is_empty() {
+            Value::Null
+        } else {
+            reply.json()
+        }
     }
 
     /// The content at a path; `None` unless the status is 200.
@@ -153,11 +231,16 @@ fn run(command: &mut Command) -> (Process, Http, Option<SocketAddr>, String) {
     let http = Http::new(addresses.http);
     let own = own_data(&http);
     let member = &own["Member"];
-    let gossip = format!("{}:{}", member["Addr"].as_str().expect("an address"), member["Port"]);
+    let gossip = format!(
+        "{}:{}",
+        member["Addr"].as_str().expect("an address"),
+        member["Port"]
+    );
     (process, http, addresses.dns, gossip)
 }
 
-/// Reads `/v1/agent/self`. In a cluster with access control, a client agent allows nothing until it knows the leader's rules.
+/// Reads `/v1/agent/self`. In a cluster with access control, a client agent allows nothing until it
+/// knows the leader's rules.
 fn own_data(http: &Http) -> Value {
     let permitted = || {
         [*http, http.with_token(RECOVERY)]
@@ -165,7 +248,9 @@ fn own_data(http: &Http) -> Value {
             .map(|http| http.get("/v1/agent/self"))
             .find(|reply| reply.status != 403)
     };
-    wait::until("the permission to read the agent", LONG, permitted).ok().json()
+    wait::until("the permission to read the agent", LONG, permitted)
+        .ok()
+        .json()
 }
 
 /// A JSON string.
@@ -210,16 +295,23 @@ pub fn leader_of(member: &Member) -> String {
 /// # Panics
 /// When that fails.
 pub fn downgrade(folder: &Path) {
-    let mut process = Process::start(Command::new(binaries::control()).args(["data-dir", "downgrade"]).arg(folder));
+    let mut process = Process::start(
+        Command::new(binaries::control())
+            .args(["data-dir", "downgrade"])
+            .arg(folder),
+    );
     assert!(process.wait(LONG).success(), "{}", process.stderr());
 }
 
-/// Whether a report of autopilot shows this many healthy voters, of which a minority may fail. A server is listed as a voter
-/// as soon as its promotion begins; until that is committed, the cluster also needs a majority of the former voters.
+/// Whether a report of autopilot shows this many healthy voters, of which a minority may fail. A
+/// server is listed as a voter as soon as its promotion begins; until that is committed, the
+/// cluster also needs a majority of the former voters.
 #[must_use]
 pub fn has_settled_voters(health: &Value, count: usize) -> bool {
     let rows = health["Servers"].as_array().into_iter().flatten();
-    rows.filter(|row| row["Voter"] == true && row["Healthy"] == true).count() == count
+    rows.filter(|row| row["Voter"] == true && row["Healthy"] == true)
+        .count()
+        == count
         && health["FailureTolerance"] == (count - 1) / 2
 }
 
@@ -229,7 +321,9 @@ pub fn has_settled_voters(health: &Value, count: usize) -> bool {
 /// When this takes too long.
 pub fn wait_for_voters(servers: &[Member]) {
     wait::until_true("all servers to vote", 2 * LONG, || {
-        let mut reports = servers.iter().filter_map(|server| server.get("/v1/operator/autopilot/health"));
+        let mut reports = servers
+            .iter()
+            .filter_map(|server| server.get("/v1/operator/autopilot/health"));
         reports.any(|health| has_settled_voters(&health, servers.len()))
     });
 }

@@ -17,16 +17,22 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Creates a namespace. Its name contains `purpose` and the process id. The test [`needs`] root and `ip`.
+    /// Creates a namespace. Its name contains `purpose` and the process id. The test [`needs`] root
+    /// and `ip`.
     #[must_use]
     pub fn make(purpose: &str) -> Self {
         needs::root();
         needs::program("ip");
-        let namespace = Self { name: format!("callboard-{purpose}-{}", std::process::id()) };
+        let namespace = Self {
+            name: format!("callboard-{purpose}-{}", std::process::id()),
+        };
         if let Err(error) = ip(&["netns", "add", &namespace.name]) {
-            needs::missing(&format!("the permission to create network namespaces ({error})"));
+            needs::missing(&format!(
+                "the permission to create network namespaces ({error})"
+            ));
         }
-        ip(&["-n", &namespace.name, "link", "set", "lo", "up"]).expect("a namespace has a loopback interface");
+        ip(&["-n", &namespace.name, "link", "set", "lo", "up"])
+            .expect("a namespace has a loopback interface");
         namespace
     }
 
@@ -36,16 +42,21 @@ impl Namespace {
         &self.name
     }
 
-    /// Kills the processes in the namespace, also those that have left the process group of their parent.
+    /// Kills the processes in the namespace, also those that have left the process group of their
+    /// parent.
     pub fn kill_processes(&self) {
         let listed = succeed(Command::new("ip").args(["netns", "pids", &self.name]));
-        for pid in listed.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)) {
+        for pid in listed
+            .lines()
+            .filter_map(|line| Pid::from_raw(line.parse().ok()?))
+        {
             // Fails if the process has ended meanwhile.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
 
-    /// Returns a command that runs a program in the namespace. Its process id is that of the program.
+    /// Returns a command that runs a program in the namespace. Its process id is that of the
+    /// program.
     #[must_use]
     pub fn inside(&self, program: &Path) -> Command {
         let mut command = Command::new("ip");
@@ -66,9 +77,16 @@ impl Drop for Namespace {
 /// # Errors
 /// The error output of `ip`.
 pub fn ip(arguments: &[&str]) -> Result<(), String> {
-    let output = Command::new("ip").args(arguments).output().map_err(|error| format!("ip: {error}"))?;
+    let output = Command::new("ip")
+        .args(arguments)
+        .output()
+        .map_err(|error| format!("ip: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("ip {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim()))
+    Err(format!(
+        "ip {}: {}",
+        arguments.join(" "),
+        String::from_utf8_lossy(&output.stderr).trim()
+    ))
 }

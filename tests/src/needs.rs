@@ -1,7 +1,8 @@
 //! What tests need besides the workspace: other software, and root.
 //!
-//! A test that calls one of these functions is marked `#[ignore = "needs …"]`, and `cargo verify` runs it. An unmet need ends
-//! the test with a panic, so it never passes without running; `cargo verify` recognizes the message and reports the reason.
+//! A test that calls one of these functions is marked `#[ignore = "needs …"]`, and `cargo verify`
+//! runs it. An unmet need ends the test with a panic, so it never passes without running; `cargo
+//! verify` recognizes the message and reports the reason.
 
 use std::path::{Path, PathBuf};
 
@@ -21,9 +22,11 @@ pub fn strict() -> bool {
 #[must_use]
 pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories =
-        std::env::split_paths(&path).chain(["/usr/bin", "/usr/sbin", "/usr/local/bin"].map(PathBuf::from));
-    directories.map(|directory| directory.join(name)).find(|path| path.is_file())
+    let directories = std::env::split_paths(&path)
+        .chain(["/usr/bin", "/usr/sbin", "/usr/local/bin"].map(PathBuf::from));
+    directories
+        .map(|directory| directory.join(name))
+        .find(|path| path.is_file())
 }
 
 /// Requires a program, and returns its path.
@@ -38,10 +41,14 @@ pub fn toolchain(name: &str) {
     }
 }
 
-/// The directory with the binaries of the newest PostgreSQL server, which Debian keeps out of `PATH`.
+/// The directory with the binaries of the newest PostgreSQL server, which Debian keeps out of
+/// `PATH`.
 #[must_use]
 pub fn postgres() -> PathBuf {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let versions = std::fs::read_dir("/usr/lib/postgresql")
+        .into_iter()
+        .flatten()
+        .flatten();
     versions
         .map(|version| version.path().join("bin"))
         .filter(|directory| directory.join("postgres").is_file())
@@ -51,7 +58,10 @@ pub fn postgres() -> PathBuf {
 
 /// The number in `/usr/lib/postgresql/<number>/bin`.
 fn version(directory: &Path) -> u32 {
-    let name = directory.parent().and_then(Path::file_name).and_then(|name| name.to_str());
+    let name = directory
+        .parent()
+        .and_then(Path::file_name)
+        .and_then(|name| name.to_str());
     name.and_then(|name| name.parse().ok()).unwrap_or(0)
 }
 
@@ -79,5 +89,7 @@ pub fn unavailable(what: &str) -> ! {
 }
 
 pub(crate) fn not_installed(what: &str) -> ! {
-    missing(&format!("{what}, which `cargo verify install` or the test's step of `cargo verify long` installs"))
+    missing(&format!(
+        "{what}, which `cargo verify install` or the test's step of `cargo verify long` installs"
+    ))
 }

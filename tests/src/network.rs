@@ -1,7 +1,7 @@
 //! A network namespace for a control node, connected by a link that can be cut.
 //!
-//! Created with `ip` of iproute2, which needs root; removed when the value is dropped. No other machine is reachable
-//! through it.
+//! Created with `ip` of iproute2, which needs root; removed when the value is dropped. No other
+//! machine is reachable through it.
 
 use std::path::Path;
 use std::process::Command;
@@ -26,7 +26,8 @@ impl Network {
     /// # Errors
     /// The error output of `ip`.
     pub fn make(purpose: &str) -> Result<Self, String> {
-        // Process and thread ids come from one sequence, so the id of a thread is unique on the machine.
+        // Process and thread ids come from one sequence, so the id of a thread is unique on the
+        // machine.
         let own = thread_id();
         // A /30 subnet derived from it, so that concurrent tests do not collide.
         let (part, first) = (own / 64 % 256, own % 64 * 4);
@@ -34,12 +35,32 @@ impl Network {
         let (near, far) = (address(1), address(2));
         let namespace = Namespace::make(purpose);
         // From here on, dropping the value cleans up.
-        let network = Self { namespace, cable: format!("cb{own}"), far_end: format!("cb{own}f"), near, far };
-        let (name, cable, far_end) = (network.namespace.name(), network.cable.as_str(), network.far_end.as_str());
-        ip(&["link", "add", cable, "type", "veth", "peer", "name", far_end, "netns", name])?;
+        let network = Self {
+            namespace,
+            cable: format!("cb{own}"),
+            far_end: format!("cb{own}f"),
+            near,
+            far,
+        };
+        let (name, cable, far_end) = (
+            network.namespace.name(),
+            network.cable.as_str(),
+            network.far_end.as_str(),
+        );
+        ip(&[
+            "link", "add", cable, "type", "veth", "peer", "name", far_end, "netns", name,
+        ])?;
         ip(&["addr", "add", &format!("{}/30", network.near), "dev", cable])?;
         ip(&["link", "set", cable, "up"])?;
-        ip(&["-n", name, "addr", "add", &format!("{}/30", network.far), "dev", far_end])?;
+        ip(&[
+            "-n",
+            name,
+            "addr",
+            "add",
+            &format!("{}/30", network.far),
+            "dev",
+            far_end,
+        ])?;
         ip(&["-n", name, "link", "set", far_end, "up"])?;
         Ok(network)
     }
@@ -50,19 +71,27 @@ impl Network {
         self.namespace.name()
     }
 
-    /// Returns a command that runs a program in the namespace. Its process id is that of the program.
+    /// Returns a command that runs a program in the namespace. Its process id is that of the
+    /// program.
     #[must_use]
     pub fn inside(&self, program: &Path) -> Command {
         self.namespace.inside(program)
     }
 
-    /// Cuts the link on the namespace side: packets are lost without an error. The host side keeps its address and
-    /// route; otherwise packets would take another route.
+    /// Cuts the link on the namespace side: packets are lost without an error. The host side keeps
+    /// its address and route; otherwise packets would take another route.
     ///
     /// # Errors
     /// The error output of `ip`.
     pub fn cut(&self) -> Result<(), String> {
-        ip(&["-n", self.namespace.name(), "link", "set", &self.far_end, "down"])
+        ip(&[
+            "-n",
+            self.namespace.name(),
+            "link",
+            "set",
+            &self.far_end,
+            "down",
+        ])
     }
 
     /// Restores the link.
@@ -70,13 +99,22 @@ impl Network {
     /// # Errors
     /// The error output of `ip`.
     pub fn restore(&self) -> Result<(), String> {
-        ip(&["-n", self.namespace.name(), "link", "set", &self.far_end, "up"])
+        ip(&[
+            "-n",
+            self.namespace.name(),
+            "link",
+            "set",
+            &self.far_end,
+            "up",
+        ])
     }
 }
 
 fn thread_id() -> u32 {
     let link = std::fs::read_link("/proc/thread-self").expect("network namespaces imply Linux");
-    link.file_name().and_then(|name| name.to_str()?.parse().ok()).expect("the link ends with the thread id")
+    link.file_name()
+        .and_then(|name| name.to_str()?.parse().ok())
+        .expect("the link ends with the thread id")
 }
 
 impl Drop for Network {

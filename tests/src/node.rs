@@ -1,4 +1,5 @@
-//! A control node as a process on free ports: start, request, kill, restart on the same data directory.
+//! A control node as a process on free ports: start, request, kill, restart on the same data
+//! directory.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -24,14 +25,18 @@ pub const MANAGEMENT: &str = "root";
 /// The flag for a fixed HTTP port; the default is a free one.
 const HTTP_PORT: &str = "-http-port";
 
-/// With this environment variable, nodes are client agents beside a server of their own, so that suites of clients run at an
-/// agent.
+/// With this environment variable, nodes are client agents beside a server of their own, so that
+/// suites of clients run at an agent.
 pub const AT_AGENT_VARIABLE: &str = "CALLBOARD_TEST_AT_AGENT";
 
 /// The name of the server behind [`Node::http`]: the node itself, or the one beside a client agent.
 #[must_use]
 pub fn server_name() -> &'static str {
-    if std::env::var_os(AT_AGENT_VARIABLE).is_some() { "server" } else { "n1" }
+    if std::env::var_os(AT_AGENT_VARIABLE).is_some() {
+        "server"
+    } else {
+        "n1"
+    }
 }
 
 /// A running control node.
@@ -62,7 +67,8 @@ impl Node {
         Self::start(None, flags.iter().map(ToString::to_string).collect())
     }
 
-    /// Starts a client agent named `n1` beside a server of its own. Both get the flags, except those of ports.
+    /// Starts a client agent named `n1` beside a server of its own. Both get the flags, except
+    /// those of ports.
     #[must_use]
     pub fn client_agent(flags: &[&str]) -> Self {
         let flags: Vec<_> = flags.iter().map(ToString::to_string).collect();
@@ -78,11 +84,14 @@ impl Node {
     /// The same with further flags.
     #[must_use]
     pub fn durable_with(data_dir: &Path, flags: &[&str]) -> Self {
-        Self::start(Some(data_dir.to_path_buf()), flags.iter().map(ToString::to_string).collect())
+        Self::start(
+            Some(data_dir.to_path_buf()),
+            flags.iter().map(ToString::to_string).collect(),
+        )
     }
 
-    /// Starts a node named `n1` with a data directory and ACLs. `acl` is the `acl` section of its configuration, to which
-    /// [`MANAGEMENT`] is added.
+    /// Starts a node named `n1` with a data directory and ACLs. `acl` is the `acl` section of its
+    /// configuration, to which [`MANAGEMENT`] is added.
     ///
     /// # Panics
     /// When the configuration file cannot be written.
@@ -92,7 +101,8 @@ impl Node {
         acl["tokens"]["initial_management"] = MANAGEMENT.into();
         std::fs::create_dir_all(data_dir.join("data")).expect("creating the directory succeeds");
         let file = data_dir.join("acl.json");
-        std::fs::write(&file, serde_json::json!({"acl": acl}).to_string()).expect("writing the configuration succeeds");
+        std::fs::write(&file, serde_json::json!({"acl": acl}).to_string())
+            .expect("writing the configuration succeeds");
         let file = file.to_str().expect("the path is UTF-8").to_owned();
         Self::durable_with(&data_dir.join("data"), &["-config-file", &file])
     }
@@ -104,9 +114,21 @@ impl Node {
         command.arg("agent");
         match data_dir {
             None => command.arg("-dev"),
-            Some(folder) => command.args(["-server", "-bootstrap"]).arg("-data-dir").arg(folder),
+            Some(folder) => command
+                .args(["-server", "-bootstrap"])
+                .arg("-data-dir")
+                .arg(folder),
         };
-        command.args(["-node", "n1", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "0"]);
+        command.args([
+            "-node",
+            "n1",
+            "-bind",
+            "127.0.0.1",
+            "-client",
+            "127.0.0.1",
+            "-dns-port",
+            "0",
+        ]);
         command.args(FREE_NODE_PORTS).args(["-grpc-port", "-1"]);
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);
@@ -145,10 +167,17 @@ impl Node {
             .expect("reading the metrics succeeds")
             .ok()
             .text();
-        shown.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
+        shown.lines().find_map(|line| {
+            line.strip_prefix(name)?
+                .strip_prefix(' ')?
+                .trim()
+                .parse()
+                .ok()
+        })
     }
 
-    /// Waits until at least `count` readers are blocked. A reader of several topics counts several times.
+    /// Waits until at least `count` readers are blocked. A reader of several topics counts several
+    /// times.
     ///
     /// # Panics
     /// When this takes too long.
@@ -185,7 +214,11 @@ impl Node {
 
     fn start(data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         match std::env::var_os(AT_AGENT_VARIABLE) {
-            None => Self::serving(Process::start(&mut Self::command(data_dir.as_deref(), &flags)), data_dir, flags),
+            None => Self::serving(
+                Process::start(&mut Self::command(data_dir.as_deref(), &flags)),
+                data_dir,
+                flags,
+            ),
             Some(_) => Self::agent_of(Server::start(data_dir.as_deref(), &flags), data_dir, flags),
         }
     }
@@ -193,14 +226,33 @@ impl Node {
     /// Starts a client agent named `n1`.
     fn agent_of(server: Server, data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         let mut command = Command::new(binaries::control());
-        command.args(["agent", "-node", "n1", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "0"]);
-        command.args(FREE_NODE_PORTS).args(["-grpc-port", "-1", "-retry-join", &server.gossip, "-data-dir"]);
+        command.args([
+            "agent",
+            "-node",
+            "n1",
+            "-bind",
+            "127.0.0.1",
+            "-client",
+            "127.0.0.1",
+            "-dns-port",
+            "0",
+        ]);
+        command.args(FREE_NODE_PORTS).args([
+            "-grpc-port",
+            "-1",
+            "-retry-join",
+            &server.gossip,
+            "-data-dir",
+        ]);
         command.arg(server.folder.path().join("agent"));
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);
         }
         command.args(&flags);
-        Self { server: Some(server), ..Self::serving(Process::start(&mut command), data_dir, flags) }
+        Self {
+            server: Some(server),
+            ..Self::serving(Process::start(&mut command), data_dir, flags)
+        }
     }
 
     fn started_again(&mut self, flags: Vec<String>) -> Self {
@@ -213,25 +265,39 @@ impl Node {
     /// Starts a node by a given command, which must run a node named `n1` on `data_dir`.
     #[must_use]
     pub fn from_command(command: &mut Command, data_dir: Option<&Path>) -> Self {
-        Self::serving(Process::start(command), data_dir.map(Path::to_path_buf), Vec::new())
+        Self::serving(
+            Process::start(command),
+            data_dir.map(Path::to_path_buf),
+            Vec::new(),
+        )
     }
 
-    /// Waits until the node has a leader and is registered: from then on it responds to reads and writes, and the catalog
-    /// has its initial content.
+    /// Waits until the node has a leader and is registered: from then on it responds to reads and
+    /// writes, and the catalog has its initial content.
     fn serving(process: Process, data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         let Addresses { http, https, dns } = addresses(&process);
         let http = Http::new(http);
         wait::until_true("a leader", START_LIMIT, || {
-            http.request("GET", "/v1/status/leader", b"").is_ok_and(|reply| reply.status == 200 && reply.body.len() > 2)
+            http.request("GET", "/v1/status/leader", b"")
+                .is_ok_and(|reply| reply.status == 200 && reply.body.len() > 2)
         });
         wait::until_true("the registration of the node", START_LIMIT, || {
-            // With ACLs, only the management token may read this; without ACLs, requests need no token.
+            // With ACLs, only the management token may read this; without ACLs, requests need no
+            // token.
             [Some(MANAGEMENT), None].into_iter().any(|token| {
                 let reply = http.request_as(token, "GET", "/v1/health/node/n1", b"");
                 reply.is_ok_and(|reply| reply.text().contains("serfHealth"))
             })
         });
-        Self { process, server: None, http, https, dns: dns.map(Dns::new), data_dir, flags }
+        Self {
+            process,
+            server: None,
+            http,
+            https,
+            dns: dns.map(Dns::new),
+            data_dir,
+            flags,
+        }
     }
 }
 
@@ -258,11 +324,20 @@ impl Server {
         }
         // Nothing but the port is needed from the server, whose tokens only the test knows.
         let gossip = SocketAddr::from(([127, 0, 0, 1], free_port()));
-        command.args(["-node", "server", "-serf-lan-port", &gossip.port().to_string()]);
+        command.args([
+            "-node",
+            "server",
+            "-serf-lan-port",
+            &gossip.port().to_string(),
+        ]);
         let process = Process::start(&mut command);
         let _ = addresses(&process);
         let gossip = gossip.to_string();
-        Self { _process: process, gossip, folder }
+        Self {
+            _process: process,
+            gossip,
+            folder,
+        }
     }
 }
 
@@ -284,8 +359,13 @@ pub struct Addresses {
 #[must_use]
 pub fn addresses(process: &Process) -> Addresses {
     let line = process.line(START_LIMIT);
-    let said: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error} in the first line: {line}"));
+    let said: Value = serde_json::from_str(&line)
+        .unwrap_or_else(|error| panic!("{error} in the first line: {line}"));
     let address = |key: &str| said[key].as_str().and_then(|text| text.parse().ok());
     let http = address("http").unwrap_or_else(|| panic!("no HTTP address in {line}"));
-    Addresses { http, https: address("https"), dns: address("dns") }
+    Addresses {
+        http,
+        https: address("https"),
+        dns: address("dns"),
+    }
 }

@@ -56,7 +56,11 @@ impl Process {
     }
 
     fn spawn(command: &mut Command) -> Self {
-        let name = Path::new(command.get_program()).file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = Path::new(command.get_program())
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
         let mut child = command
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -79,7 +83,14 @@ impl Process {
         });
         let kept = Arc::clone(&stderr);
         let reads_err = std::thread::spawn(move || drain(err, &kept));
-        Self { child, name, lines, stdout, stderr, readers: [reads_out, reads_err] }
+        Self {
+            child,
+            name,
+            lines,
+            stdout,
+            stderr,
+            readers: [reads_out, reads_err],
+        }
     }
 
     /// The process id.
@@ -96,12 +107,17 @@ impl Process {
         match self.lines.recv_timeout(limit) {
             Ok(line) => line,
             Err(error) => {
-                panic!("{} printed no line within {limit:?} ({error}); its log:\n{}", self.name, self.stderr())
+                panic!(
+                    "{} printed no line within {limit:?} ({error}); its log:\n{}",
+                    self.name,
+                    self.stderr()
+                )
             }
         }
     }
 
-    /// Returns the next line of standard output, or `None` when the process ends or `limit` passes first.
+    /// Returns the next line of standard output, or `None` when the process ends or `limit` passes
+    /// first.
     pub fn line_if_any(&self, limit: Duration) -> Option<String> {
         self.lines.recv_timeout(limit).ok()
     }
@@ -137,7 +153,9 @@ impl Process {
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        let Some(pid) = Pid::from_raw(self.child.id().cast_signed()) else { return };
+        let Some(pid) = Pid::from_raw(self.child.id().cast_signed()) else {
+            return;
+        };
         // Fails if the process has already ended.
         let _ = kill_process(pid, signal);
     }
@@ -148,14 +166,22 @@ impl Process {
     /// When it still runs after `limit`.
     pub fn wait(&mut self, limit: Duration) -> ExitStatus {
         let name = self.name.clone();
-        let status = wait::until(&format!("{name} to end"), limit, || self.child.try_wait().ok().flatten());
+        let status = wait::until(&format!("{name} to end"), limit, || {
+            self.child.try_wait().ok().flatten()
+        });
         // A grandchild may keep the pipes open; the output read so far must do then.
-        let _ = wait::within(OUTPUT_CLOSE_MAX, || self.readers.iter().all(JoinHandle::is_finished).then_some(()));
+        let _ = wait::within(OUTPUT_CLOSE_MAX, || {
+            self.readers
+                .iter()
+                .all(JoinHandle::is_finished)
+                .then_some(())
+        });
         status
     }
 }
 
-/// In a test that failed, the end of the process's log is printed: it names the cause more often than the assertion does.
+/// In a test that failed, the end of the process's log is printed: it names the cause more often
+/// than the assertion does.
 impl Drop for Process {
     #[expect(clippy::print_stderr, reason = "the output of a failed test")]
     fn drop(&mut self) {
@@ -164,7 +190,12 @@ impl Drop for Process {
             let log = self.stderr();
             let lines: Vec<&str> = log.lines().collect();
             let last = &lines[lines.len().saturating_sub(LOGGED)..];
-            eprintln!("the last lines of the log of {} (process {}):\n{}", self.name, self.pid(), last.join("\n"));
+            eprintln!(
+                "the last lines of the log of {} (process {}):\n{}",
+                self.name,
+                self.pid(),
+                last.join("\n")
+            );
         }
     }
 }
@@ -186,13 +217,17 @@ fn drain(mut from: impl Read, kept: &Mutex<VecDeque<u8>>) {
 }
 
 fn keep(kept: &Mutex<VecDeque<u8>>, bytes: &[u8]) {
-    let mut kept = kept.lock().expect("no thread panics while holding the lock");
+    let mut kept = kept
+        .lock()
+        .expect("no thread panics while holding the lock");
     kept.extend(bytes);
     let surplus = kept.len().saturating_sub(KEPT);
     kept.drain(..surplus);
 }
 
 fn text(kept: &Mutex<VecDeque<u8>>) -> String {
-    let kept = kept.lock().expect("no thread panics while holding the lock");
+    let kept = kept
+        .lock()
+        .expect("no thread panics while holding the lock");
     String::from_utf8_lossy(&kept.iter().copied().collect::<Vec<_>>()).into_owned()
 }

@@ -9,6 +9,9 @@ pub const VARIABLE: &str = "CALLBOARD_SEED";
 /// When [`VARIABLE`] is not a number.
 #[must_use]
 pub fn seed() -> u64 {
-    let Ok(text) = std::env::var(VARIABLE) else { return 1 };
-    text.parse().unwrap_or_else(|_| panic!("{VARIABLE}={text:?}: expected a number"))
+    let Ok(text) = std::env::var(VARIABLE) else {
+        return 1;
+    };
+    text.parse()
+        .unwrap_or_else(|_| panic!("{VARIABLE}={text:?}: expected a number"))
 }

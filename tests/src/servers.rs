@@ -14,13 +14,23 @@ use crate::network::Network;
 #[must_use]
 pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, Vec<Member>) {
     let network = Network::make(purpose).expect("creating a network succeeds");
-    let (program, flags) = (binaries::control(), [&["-server", "-bootstrap-expect", "3"], flags].concat());
+    let (program, flags) = (
+        binaries::control(),
+        [&["-server", "-bootstrap-expect", "3"], flags].concat(),
+    );
     let start = |name: &str, inside: bool| {
         let (address, command) = match inside {
             true => (&network.far, network.inside(&program)),
             false => (&network.near, Command::new(&program)),
         };
-        Member::at(address, command, name, folder, &flags, r#"{"limits": {"http_max_conns_per_client": 1000}}"#)
+        Member::at(
+            address,
+            command,
+            name,
+            folder,
+            &flags,
+            r#"{"limits": {"http_max_conns_per_client": 1000}}"#,
+        )
     };
     let servers = vec![start("s1", true), start("s2", false), start("s3", false)];
     servers[1].join(&servers[0]);

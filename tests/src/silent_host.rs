@@ -20,8 +20,14 @@ impl SilentHost {
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
         rustix::net::listen(&listener, 0).expect("shortening the queue succeeds");
-        let address = listener.local_addr().expect("a bound listener has an address");
-        let queued = (0..8).map_while(|_| TcpStream::connect_timeout(&address, Duration::from_millis(100)).ok());
-        Self { address, _sockets: (listener, queued.collect()) }
+        let address = listener
+            .local_addr()
+            .expect("a bound listener has an address");
+        let queued = (0..8)
+            .map_while(|_| TcpStream::connect_timeout(&address, Duration::from_millis(100)).ok());
+        Self {
+            address,
+            _sockets: (listener, queued.collect()),
+        }
     }
 }

@@ -15,17 +15,21 @@ pub fn sources(extension: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The files below a directory of the workspace, without what builds and tools leave there. `prefix` is empty or ends with a slash.
+/// The files below a directory of the workspace, without what builds and tools leave there.
+/// `prefix` is empty or ends with a slash.
 #[must_use]
 pub fn files(prefix: &str) -> Vec<String> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(workspace().join(prefix)).expect("reading the directory succeeds") {
+    for entry in
+        std::fs::read_dir(workspace().join(prefix)).expect("reading the directory succeeds")
+    {
         let entry = entry.expect("reading the directory succeeds");
         let name = entry.file_name().into_string().expect("paths are UTF-8");
-        let is_hidden = name.starts_with('.') && ![".cargo", ".ci", ".config"].contains(&name.as_str());
+        let is_hidden =
+            name.starts_with('.') && ![".cargo", ".ci", ".config"].contains(&name.as_str());
         let is_directory = entry.path().is_dir();
-        let is_generated =
-            name.starts_with("target") || ["node_modules", "corpus", "artifacts"].contains(&name.as_str());
+        let is_generated = name.starts_with("target")
+            || ["node_modules", "corpus", "artifacts"].contains(&name.as_str());
         match is_directory {
             _ if is_hidden => {}
             true if is_generated => {}

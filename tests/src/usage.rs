@@ -25,7 +25,11 @@ pub struct Resident {
 /// When the process has ended.
 pub fn resident(pid: u32) -> ProcResult<Resident> {
     let status = Status::from_file(format!("/proc/{pid}/status"))?;
-    let bytes = |kilobytes: Option<u64>| kilobytes.map(|size| size * 1024).ok_or("the process has no memory");
+    let bytes = |kilobytes: Option<u64>| {
+        kilobytes
+            .map(|size| size * 1024)
+            .ok_or("the process has no memory")
+    };
     Ok(Resident {
         all: bytes(status.vmrss)?,
         own: bytes(status.rssanon)?,
@@ -40,7 +44,9 @@ pub fn resident(pid: u32) -> ProcResult<Resident> {
 /// When the process has ended.
 pub fn cpu(pid: u32) -> ProcResult<Duration> {
     let stat = Stat::from_file(format!("/proc/{pid}/stat"))?;
-    Ok(Duration::from_millis((stat.utime + stat.stime) * 1000 / rustix::param::clock_ticks_per_second()))
+    Ok(Duration::from_millis(
+        (stat.utime + stat.stime) * 1000 / rustix::param::clock_ticks_per_second(),
+    ))
 }
 
 /// Reads the exact CPU time of each living thread, and how often it has waited.
@@ -51,9 +57,18 @@ pub fn threads(pid: u32) -> ProcResult<BTreeMap<i32, (Duration, u64)>> {
     let mut threads = BTreeMap::new();
     for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
         let thread = thread?.path();
-        let time = Duration::from_nanos(Schedstat::from_file(thread.join("schedstat"))?.sum_exec_runtime);
+        let time =
+            Duration::from_nanos(Schedstat::from_file(thread.join("schedstat"))?.sum_exec_runtime);
         let status = Status::from_file(thread.join("status"))?;
-        threads.insert(status.pid, (time, status.voluntary_ctxt_switches.ok_or("the kernel counts no waits")?));
+        threads.insert(
+            status.pid,
+            (
+                time,
+                status
+                    .voluntary_ctxt_switches
+                    .ok_or("the kernel counts no waits")?,
+            ),
+        );
     }
     Ok(threads)
 }

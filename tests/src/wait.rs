@@ -1,5 +1,5 @@
-//! Waits for a state by polling, with a time limit. Suites never sleep for a fixed time and hope that something has
-//! happened.
+//! Waits for a state by polling, with a time limit. Suites never sleep for a fixed time and hope
+//! that something has happened.
 
 use std::time::{Duration, Instant};
 

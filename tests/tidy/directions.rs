@@ -1,5 +1,5 @@
-//! The allowed dependencies: between packages by `cargo metadata`, and between the directories of a package by the names in
-//! its sources.
+//! The allowed dependencies: between packages by `cargo metadata`, and between the directories of a
+//! package by the names in its sources.
 
 use std::process::Command;
 
@@ -7,7 +7,8 @@ use callboard_tests::binaries::workspace;
 use callboard_tests::sources::sources;
 use serde_json::Value;
 
-/// The packages of the workspace in layers. A package depends only on those of earlier layers, except for its own tests.
+/// The packages of the workspace in layers. A package depends only on those of earlier layers,
+/// except for its own tests.
 const LAYERS: [&[&str]; 7] = [
     &["callboard-proto"],
     &["callboard", "callboard-consensus", "callboard-registry"],
@@ -20,33 +21,74 @@ const LAYERS: [&[&str]; 7] = [
 
 /// `(package, dependencies that it must not have)`.
 const FORBIDDEN: [(&str, &[&str]); 4] = [
-    ("callboard-proto", &["tokio", "hyper", "hickory-proto", "hickory-resolver"]),
-    ("callboard-registry", &["tokio", "hyper", "fastrand", "uuid"]),
+    (
+        "callboard-proto",
+        &["tokio", "hyper", "hickory-proto", "hickory-resolver"],
+    ),
+    (
+        "callboard-registry",
+        &["tokio", "hyper", "fastrand", "uuid"],
+    ),
     ("callboard-api", &["callboard-consensus"]),
     (
         "callboard-sidecar",
-        &["callboard-consensus", "callboard-registry", "callboard-cluster", "callboard-node", "callboard-control"],
+        &[
+            "callboard-consensus",
+            "callboard-registry",
+            "callboard-cluster",
+            "callboard-node",
+            "callboard-control",
+        ],
     ),
 ];
 
-/// `(directory, allowed paths, words)`: no source file in the directory, except in the allowed paths, contains one of the
-/// words.
+/// `(directory, allowed paths, words)`: no source file in the directory, except in the allowed
+/// paths, contains one of the words.
 const WORDS: [(&str, &[&str], &[&str]); 5] = [
     // The protocol rules and the registry use neither sockets nor a clock.
-    ("proto/src/", &[], &["std::net::Tcp", "std::net::Udp", "Instant::now", "SystemTime::now"]),
-    ("control/registry/src/", &[], &["Instant::now", "SystemTime::now"]),
-    // Tokens are found by the hash of their secret, which is computed in one place: secrets are never compared as text.
-    ("control/", &["control/cluster/src/acl/secret.rs"], &["SecretHash("]),
+    (
+        "proto/src/",
+        &[],
+        &[
+            "std::net::Tcp",
+            "std::net::Udp",
+            "Instant::now",
+            "SystemTime::now",
+        ],
+    ),
+    (
+        "control/registry/src/",
+        &[],
+        &["Instant::now", "SystemTime::now"],
+    ),
+    // Tokens are found by the hash of their secret, which is computed in one place: secrets are
+    // never compared as text.
     (
         "control/",
-        &["control/cluster/src/acl/resolver.rs", "control/api/src/handlers/acl/token.rs", "control/registry/"],
+        &["control/cluster/src/acl/secret.rs"],
+        &["SecretHash("],
+    ),
+    (
+        "control/",
+        &[
+            "control/cluster/src/acl/resolver.rs",
+            "control/api/src/handlers/acl/token.rs",
+            "control/registry/",
+        ],
         &["acl_token_of("],
     ),
     // Balancing is independent of how snapshots arrive.
     (
         "sdk/src/balance/",
         &[],
-        &["crate::http", "crate::watch", "crate::registration", "tokio", "hyper", "Instant::now"],
+        &[
+            "crate::http",
+            "crate::watch",
+            "crate::registration",
+            "tokio",
+            "hyper",
+            "Instant::now",
+        ],
     ),
 ];
 
@@ -55,13 +97,24 @@ fn packages_have_only_allowed_dependencies() {
     let metadata = metadata();
     let layer = |name: &str| LAYERS.iter().position(|layer| layer.contains(&name));
     let mut found = Vec::new();
-    for package in metadata["packages"].as_array().expect("the metadata contains packages") {
+    for package in metadata["packages"]
+        .as_array()
+        .expect("the metadata contains packages")
+    {
         let name = package["name"].as_str().expect("a package has a name");
-        let dependencies = package["dependencies"].as_array().expect("a package has dependencies");
-        let dependencies = dependencies.iter().filter(|dependency| dependency["kind"] != "dev");
+        let dependencies = package["dependencies"]
+            .as_array()
+            .expect("a package has dependencies");
+        let dependencies = dependencies
+            .iter()
+            .filter(|dependency| dependency["kind"] != "dev");
         for used in dependencies.filter_map(|dependency| dependency["name"].as_str()) {
-            let is_upwards = layer(name).zip(layer(used)).is_some_and(|(own, other)| other >= own);
-            let is_forbidden = FORBIDDEN.iter().any(|(package, names)| *package == name && names.contains(&used));
+            let is_upwards = layer(name)
+                .zip(layer(used))
+                .is_some_and(|(own, other)| other >= own);
+            let is_forbidden = FORBIDDEN
+                .iter()
+                .any(|(package, names)| *package == name && names.contains(&used));
             let is_raft = ["openraft", "redb"].contains(&used) && name != "callboard-consensus";
             if is_upwards || is_forbidden || is_raft {
                 found.push(format!("{name} must not depend on {used}"));
@@ -94,7 +147,8 @@ fn sources_use_only_allowed_modules() {
 /// Whether a line contains a word, and not only as a part of a longer name.
 fn names(line: &str, word: &str) -> bool {
     let continues = |rest: &str| word.ends_with(is_letter) && rest.starts_with(is_letter);
-    line.match_indices(word).any(|(at, _)| !continues(&line[at + word.len()..]))
+    line.match_indices(word)
+        .any(|(at, _)| !continues(&line[at + word.len()..]))
 }
 
 fn is_letter(letter: char) -> bool {
@@ -102,10 +156,14 @@ fn is_letter(letter: char) -> bool {
 }
 
 fn is_test(path: &str) -> bool {
-    path.contains("/tests/") || path.ends_with("/tests.rs") || path.ends_with("_tests.rs") || path.contains("/benches/")
+    path.contains("/tests/")
+        || path.ends_with("/tests.rs")
+        || path.ends_with("_tests.rs")
+        || path.contains("/benches/")
 }
 
-/// The lines of code with their numbers, without comments and unit tests, which are at the end of a file.
+/// The lines of code with their numbers, without comments and unit tests, which are at the end of a
+/// file.
 fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.lines()
         .enumerate()
@@ -122,6 +180,10 @@ fn metadata() -> Value {
         .args(["metadata", "--format-version", "1", "--no-deps"])
         .output()
         .expect("starting cargo succeeds");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     serde_json::from_slice(&output.stdout).expect("metadata is JSON")
 }

@@ -1,5 +1,5 @@
-//! Determines which source file imports items of which other file. Re-exports are followed to the file that defines the
-//! item, so a `mod.rs` that only re-exports is in no cycle.
+//! Determines which source file imports items of which other file. Re-exports are followed to the
+//! file that defines the item, so a `mod.rs` that only re-exports is in no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +10,24 @@ pub(crate) type Imports = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 /// The imports between the files of the package whose root file is `root`.
 pub(crate) fn imports(root: &str, text: &dyn Fn(&str) -> Option<String>) -> Imports {
-    let package = Package { modules: read(root, text) };
+    let package = Package {
+        modules: read(root, text),
+    };
     let mut found = Imports::new();
     for (number, module) in package.modules.iter().enumerate() {
         found.entry(module.file.clone()).or_default();
         for path in package.used(number) {
-            let Some(Target::Item { file, name }) = package.resolve(number, path, &mut Seen::new()) else { continue };
+            let Some(Target::Item { file, name }) = package.resolve(number, path, &mut Seen::new())
+            else {
+                continue;
+            };
             if file != module.file {
-                found.entry(module.file.clone()).or_default().entry(file).or_default().insert(name);
+                found
+                    .entry(module.file.clone())
+                    .or_default()
+                    .entry(file)
+                    .or_default()
+                    .insert(name);
             }
         }
     }
@@ -42,8 +52,13 @@ impl Package {
     fn used(&self, number: usize) -> impl Iterator<Item = &Vec<String>> {
         let module = &self.modules[number];
         let introduces = !module.children.is_empty();
-        let imported = module.imports.iter().filter(move |import| import.name.is_some());
-        let imported = imported.filter(move |import| !(import.public && introduces)).map(|import| &import.path);
+        let imported = module
+            .imports
+            .iter()
+            .filter(move |import| import.name.is_some());
+        let imported = imported
+            .filter(move |import| !(import.public && introduces))
+            .map(|import| &import.path);
         imported.chain(&module.paths)
     }
 
@@ -65,26 +80,33 @@ impl Package {
         Some(target)
     }
 
-    /// Finds a name in a module. A module and an item may have the same name: the last name of a path refers to the
-    /// item.
+    /// Finds a name in a module. A module and an item may have the same name: the last name of a
+    /// path refers to the item.
     fn lookup(&self, module: usize, name: &str, last: bool, seen: &mut Seen) -> Option<Target> {
         if !seen.insert((module, name.to_owned())) {
             return None;
         }
         let here = &self.modules[module];
         let child = here.children.get(name).map(|child| Target::Module(*child));
-        let item = here.items.contains(name).then(|| Target::Item { file: here.file.clone(), name: name.to_owned() });
+        let item = here.items.contains(name).then(|| Target::Item {
+            file: here.file.clone(),
+            name: name.to_owned(),
+        });
         if let Some(found) = if last { item.or(child) } else { child.or(item) } {
             return Some(found);
         }
-        let named = here.imports.iter().filter(|import| import.name.as_deref() == Some(name));
+        let named = here
+            .imports
+            .iter()
+            .filter(|import| import.name.as_deref() == Some(name));
         for import in named {
             if let Some(found) = self.resolve(module, &import.path, seen) {
                 return Some(found);
             }
         }
         for import in here.imports.iter().filter(|import| import.name.is_none()) {
-            if let Some(Target::Module(source)) = self.resolve(module, &import.path, &mut seen.clone())
+            if let Some(Target::Module(source)) =
+                self.resolve(module, &import.path, &mut seen.clone())
                 && let Some(found) = self.lookup(source, name, last, seen)
             {
                 return Some(found);

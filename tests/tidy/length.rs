@@ -1,4 +1,5 @@
-//! Counts lines of code, so that the growth of a package is seen. A crate of the control node has a limit.
+//! Counts lines of code, so that the growth of a package is seen. A crate of the control node has a
+//! limit.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use callboard_tests::sources::sources;
@@ -20,7 +21,10 @@ fn no_crate_of_the_control_node_is_too_long() {
             .sum();
         println!("figure: {package} has {lines} lines of code");
         assert!(lines > 0, "{package} has no sources");
-        assert!(!package.starts_with("control") || lines <= CONTROL_CRATE_MAX, "{package} has {lines} lines");
+        assert!(
+            !package.starts_with("control") || lines <= CONTROL_CRATE_MAX,
+            "{package} has {lines} lines"
+        );
     }
 }
 
@@ -42,10 +46,13 @@ fn lines_of_code(path: &str, text: &str) -> usize {
     count
 }
 
-/// Skips an item: in formatted code it ends with a semicolon on its first line, or a brace at its own indentation.
+/// Skips an item: in formatted code it ends with a semicolon on its first line, or a brace at its
+/// own indentation.
 fn skip_item<'a>(lines: &mut impl Iterator<Item = &'a str>, indentation: &str) {
     for line in lines {
-        let Some(code) = line.strip_prefix(indentation) else { continue };
+        let Some(code) = line.strip_prefix(indentation) else {
+            continue;
+        };
         if code.starts_with('}') || (code.ends_with(';') && !code.starts_with(' ')) {
             return;
         }
@@ -54,8 +61,9 @@ fn skip_item<'a>(lines: &mut impl Iterator<Item = &'a str>, indentation: &str) {
 
 #[test]
 fn blanks_comments_and_tests_are_not_counted() {
-    let text = "//! A module.\n\nuse a::b;\n\n#[cfg(test)]\nuse c::d;\n/// A function.\nfn e() {\n    // Why.\n    f();\n}\n\n\
-                #[cfg(test)]\nmod tests {\n    fn g() {\n    }\n}\nfn h() {}\n";
+    let text = "//! A module.\n\nuse a::b;\n\n#[cfg(test)]\nuse c::d;\n/// A function.\nfn e() \
+                {\n    // Why.\n    f();\n}\n\n#[cfg(test)]\nmod tests {\n    fn g() {\n    \
+                }\n}\nfn h() {}\n";
     assert_eq!(lines_of_code("sdk/src/e.rs", text), 5);
     assert_eq!(lines_of_code("sdk/src/e_tests.rs", text), 0);
 }

@@ -1,4 +1,5 @@
-//! Links, images and the names of pages in code lead to files and headings that exist, and the index lists every page.
+//! Links, images and the names of pages in code lead to files and headings that exist, and the
+//! index lists every page.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,15 +17,26 @@ fn prose(page: &str) -> String {
 
 /// The anchor of a heading, as GitHub makes it.
 fn anchor(heading: &str) -> String {
-    let kept = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-    kept.chars().filter(|letter| letter.is_alphanumeric() || matches!(letter, '-' | '_')).collect()
+    let kept = heading
+        .trim_start_matches('#')
+        .trim()
+        .to_lowercase()
+        .replace(' ', "-");
+    kept.chars()
+        .filter(|letter| letter.is_alphanumeric() || matches!(letter, '-' | '_'))
+        .collect()
 }
 
-/// The targets of the links and images in a page, except those in code. rustdoc checks the links to items.
+/// The targets of the links and images in a page, except those in code. rustdoc checks the links to
+/// items.
 fn links(page: &str) -> Vec<String> {
     let prose: String = prose(page).split('`').step_by(2).collect();
-    let targets = ["](", "src=\"", "href=\""].into_iter().flat_map(|start| prose.split(start).skip(1));
-    let definitions = prose.lines().filter_map(|line| Some(line.strip_prefix('[')?.split_once("]: ")?.1));
+    let targets = ["](", "src=\"", "href=\""]
+        .into_iter()
+        .flat_map(|start| prose.split(start).skip(1));
+    let definitions = prose
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix('[')?.split_once("]: ")?.1));
     targets
         .chain(definitions)
         .filter_map(|rest| rest.split([')', '"', ' ']).next())
@@ -33,19 +45,30 @@ fn links(page: &str) -> Vec<String> {
         .collect()
 }
 
-/// The pages that a text names, as links. A heading may precede the name in quotes: `"Damage" in cluster.md`.
+/// The pages that a text names, as links. A heading may precede the name in quotes: `"Damage" in
+/// cluster.md`.
 fn mentions(text: &str) -> Vec<String> {
     let is_outside = |letter: char| !letter.is_alphanumeric() && !"./#-_{}*:".contains(letter);
     let mut found = Vec::new();
     for line in text.lines().filter(|line| line.contains(".md")) {
-        for word in line.split(is_outside).map(|word| word.trim_end_matches(['.', ':'])) {
-            let stem = word.split('#').next().and_then(|file| file.strip_suffix(".md"));
+        for word in line
+            .split(is_outside)
+            .map(|word| word.trim_end_matches(['.', ':']))
+        {
+            let stem = word
+                .split('#')
+                .next()
+                .and_then(|file| file.strip_suffix(".md"));
             // Templates, patterns and URLs name no file.
             if stem.is_none_or(|stem| stem.is_empty() || stem.contains(['{', '*', ':'])) {
                 continue;
             }
-            let heading = line.split_once(&format!("\" in {word}")).and_then(|(before, _)| before.rsplit('"').next());
-            found.push(heading.map_or(word.to_owned(), |heading| format!("{word}#{}", anchor(heading))));
+            let heading = line
+                .split_once(&format!("\" in {word}"))
+                .and_then(|(before, _)| before.rsplit('"').next());
+            found.push(heading.map_or(word.to_owned(), |heading| {
+                format!("{word}#{}", anchor(heading))
+            }));
         }
     }
     found
@@ -54,13 +77,25 @@ fn mentions(text: &str) -> Vec<String> {
 /// The file that a link in the file `from` leads to; `None` if the file or the heading is missing.
 fn follow(from: &Path, link: &str) -> Option<PathBuf> {
     let (file, wanted) = link.split_once('#').unwrap_or((link, ""));
-    let target = if file.is_empty() { from.to_owned() } else { from.with_file_name(file) }.canonicalize().ok()?;
+    let target = if file.is_empty() {
+        from.to_owned()
+    } else {
+        from.with_file_name(file)
+    }
+    .canonicalize()
+    .ok()?;
     // `limits` checks the anchors that name constants.
-    if wanted.is_empty() || target.extension().is_some_and(|extension| extension == "rs") {
+    if wanted.is_empty()
+        || target
+            .extension()
+            .is_some_and(|extension| extension == "rs")
+    {
         return Some(target);
     }
     let text = prose(&fs::read_to_string(&target).ok()?);
-    text.lines().any(|line| line.starts_with('#') && anchor(line) == wanted).then_some(target)
+    text.lines()
+        .any(|line| line.starts_with('#') && anchor(line) == wanted)
+        .then_some(target)
 }
 
 #[test]
@@ -82,7 +117,10 @@ fn links_and_images_lead_somewhere() {
 #[test]
 fn the_pages_that_code_names_exist() {
     let (mut broken, mut checked) = (Vec::new(), 0);
-    for (file, text) in sources("").into_iter().filter(|(file, _)| !file.contains("/vendor/")) {
+    for (file, text) in sources("")
+        .into_iter()
+        .filter(|(file, _)| !file.contains("/vendor/"))
+    {
         let manuals = [
             "control/docs",
             "control/docs/conformance",
@@ -92,7 +130,9 @@ fn the_pages_that_code_names_exist() {
         ];
         let above = Path::new(&file).ancestors().filter_map(Path::parent);
         let directories = above.chain(manuals.map(Path::new));
-        let starts: Vec<PathBuf> = directories.map(|directory| workspace().join(directory).join("page")).collect();
+        let starts: Vec<PathBuf> = directories
+            .map(|directory| workspace().join(directory).join("page"))
+            .collect();
         for name in mentions(&text) {
             checked += 1;
             if !starts.iter().any(|start| follow(start, &name).is_some()) {
@@ -101,30 +141,54 @@ fn the_pages_that_code_names_exist() {
         }
     }
     assert!(checked > 50, "{checked}");
-    assert!(broken.is_empty(), "missing pages or headings:\n{}", broken.join("\n"));
+    assert!(
+        broken.is_empty(),
+        "missing pages or headings:\n{}",
+        broken.join("\n")
+    );
 }
 
 #[test]
 fn the_index_lists_every_page() {
     let index = workspace().join(INDEX);
     let text = fs::read_to_string(&index).expect("the index exists");
-    let listed: BTreeSet<PathBuf> = links(&text).iter().filter_map(|link| follow(&index, link)).collect();
+    let listed: BTreeSet<PathBuf> = links(&text)
+        .iter()
+        .filter_map(|link| follow(&index, link))
+        .collect();
     let missing: Vec<String> = sources("md")
         .into_iter()
         .map(|(page, _)| page)
         // The conformance pages have a list of their own.
         .filter(|page| page.contains("/docs/") && !page.contains("/conformance/") && page != INDEX)
-        .filter(|page| !listed.contains(&workspace().join(page).canonicalize().expect("the page exists")))
+        .filter(|page| {
+            !listed.contains(
+                &workspace()
+                    .join(page)
+                    .canonicalize()
+                    .expect("the page exists"),
+            )
+        })
         .collect();
-    assert!(missing.is_empty(), "add these pages to {INDEX}: {missing:#?}");
+    assert!(
+        missing.is_empty(),
+        "add these pages to {INDEX}: {missing:#?}"
+    );
 }
 
 #[test]
 fn every_form_of_a_reference_is_found() {
     let page = "[a](a#b) ![c](c.png \"title\") <img src=\"d.png\"> `[e](e)` [f](https://f)\n[g]: g";
     assert_eq!(links(page), ["a#b", "c.png", "d.png", "g"]);
-    let code = r#"see \"Lost majority\" in cluster.md, or `xds.md#envoy`, {name}.md and limits.md."#;
-    assert_eq!(mentions(code), ["cluster.md#lost-majority", "xds.md#envoy", "limits.md"]);
+    let code =
+        r#"see \"Lost majority\" in cluster.md, or `xds.md#envoy`, {name}.md and limits.md."#;
+    assert_eq!(
+        mentions(code),
+        ["cluster.md#lost-majority", "xds.md#envoy", "limits.md"]
+    );
     let index = workspace().join(INDEX);
-    assert_eq!(["#start", "#nowhere", "nothing.png"].map(|link| follow(&index, link).is_some()), [true, false, false]);
+    assert_eq!(
+        ["#start", "#nowhere", "nothing.png"].map(|link| follow(&index, link).is_some()),
+        [true, false, false]
+    );
 }

@@ -1,5 +1,5 @@
-//! Checks of the sources: which module may import which, import cycles, the form of every source file, links between pages,
-//! and the page of limits. `cargo deny` checks the dependencies.
+//! Checks of the sources: which module may import which, import cycles, the form of every source
+//! file, links between pages, and the page of limits. `cargo deny` checks the dependencies.
 
 mod cycles;
 mod directions;

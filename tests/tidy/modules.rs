@@ -1,5 +1,5 @@
-//! Parses the source files of a package into modules: the items that each defines, its imports, and the paths that it
-//! uses. Code for tests is left out.
+//! Parses the source files of a package into modules: the items that each defines, its imports, and
+//! the paths that it uses. Code for tests is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,14 +33,28 @@ pub(crate) struct Import {
     pub(crate) public: bool,
 }
 
-/// Parses the modules of a package, starting with its `lib.rs` or `main.rs`; `text` returns the content of a file. The
-/// root is the first module of the result.
+/// Parses the modules of a package, starting with its `lib.rs` or `main.rs`; `text` returns the
+/// content of a file. The root is the first module of the result.
 pub(crate) fn read(root: &str, text: &dyn Fn(&str) -> Option<String>) -> Vec<Module> {
     let mut modules = Vec::new();
-    let folder = root.rsplit_once('/').map_or("", |(folder, _)| folder).to_owned();
-    let Some(source) = text(root) else { return modules };
+    let folder = root
+        .rsplit_once('/')
+        .map_or("", |(folder, _)| folder)
+        .to_owned();
+    let Some(source) = text(root) else {
+        return modules;
+    };
     let items = parse(root, &source);
-    add(&mut modules, text, Place { file: root, folder: &folder, parent: None }, &items);
+    add(
+        &mut modules,
+        text,
+        Place {
+            file: root,
+            folder: &folder,
+            parent: None,
+        },
+        &items,
+    );
     modules
 }
 
@@ -52,10 +66,17 @@ struct Place<'a> {
 }
 
 fn parse(path: &str, source: &str) -> Vec<Item> {
-    syn::parse_file(source).unwrap_or_else(|error| panic!("parsing {path} failed: {error}")).items
+    syn::parse_file(source)
+        .unwrap_or_else(|error| panic!("parsing {path} failed: {error}"))
+        .items
 }
 
-fn add(modules: &mut Vec<Module>, text: &dyn Fn(&str) -> Option<String>, place: Place<'_>, items: &[Item]) -> usize {
+fn add(
+    modules: &mut Vec<Module>,
+    text: &dyn Fn(&str) -> Option<String>,
+    place: Place<'_>,
+    items: &[Item],
+) -> usize {
     let mut reader = Reader::default();
     for item in items {
         reader.visit_item(item);
@@ -73,12 +94,33 @@ fn add(modules: &mut Vec<Module>, text: &dyn Fn(&str) -> Option<String>, place: 
         let name = module.ident.to_string();
         let folder = format!("{}/{name}", place.folder);
         let child = if let Some((_, items)) = &module.content {
-            add(modules, text, Place { file: place.file, folder: &folder, parent: Some(own) }, items)
+            add(
+                modules,
+                text,
+                Place {
+                    file: place.file,
+                    folder: &folder,
+                    parent: Some(own),
+                },
+                items,
+            )
         } else {
             let files = [format!("{folder}.rs"), format!("{folder}/mod.rs")];
-            let found = files.iter().find_map(|path| text(path).map(|source| (path, source)));
-            let (path, source) = found.unwrap_or_else(|| panic!("{}: the file of `mod {name}` is missing", place.file));
-            add(modules, text, Place { file: path, folder: &folder, parent: Some(own) }, &parse(path, &source))
+            let found = files
+                .iter()
+                .find_map(|path| text(path).map(|source| (path, source)));
+            let (path, source) = found
+                .unwrap_or_else(|| panic!("{}: the file of `mod {name}` is missing", place.file));
+            add(
+                modules,
+                text,
+                Place {
+                    file: path,
+                    folder: &folder,
+                    parent: Some(own),
+                },
+                &parse(path, &source),
+            )
         };
         modules[own].children.insert(name, child);
     }
@@ -107,31 +149,52 @@ impl Reader {
         let with = |name: String| [before, &[name]].concat();
         match tree {
             UseTree::Path(path) => self.import(&path.tree, &with(path.ident.to_string()), public),
-            UseTree::Group(group) => group.items.iter().for_each(|tree| self.import(tree, before, public)),
-            UseTree::Glob(_) => self.imports.push(Import { name: None, path: before.to_vec(), public }),
+            UseTree::Group(group) => group
+                .items
+                .iter()
+                .for_each(|tree| self.import(tree, before, public)),
+            UseTree::Glob(_) => self.imports.push(Import {
+                name: None,
+                path: before.to_vec(),
+                public,
+            }),
             UseTree::Name(name) if name.ident == "self" => {
-                self.imports.push(Import { name: before.last().cloned(), path: before.to_vec(), public });
+                self.imports.push(Import {
+                    name: before.last().cloned(),
+                    path: before.to_vec(),
+                    public,
+                });
             }
             UseTree::Name(name) => {
                 let name = name.ident.to_string();
-                self.imports.push(Import { path: with(name.clone()), name: Some(name), public });
+                self.imports.push(Import {
+                    path: with(name.clone()),
+                    name: Some(name),
+                    public,
+                });
             }
             UseTree::Rename(rename) => {
                 let name = Some(rename.rename.to_string());
-                let path = if rename.ident == "self" { before.to_vec() } else { with(rename.ident.to_string()) };
+                let path = if rename.ident == "self" {
+                    before.to_vec()
+                } else {
+                    with(rename.ident.to_string())
+                };
                 self.imports.push(Import { name, path, public });
             }
         }
     }
 
-    /// Finds paths in the tokens of a macro, which are not parsed: sequences of `name::name`, and single names of
-    /// types.
+    /// Finds paths in the tokens of a macro, which are not parsed: sequences of `name::name`, and
+    /// single names of types.
     fn tokens(&mut self, tokens: TokenStream) {
         let mut path: Vec<String> = Vec::new();
         let mut colons = 0;
         for token in tokens {
             match token {
-                TokenTree::Punct(punct) if punct.as_char() == ':' && !path.is_empty() => colons += 1,
+                TokenTree::Punct(punct) if punct.as_char() == ':' && !path.is_empty() => {
+                    colons += 1
+                }
                 TokenTree::Ident(ident) => {
                     if colons != 2 {
                         self.named(std::mem::take(&mut path));
@@ -206,7 +269,12 @@ impl<'ast> Visit<'ast> for Reader {
     }
 
     fn visit_path(&mut self, path: &'ast Path) {
-        self.paths.insert(path.segments.iter().map(|segment| segment.ident.to_string()).collect());
+        self.paths.insert(
+            path.segments
+                .iter()
+                .map(|segment| segment.ident.to_string())
+                .collect(),
+        );
         visit::visit_path(self, path);
     }
 
@@ -220,10 +288,16 @@ impl<'ast> Visit<'ast> for Reader {
 
     /// Attributes of derive macros contain paths in strings: `#[serde(with = "crate::x")]`.
     fn visit_attribute(&mut self, attribute: &'ast Attribute) {
-        let syn::Meta::List(list) = &attribute.meta else { return };
+        let syn::Meta::List(list) = &attribute.meta else {
+            return;
+        };
         for token in list.tokens.clone() {
-            let TokenTree::Literal(literal) = token else { continue };
-            let Ok(text) = syn::parse_str::<syn::LitStr>(&literal.to_string()) else { continue };
+            let TokenTree::Literal(literal) = token else {
+                continue;
+            };
+            let Ok(text) = syn::parse_str::<syn::LitStr>(&literal.to_string()) else {
+                continue;
+            };
             if let Ok(path) = text.parse::<Path>()
                 && path.segments.len() > 1
             {
@@ -250,9 +324,12 @@ fn attributes(item: &Item) -> &[Attribute] {
     }
 }
 
-/// `#[cfg(test)]` and `#[cfg(all(test, …))]`; not `any(test, …)`, which also compiles without tests.
+/// `#[cfg(test)]` and `#[cfg(all(test, …))]`; not `any(test, …)`, which also compiles without
+/// tests.
 fn is_for_tests(attribute: &Attribute) -> bool {
-    let syn::Meta::List(list) = &attribute.meta else { return false };
+    let syn::Meta::List(list) = &attribute.meta else {
+        return false;
+    };
     if !list.path.is_ident("cfg") {
         return false;
     }

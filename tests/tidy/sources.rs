@@ -1,4 +1,5 @@
-//! The form of every source file: an opening comment, a bounded length, and nothing that is valid on one machine only.
+//! The form of every source file: an opening comment, a bounded length, and nothing that is valid
+//! on one machine only.
 
 use callboard_tests::sources::{files, sources};
 
@@ -22,7 +23,8 @@ pub(crate) const PACKAGES: [&str; 13] = [
 /// Longer files have more than one purpose.
 const LINES_MAX: usize = 600;
 
-/// Words that refer to one machine or to the organisation of the work; split, so that this file passes its own test.
+/// Words that refer to one machine or to the organisation of the work; split, so that this file
+/// passes its own test.
 const FOREIGN: [&str; 14] = [
     concat!("/wo", "rk/"),
     concat!("/ro", "ot/"),
@@ -49,7 +51,10 @@ fn every_source_file_has_an_opening_comment() {
         .filter(|(_, text)| !text.trim_start().starts_with("//!"))
         .map(|(path, _)| path)
         .collect();
-    assert!(silent.is_empty(), "these files do not begin with a `//!` comment: {silent:#?}");
+    assert!(
+        silent.is_empty(),
+        "these files do not begin with a `//!` comment: {silent:#?}"
+    );
 }
 
 #[test]
@@ -60,7 +65,10 @@ fn no_source_file_is_too_long() {
         .filter(|(_, lines)| *lines > LINES_MAX)
         .map(|(path, lines)| format!("{path}: {lines} lines"))
         .collect();
-    assert!(long.is_empty(), "these files have more than {LINES_MAX} lines; split them by purpose: {long:#?}");
+    assert!(
+        long.is_empty(),
+        "these files have more than {LINES_MAX} lines; split them by purpose: {long:#?}"
+    );
 }
 
 #[test]
@@ -69,7 +77,10 @@ fn no_file_refers_to_one_machine() {
     for (path, text) in sources("") {
         for (number, line) in text.lines().enumerate() {
             let lower = line.to_lowercase();
-            for word in FOREIGN.iter().filter(|word| lower.contains(&word.to_lowercase())) {
+            for word in FOREIGN
+                .iter()
+                .filter(|word| lower.contains(&word.to_lowercase()))
+            {
                 found.push(format!("{path}:{}: {word}", number + 1));
             }
         }
@@ -101,5 +112,8 @@ fn the_top_level_is_fixed() {
         .filter_map(|path| path.split('/').next().map(str::to_owned))
         .filter(|top| !top.starts_with('.') && !KNOWN.contains(&top.as_str()))
         .collect();
-    assert!(strange.is_empty(), "the list of files at the top level is fixed; these are not in it: {strange:#?}");
+    assert!(
+        strange.is_empty(),
+        "the list of files at the top level is fixed; these are not in it: {strange:#?}"
+    );
 }

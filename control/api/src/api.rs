@@ -44,11 +44,15 @@ use crate::response::reply::Failure;
 use crate::response::turns::Turns;
 
 /// Reloads the configuration; returns why it was rejected.
-pub type Reload = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
+pub type Reload =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
 
 /// Responds to a GET request of this process.
-pub type ReadLocally =
-    for<'a> fn(&'a Api, &'a str, Option<&'a Secret>) -> BoxFuture<'a, http::Result<http::Response<Bytes>>>;
+pub type ReadLocally = for<'a> fn(
+    &'a Api,
+    &'a str,
+    Option<&'a Secret>,
+) -> BoxFuture<'a, http::Result<http::Response<Bytes>>>;
 
 /// The parts of the node that the HTTP API uses.
 pub struct Parts {
@@ -88,7 +92,8 @@ pub struct Parts {
     pub identity: Arc<Identity>,
     /// The metrics of this node.
     pub telemetry: Arc<Telemetry>,
-    /// The first and the last port for sidecar proxies that are registered together with a service.
+    /// The first and the last port for sidecar proxies that are registered together with a
+    /// service.
     pub sidecar_ports: (u16, u16),
     /// Limits and headers, which a reload can change.
     pub limits: Arc<ArcSwap<HttpLimits>>,
@@ -155,7 +160,8 @@ impl Api {
         })
     }
 
-    /// Runs work that may take long, for one request at a time and without holding up the tasks of Raft.
+    /// Runs work that may take long, for one request at a time and without holding up the tasks of
+    /// Raft.
     pub(crate) async fn heavy<T>(&self, work: impl FnOnce() -> T) -> T {
         let _turn = self.heavy_turn.lock().await;
         callboard_cluster::long_work(work)
@@ -163,11 +169,17 @@ impl Api {
 
     /// An owned reference to this API, for a response that outlives its request.
     pub(crate) fn shared(&self) -> Result<Arc<Api>, Failure> {
-        self.me.upgrade().ok_or(Failure::Cluster(callboard_cluster::Error::Stopping))
+        self.me
+            .upgrade()
+            .ok_or(Failure::Cluster(callboard_cluster::Error::Stopping))
     }
 
     /// The permissions of a caller in a state of the registry.
-    pub(crate) fn access(&self, registry: &Registry, token: Option<&Secret>) -> Result<Access, UnknownToken> {
+    pub(crate) fn access(
+        &self,
+        registry: &Registry,
+        token: Option<&Secret>,
+    ) -> Result<Access, UnknownToken> {
         if !self.acl.is_enabled() {
             return Ok(Access::unrestricted());
         }
@@ -181,7 +193,9 @@ impl Api {
     pub(crate) fn is_mirror(&self, node: &callboard_proto::NodeName) -> bool {
         let registry = self.cluster.registry();
         self.consul.current(&registry).is_some()
-            && registry.node(node).is_some_and(|node| node.id.is_empty() && node.meta.get(BRIDGE).is_some())
+            && registry
+                .node(node)
+                .is_some_and(|node| node.id.is_empty() && node.meta.get(BRIDGE).is_some())
     }
 
     pub(crate) fn datacenter(&self) -> &Text {

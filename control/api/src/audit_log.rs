@@ -1,7 +1,8 @@
 //! The audit log: one JSON line for each write and each refused request.
 //!
-//! A line is made of names only. Values, the values of parameters and the texts of errors may contain secrets.
-//! A thread of its own writes the lines: a full or hanging disk must not keep instances from registering.
+//! A line is made of names only. Values, the values of parameters and the texts of errors may
+//! contain secrets. A thread of its own writes the lines: a full or hanging disk must not keep
+//! instances from registering.
 
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -94,9 +95,16 @@ impl AuditLog {
     /// When the thread cannot be started.
     pub fn start(to: impl Write + Send + 'static) -> io::Result<AuditLog> {
         let (queue, lines) = mpsc::channel();
-        std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || write_lines(lines, to))?;
+        std::thread::Builder::new()
+            .name("audit-log".to_owned())
+            .spawn(move || write_lines(lines, to))?;
         let space = Arc::new(Semaphore::new(QUEUE_MAX));
-        Ok(AuditLog { queue, space, dropped: AtomicU64::new(0), is_behind: AtomicBool::new(false) })
+        Ok(AuditLog {
+            queue,
+            space,
+            dropped: AtomicU64::new(0),
+            is_behind: AtomicBool::new(false),
+        })
     }
 
     /// Queues a line and waits until it is written, unless the disk is too slow.
@@ -115,18 +123,35 @@ impl AuditLog {
         if self.space.available_permits() == QUEUE_MAX {
             self.is_behind.store(false, Ordering::Relaxed);
         }
-        let texts = line.operations.iter().chain([&line.target]).map(|text| size_of::<String>() + text.len());
+        let texts = line
+            .operations
+            .iter()
+            .chain([&line.target])
+            .map(|text| size_of::<String>() + text.len());
         let size = u32::try_from(size_of::<Queued>() + texts.sum::<usize>()).unwrap_or(u32::MAX);
         let Ok(space) = self.space.clone().try_acquire_many_owned(size) else {
             if self.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
-                error!("the queue of the audit log is full; lines are lost, and requests are still served");
+                error!(
+                    "the queue of the audit log is full; lines are lost, and requests are still \
+                     served"
+                );
             }
             return None;
         };
         let lost = NonZeroU64::new(self.dropped.swap(0, Ordering::Relaxed));
         let (done, waiting) = oneshot::channel();
-        let queued = Queued { line: Stamped { time: timestamp(now()), line, lost }, _space: space, _done: done };
-        self.queue.send(queued).expect("the thread runs as long as the queue exists");
+        let queued = Queued {
+            line: Stamped {
+                time: timestamp(now()),
+                line,
+                lost,
+            },
+            _space: space,
+            _done: done,
+        };
+        self.queue
+            .send(queued)
+            .expect("the thread runs as long as the queue exists");
         Some(waiting)
     }
 }
@@ -168,7 +193,11 @@ mod tests {
 
     impl Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().as_mut().ok_or(io::ErrorKind::StorageFull)?.write(bytes)
+            self.0
+                .lock()
+                .as_mut()
+                .ok_or(io::ErrorKind::StorageFull)?
+                .write(bytes)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -186,6 +215,11 @@ mod tests {
         (0..2).for_each(write);
         let bytes = disk.0.lock().take().unwrap();
         let lines = serde_json::Deserializer::from_slice(&bytes).into_iter::<serde_json::Value>();
-        assert_eq!(lines.map(|line| line.unwrap()["lost"].as_u64()).collect::<Vec<_>>(), [Some(3), None]);
+        assert_eq!(
+            lines
+                .map(|line| line.unwrap()["lost"].as_u64())
+                .collect::<Vec<_>>(),
+            [Some(3), None]
+        );
     }
 }

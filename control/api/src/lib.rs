@@ -1,8 +1,9 @@
 //! Consul's HTTP API.
 //!
-//! Each directory uses only those before it: `response`, `guard`, `query`, `request`, `read`, `route`, `placement`,
-//! `handlers`, `serve`. A handler module declares its routes, and `serve::run` takes every request along the same path
-//! from that declaration. Handlers change state only by proposing a command.
+//! Each directory uses only those before it: `response`, `guard`, `query`, `request`, `read`,
+//! `route`, `placement`, `handlers`, `serve`. A handler module declares its routes, and
+//! `serve::run` takes every request along the same path from that declaration. Handlers change
+//! state only by proposing a command.
 
 mod api;
 mod audit_log;

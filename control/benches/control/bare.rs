@@ -1,4 +1,5 @@
-//! A hyper server that does nothing but send one response: the floor for a read, and the instances that a sidecar calls.
+//! A hyper server that does nothing but send one response: the floor for a read, and the instances
+//! that a sidecar calls.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -22,9 +23,13 @@ pub(crate) fn serve(response: Response<Bytes>) -> Result<SocketAddr> {
         while let Ok((stream, _)) = listener.accept().await {
             stream.set_nodelay(true)?;
             let response = response.clone();
-            let answer =
-                service_fn(move |_| std::future::ready(Ok::<_, Infallible>((*response).clone().map(Full::new))));
-            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), answer));
+            let answer = service_fn(move |_| {
+                std::future::ready(Ok::<_, Infallible>((*response).clone().map(Full::new)))
+            });
+            tokio::spawn(
+                hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), answer),
+            );
         }
         std::io::Result::Ok(())
     });
@@ -36,7 +41,9 @@ pub(crate) async fn record(server: SocketAddr, path: &str) -> Result<Response<By
     let stream = TokioIo::new(TcpStream::connect(server).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
     tokio::spawn(connection);
-    let request = Request::get(path).header("host", server.to_string()).body(String::new())?;
+    let request = Request::get(path)
+        .header("host", server.to_string())
+        .body(String::new())?;
     let (head, body) = sender.send_request(request).await?.into_parts();
     Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
 }

@@ -1,4 +1,5 @@
-//! The memory that stays with a node after services, locks and keys have come and gone, at 140 requests a second.
+//! The memory that stays with a node after services, locks and keys have come and gone, at 140
+//! requests a second.
 //!
 //! It runs for `--seconds`; the aim is for 3600.
 
@@ -21,18 +22,53 @@ const ALIVE: usize = 500;
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     let node = Node::start().await?;
     let mut connection = Connection::open(node.http).await?;
-    let (begun, mut ticks, mut alive) = (Instant::now(), tokio::time::interval(INTERVAL), VecDeque::new());
-    for name in (0_u64..).take_while(|_| begun.elapsed() < effort.time).map(|number| format!("job-{number}")) {
+    let (begun, mut ticks, mut alive) = (
+        Instant::now(),
+        tokio::time::interval(INTERVAL),
+        VecDeque::new(),
+    );
+    for name in (0_u64..)
+        .take_while(|_| begun.elapsed() < effort.time)
+        .map(|number| format!("job-{number}"))
+    {
         ticks.tick().await;
         let service = format!(r#"{{"Name": "{name}", "Port": 80, "Check": {{"TTL": "1h"}}}}"#);
         put(&mut connection, "/v1/agent/service/register", &service).await?;
-        put(&mut connection, &format!("/v1/agent/check/pass/service:{name}"), "").await?;
-        ensure!(connection.get(&format!("/v1/health/service/{name}")).await?.status == 200, "reading failed");
-        let session = put(&mut connection, "/v1/session/create", r#"{"Behavior": "delete", "TTL": "1h"}"#).await?;
+        put(
+            &mut connection,
+            &format!("/v1/agent/check/pass/service:{name}"),
+            "",
+        )
+        .await?;
+        ensure!(
+            connection
+                .get(&format!("/v1/health/service/{name}"))
+                .await?
+                .status
+                == 200,
+            "reading failed"
+        );
+        let session = put(
+            &mut connection,
+            "/v1/session/create",
+            r#"{"Behavior": "delete", "TTL": "1h"}"#,
+        )
+        .await?;
         let session: serde_json::Value = serde_json::from_slice(&session)?;
-        let session = session["ID"].as_str().context("a session has an ID")?.to_owned();
-        put(&mut connection, &format!("/v1/kv/jobs/{name}?acquire={session}"), &"v".repeat(256)).await?;
-        alive.push_back([format!("/v1/agent/service/deregister/{name}"), format!("/v1/session/destroy/{session}")]);
+        let session = session["ID"]
+            .as_str()
+            .context("a session has an ID")?
+            .to_owned();
+        put(
+            &mut connection,
+            &format!("/v1/kv/jobs/{name}?acquire={session}"),
+            &"v".repeat(256),
+        )
+        .await?;
+        alive.push_back([
+            format!("/v1/agent/service/deregister/{name}"),
+            format!("/v1/session/destroy/{session}"),
+        ]);
         for path in alive.drain(..alive.len().saturating_sub(ALIVE)).flatten() {
             put(&mut connection, &path, "").await?;
         }
@@ -52,6 +88,10 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
 
 async fn put(connection: &mut Connection, path: &str, body: &str) -> Result<Vec<u8>> {
     let reply = connection.put(path, body).await?;
-    ensure!(reply.status == 200, "{path}: {}", String::from_utf8_lossy(reply.body));
+    ensure!(
+        reply.status == 200,
+        "{path}: {}",
+        String::from_utf8_lossy(reply.body)
+    );
     Ok(reply.body.to_vec())
 }

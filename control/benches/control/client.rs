@@ -1,8 +1,8 @@
-//! The HTTP/1.1 client of the load generator: one persistent connection with one request at a time, and very little
-//! overhead.
+//! The HTTP/1.1 client of the load generator: one persistent connection with one request at a time,
+//! and very little overhead.
 //!
-//! It only parses what the control node sends (a status line, headers with a length, a body), so that the results are
-//! those of the server.
+//! It only parses what the control node sends (a status line, headers with a length, a body), so
+//! that the results are those of the server.
 
 use std::net::SocketAddr;
 
@@ -32,7 +32,10 @@ impl Connection {
     pub(crate) async fn open(address: SocketAddr) -> Result<Connection> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        Ok(Connection { stream, buffer: Vec::new() })
+        Ok(Connection {
+            stream,
+            buffer: Vec::new(),
+        })
     }
 
     pub(crate) async fn get(&mut self, path: &str) -> Result<Reply<'_>> {
@@ -41,12 +44,21 @@ impl Connection {
     }
 
     pub(crate) async fn put(&mut self, path: &str, body: &str) -> Result<Reply<'_>> {
-        let request = format!("PUT {path} HTTP/1.1\r\nHost: bench\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let request = format!(
+            "PUT {path} HTTP/1.1\r\nHost: bench\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
         self.exchange(request.as_bytes()).await
     }
 
-    /// Registers an instance of a service with a check of this status, on one of the nodes with ten instances each.
-    pub(crate) async fn register(&mut self, service: &str, instance: usize, status: &str) -> Result<()> {
+    /// Registers an instance of a service with a check of this status, on one of the nodes with ten
+    /// instances each.
+    pub(crate) async fn register(
+        &mut self,
+        service: &str,
+        instance: usize,
+        status: &str,
+    ) -> Result<()> {
         let (node, port) = (instance / 10, 20_000 + instance);
         let body = format!(
             r#"{{"Node": "host-{service}-{node}", "Address": "10.0.{node}.1",
@@ -57,7 +69,11 @@ impl Connection {
                            "ServiceID": "{service}-{instance}"}}}}"#
         );
         let reply = self.put("/v1/catalog/register", &body).await?;
-        ensure!(reply.status == 200, "registering: {}", String::from_utf8_lossy(reply.body));
+        ensure!(
+            reply.status == 200,
+            "registering: {}",
+            String::from_utf8_lossy(reply.body)
+        );
         Ok(())
     }
 
@@ -75,13 +91,16 @@ impl Connection {
 
     /// Reads a response.
     pub(crate) async fn answer(&mut self) -> Result<Reply<'_>> {
-        // The buffer exists only while reading, because thousands of waiting connections would otherwise fill the
-        // client's memory.
+        // The buffer exists only while reading, because thousands of waiting connections would
+        // otherwise fill the client's memory.
         self.buffer.clear();
         self.stream.readable().await?;
         self.buffer.reserve(8192);
         let (status, index, begin, end) = loop {
-            ensure!(self.stream.read_buf(&mut self.buffer).await? > 0, "the server closed the connection");
+            ensure!(
+                self.stream.read_buf(&mut self.buffer).await? > 0,
+                "the server closed the connection"
+            );
             if let Some(found) = head(&self.buffer)? {
                 break found;
             }
@@ -89,24 +108,36 @@ impl Connection {
         };
         self.buffer.reserve(end.saturating_sub(self.buffer.len()));
         while self.buffer.len() < end {
-            ensure!(self.stream.read_buf(&mut self.buffer).await? > 0, "the server closed the connection");
+            ensure!(
+                self.stream.read_buf(&mut self.buffer).await? > 0,
+                "the server closed the connection"
+            );
         }
-        Ok(Reply { status, index, body: &self.buffer[begin..end] })
+        Ok(Reply {
+            status,
+            index,
+            body: &self.buffer[begin..end],
+        })
     }
 
     /// Opens a change stream and reads its first line.
     pub(crate) async fn follow(&mut self, path: &str) -> Result<usize> {
-        let request = format!("GET {path} HTTP/1.1\r\nHost: bench\r\nAccept: application/x-ndjson\r\n\r\n");
+        let request =
+            format!("GET {path} HTTP/1.1\r\nHost: bench\r\nAccept: application/x-ndjson\r\n\r\n");
         self.stream.write_all(request.as_bytes()).await?;
         self.line().await
     }
 
-    /// Reads the next line of a change stream, which the server sends as one chunk, and returns its size.
+    /// Reads the next line of a change stream, which the server sends as one chunk, and returns its
+    /// size.
     pub(crate) async fn line(&mut self) -> Result<usize> {
         self.stream.readable().await?;
         let mut line = Vec::with_capacity(4096);
         while !line.ends_with(b"}\n\r\n") {
-            ensure!(self.stream.read_buf(&mut line).await? > 0, "the server closed the connection");
+            ensure!(
+                self.stream.read_buf(&mut line).await? > 0,
+                "the server closed the connection"
+            );
             ensure!(line.len() < ANSWER_MAX, "the line is too long");
         }
         Ok(line.len())
@@ -120,14 +151,21 @@ impl Connection {
 
 /// Status, index, and start and end of the body, once the header is complete.
 fn head(bytes: &[u8]) -> Result<Option<(u16, u64, usize, usize)>> {
-    let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else { return Ok(None) };
+    let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else {
+        return Ok(None);
+    };
     let text = std::str::from_utf8(&bytes[..end])?;
     let mut lines = text.split("\r\n");
-    let status =
-        lines.next().and_then(|line| line.split(' ').nth(1)).context("the response has no status line")?.parse()?;
+    let status = lines
+        .next()
+        .and_then(|line| line.split(' ').nth(1))
+        .context("the response has no status line")?
+        .parse()?;
     let (mut index, mut length) = (0, None);
     for line in lines {
-        let Some((name, value)) = line.split_once(':') else { bail!("malformed header: {line}") };
+        let Some((name, value)) = line.split_once(':') else {
+            bail!("malformed header: {line}")
+        };
         if name.eq_ignore_ascii_case("content-length") {
             length = Some(value.trim().parse::<usize>()?);
         } else if name.eq_ignore_ascii_case("x-consul-index") {
@@ -135,5 +173,10 @@ fn head(bytes: &[u8]) -> Result<Option<(u16, u64, usize, usize)>> {
         }
     }
     let begin = end + 4;
-    Ok(Some((status, index, begin, begin + length.context("the response has no length")?)))
+    Ok(Some((
+        status,
+        index,
+        begin,
+        begin + length.context("the response has no length")?,
+    )))
 }

@@ -1,7 +1,7 @@
 //! etcd for comparison: a process for each member, and a client for its protocol, gRPC over HTTP/2.
 //!
-//! The client is as simple as the one for HTTP/1.1: it encodes two protobuf fields by hand, and uses eight connections
-//! with many concurrent requests each, as etcd's own benchmark recommends.
+//! The client is as simple as the one for HTTP/1.1: it encodes two protobuf fields by hand, and
+//! uses eight connections with many concurrent requests each, as etcd's own benchmark recommends.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -35,8 +35,14 @@ impl Etcd {
     pub(crate) async fn cluster(size: usize) -> Result<Vec<Etcd>> {
         program("etcd", "etcd-server")?;
         let peers = (0..size).map(|_| free_port()).collect::<Vec<u16>>();
-        let all: Vec<String> = peers.iter().map(|peer| format!("bench-{peer}=http://127.0.0.1:{peer}")).collect();
-        let mut members = peers.iter().map(|peer| Etcd::spawn(*peer, &all.join(","))).collect::<Result<Vec<_>>>()?;
+        let all: Vec<String> = peers
+            .iter()
+            .map(|peer| format!("bench-{peer}=http://127.0.0.1:{peer}"))
+            .collect();
+        let mut members = peers
+            .iter()
+            .map(|peer| Etcd::spawn(*peer, &all.join(",")))
+            .collect::<Result<Vec<_>>>()?;
         for at in 0..size {
             tokio::time::timeout(START_MAX, members[at].wait_until_serving())
                 .await
@@ -51,16 +57,39 @@ impl Etcd {
 
     fn spawn(peer: u16, cluster: &str) -> Result<Etcd> {
         let (dir, client) = (folder()?, free_port());
-        let (client_url, peer_url) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
+        let (client_url, peer_url) = (
+            format!("http://127.0.0.1:{client}"),
+            format!("http://127.0.0.1:{peer}"),
+        );
         let process = Process::start(
             Command::new("etcd")
-                .args(["--name", &format!("bench-{peer}"), "--log-level", "error", "--data-dir"])
+                .args([
+                    "--name",
+                    &format!("bench-{peer}"),
+                    "--log-level",
+                    "error",
+                    "--data-dir",
+                ])
                 .arg(dir.path().join("data"))
-                .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
-                .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
+                .args([
+                    "--listen-client-urls",
+                    &client_url,
+                    "--advertise-client-urls",
+                    &client_url,
+                ])
+                .args([
+                    "--listen-peer-urls",
+                    &peer_url,
+                    "--initial-advertise-peer-urls",
+                    &peer_url,
+                ])
                 .args(["--initial-cluster", cluster]),
         );
-        Ok(Etcd { process, address: SocketAddr::from(([127, 0, 0, 1], client)), _dir: dir })
+        Ok(Etcd {
+            process,
+            address: SocketAddr::from(([127, 0, 0, 1], client)),
+            _dir: dir,
+        })
     }
 
     async fn wait_until_serving(&mut self) -> Result<()> {
@@ -70,16 +99,24 @@ impl Etcd {
             {
                 return Ok(());
             }
-            ensure!(self.process.is_alive(), "etcd exited at its start: {}", self.process.stderr());
+            ensure!(
+                self.process.is_alive(),
+                "etcd exited at its start: {}",
+                self.process.stderr()
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     async fn leads(&self) -> Result<bool> {
         let (mut stream, mut metrics) = (TcpStream::connect(self.address).await?, String::new());
-        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").await?;
+        stream
+            .write_all(b"GET /metrics HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")
+            .await?;
         stream.read_to_string(&mut metrics).await?;
-        Ok(metrics.lines().any(|line| line == "etcd_server_is_leader 1"))
+        Ok(metrics
+            .lines()
+            .any(|line| line == "etcd_server_is_leader 1"))
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -102,13 +139,18 @@ impl Channel {
     pub(crate) async fn open(address: SocketAddr) -> Result<Channel> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let (requests, connection) =
-            h2::client::Builder::new().initial_connection_window_size(1 << 20).handshake(stream).await?;
+        let (requests, connection) = h2::client::Builder::new()
+            .initial_connection_window_size(1 << 20)
+            .handshake(stream)
+            .await?;
         tokio::spawn(async move {
             // A closed connection shows in its requests.
             let _ = connection.await;
         });
-        Ok(Channel { requests, uri: format!("http://{address}/etcdserverpb.KV/Put").parse()? })
+        Ok(Channel {
+            requests,
+            uri: format!("http://{address}/etcdserverpb.KV/Put").parse()?,
+        })
     }
 
     /// Writes a key and waits until etcd confirms that it is durable.
@@ -125,7 +167,12 @@ impl Channel {
             let length = piece?.len();
             answer.flow_control().release_capacity(length)?;
         }
-        match answer.trailers().await?.as_ref().and_then(|trailers| trailers.get("grpc-status")) {
+        match answer
+            .trailers()
+            .await?
+            .as_ref()
+            .and_then(|trailers| trailers.get("grpc-status"))
+        {
             Some(status) if status == "0" => Ok(()),
             status => bail!("etcd returned {status:?}"),
         }

@@ -33,8 +33,18 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
             wakes += now.1 - before.1;
         }
         let share = nanos / WINDOW.as_nanos() as f64 * 100.0;
-        table.add(format!("idle {name}: CPU"), "% of a core", vec![share], share_aim);
-        table.add(format!("idle {name}: wake-ups"), "1/s", vec![wakes / WINDOW.as_secs_f64()], wakes_aim);
+        table.add(
+            format!("idle {name}: CPU"),
+            "% of a core",
+            vec![share],
+            share_aim,
+        );
+        table.add(
+            format!("idle {name}: wake-ups"),
+            "1/s",
+            vec![wakes / WINDOW.as_secs_f64()],
+            wakes_aim,
+        );
     }
     Ok(())
 }
@@ -42,5 +52,7 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
 /// For each thread, the nanoseconds that it has run and how often it has waited.
 fn threads(node: &Node) -> Result<BTreeMap<i32, (f64, f64)>> {
     let threads = callboard_tests::usage::threads(node.pid())?.into_iter();
-    Ok(threads.map(|(id, (time, waits))| (id, (time.as_nanos() as f64, waits as f64))).collect())
+    Ok(threads
+        .map(|(id, (time, waits))| (id, (time.as_nanos() as f64, waits as f64)))
+        .collect())
 }

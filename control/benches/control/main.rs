@@ -1,9 +1,11 @@
-//! Throughput, latency and memory of the control node: `cargo bench -p callboard-control --bench control`.
+//! Throughput, latency and memory of the control node: `cargo bench -p callboard-control --bench
+//! control`.
 //!
 //! Arguments after `--` select parts by name (see [`PARTS`]); `--rounds N` and `--seconds N`
-//! set the number and the duration of the rounds (3 and 3). Load generator and server share the machine. Compared
-//! measurements alternate, and the median round is printed, so that other processes affect both alike. Missing programs
-//! (`etcd`, `wrk`, `dnsperf`) are installed as Debian packages; all traffic is on loopback.
+//! set the number and the duration of the rounds (3 and 3). Load generator and server share the
+//! machine. Compared measurements alternate, and the median round is printed, so that other
+//! processes affect both alike. Missing programs (`etcd`, `wrk`, `dnsperf`) are installed as Debian
+//! packages; all traffic is on loopback.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod agents;
@@ -42,17 +44,22 @@ struct Effort {
 }
 
 const PARTS: [&str; 18] = [
-    "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar", "register", "churn",
-    "dns", "memory", "restart", "agents", "xds", "growth",
+    "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar",
+    "register", "churn", "dns", "memory", "restart", "agents", "xds", "growth",
 ];
 
 fn main() -> Result<()> {
-    let mut effort = Effort { rounds: 3, time: Duration::from_secs(3) };
+    let mut effort = Effort {
+        rounds: 3,
+        time: Duration::from_secs(3),
+    };
     let mut chosen = Vec::new();
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         let mut number = || -> Result<u64> {
-            let text = arguments.next().with_context(|| format!("{argument} requires a number"))?;
+            let text = arguments
+                .next()
+                .with_context(|| format!("{argument} requires a number"))?;
             text.parse().with_context(|| format!("{argument} {text}"))
         };
         match argument.as_str() {
@@ -61,12 +68,16 @@ fn main() -> Result<()> {
             "--rounds" => effort.rounds = number()?.max(1) as usize,
             "--seconds" => effort.time = Duration::from_secs(number()?.max(1)),
             part if PARTS.contains(&part) => chosen.push(argument),
-            other => bail!("unknown argument {other:?}; accepted are {PARTS:?}, --rounds N and --seconds N"),
+            other => bail!(
+                "unknown argument {other:?}; accepted are {PARTS:?}, --rounds N and --seconds N"
+            ),
         }
     }
     let wants = |part: &str| chosen.is_empty() || chosen.iter().any(|one| one == part);
     // One thread for the load, as with `wrk -t1`; the other core is for the server.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     let mut table = Table::default();
     if wants("kv") {
         runtime.block_on(puts::measure(&mut table, effort, 1))?;
@@ -84,7 +95,12 @@ fn main() -> Result<()> {
         runtime.block_on(scale::measure(&mut table, effort))?;
     }
     if wants("health") || wants("get") {
-        runtime.block_on(reads::http(&mut table, effort, wants("health"), wants("get")))?;
+        runtime.block_on(reads::http(
+            &mut table,
+            effort,
+            wants("health"),
+            wants("get"),
+        ))?;
     }
     if wants("watch") {
         runtime.block_on(watchers::measure(&mut table, effort))?;

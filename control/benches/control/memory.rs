@@ -21,8 +21,17 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
 }
 
 fn add(table: &mut Table, when: &str, resident: &Resident, most: f64) {
-    let mut row = |what: String, bytes: u64, aim| table.add(what, "MB", vec![bytes as f64 / 1e6], aim);
-    row(format!("resident memory, {when}"), resident.all, Aim::AtMost(most));
+    let mut row =
+        |what: String, bytes: u64, aim| table.add(what, "MB", vec![bytes as f64 / 1e6], aim);
+    row(
+        format!("resident memory, {when}"),
+        resident.all,
+        Aim::AtMost(most),
+    );
     row(format!("private part, {when}"), resident.own, Aim::None);
-    row(format!("code and other files, {when}"), resident.files, Aim::None);
+    row(
+        format!("code and other files, {when}"),
+        resident.files,
+        Aim::None,
+    );
 }

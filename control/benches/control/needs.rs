@@ -14,27 +14,45 @@ pub(crate) fn program(name: &str, package: &str) -> Result<()> {
     }
     // With a time limit, so that a machine without a package mirror fails instead of hanging.
     let apt = |arguments: &[&str]| {
-        Command::new("timeout").args(["300", "apt-get", "-q"]).args(arguments).stdout(Stdio::null()).status()
+        Command::new("timeout")
+            .args(["300", "apt-get", "-q"])
+            .args(arguments)
+            .stdout(Stdio::null())
+            .status()
     };
     apt(&["update"]).context("running apt-get update")?;
-    apt(&["install", "-y", "--no-install-recommends", package]).context("running apt-get install")?;
-    ensure!(found(name), "{name} is missing, and installing the package {package} failed");
+    apt(&["install", "-y", "--no-install-recommends", package])
+        .context("running apt-get install")?;
+    ensure!(
+        found(name),
+        "{name} is missing, and installing the package {package} failed"
+    );
     Ok(())
 }
 
 /// Runs a load generator to its end and returns its output.
 pub(crate) async fn output(name: &str, arguments: &[&str]) -> Result<String> {
-    let (program, owned): (String, Vec<String>) =
-        (name.to_owned(), arguments.iter().map(|&argument| argument.to_owned()).collect());
+    let (program, owned): (String, Vec<String>) = (
+        name.to_owned(),
+        arguments
+            .iter()
+            .map(|&argument| argument.to_owned())
+            .collect(),
+    );
     let output = tokio::task::spawn_blocking(move || Command::new(program).args(owned).output())
         .await?
         .with_context(|| format!("running {name}"))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    ensure!(output.status.success(), "{name} failed: {text}{}", String::from_utf8_lossy(&output.stderr));
+    ensure!(
+        output.status.success(),
+        "{name} failed: {text}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(text)
 }
 
-/// Measures how many 4 KiB appends per second the disk makes durable, one after the other: the limit for single writes.
+/// Measures how many 4 KiB appends per second the disk makes durable, one after the other: the
+/// limit for single writes.
 pub(crate) fn disk_floor(dir: &Path, time: Duration) -> Result<f64> {
     use std::io::Write as _;
     let mut file = std::fs::File::create(dir.join("floor"))?;

@@ -33,7 +33,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node with an empty data directory, which accepts as many connections as the load requires.
+    /// Starts a node with an empty data directory, which accepts as many connections as the load
+    /// requires.
     pub(crate) async fn start() -> Result<Node> {
         Node::start_program(Path::new(PROGRAM)).await
     }
@@ -61,8 +62,11 @@ impl Node {
         let ports = (0..size).map(|_| free_port()).collect::<Vec<u16>>();
         let mut nodes = Vec::new();
         for port in &ports {
-            let others: Vec<_> =
-                ports.iter().filter(|other| *other != port).map(|port| format!("127.0.0.1:{port}")).collect();
+            let others: Vec<_> = ports
+                .iter()
+                .filter(|other| *other != port)
+                .map(|port| format!("127.0.0.1:{port}"))
+                .collect();
             let role = format!(
                 r#""node_name": "bench-{port}", "bootstrap_expect": {size}, "retry_join": {others:?}, "retry_interval": "1s""#
             );
@@ -80,8 +84,12 @@ impl Node {
     /// A value of `Stats.raft` in `/v1/agent/self`.
     pub(crate) async fn raft_statistic(&self, name: &str) -> Result<String> {
         let mut connection = Connection::open(self.http).await?;
-        let own: serde_json::Value = serde_json::from_slice(connection.get("/v1/agent/self").await?.body)?;
-        Ok(own["Stats"]["raft"][name].as_str().with_context(|| format!("no statistic {name}"))?.to_owned())
+        let own: serde_json::Value =
+            serde_json::from_slice(connection.get("/v1/agent/self").await?.body)?;
+        Ok(own["Stats"]["raft"][name]
+            .as_str()
+            .with_context(|| format!("no statistic {name}"))?
+            .to_owned())
     }
 
     fn spawn(program: &Path, role: &str, server: u16, gossip: u16) -> Result<Node> {
@@ -97,7 +105,15 @@ impl Node {
         std::fs::write(&config, settings)?;
         let process = run(program, &config);
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        Ok(Node { process, http: at(http), dns: at(dns), grpc: at(grpc), program: program.to_owned(), config, dir })
+        Ok(Node {
+            process,
+            http: at(http),
+            dns: at(dns),
+            grpc: at(grpc),
+            program: program.to_owned(),
+            config,
+            dir,
+        })
     }
 
     /// Waits until the node responds to a default read, and returns the time this took.
@@ -110,7 +126,11 @@ impl Node {
             {
                 return Ok(begun.elapsed());
             }
-            ensure!(self.process.is_alive(), "the node exited at its start: {}", self.process.stderr());
+            ensure!(
+                self.process.is_alive(),
+                "the node exited at its start: {}",
+                self.process.stderr()
+            );
             ensure!(begun.elapsed() < START_MAX, "the node does not respond");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -145,5 +165,9 @@ impl Node {
 }
 
 fn run(binary: &Path, config: &Path) -> Process {
-    Process::start(Command::new(binary).args(["agent", "-config-file"]).arg(config))
+    Process::start(
+        Command::new(binary)
+            .args(["agent", "-config-file"])
+            .arg(config),
+    )
 }

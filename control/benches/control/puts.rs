@@ -1,8 +1,10 @@
-//! Durable writes: KV puts of 256 bytes by 1 to 256 writers, compared with etcd on the same disk in the same run.
+//! Durable writes: KV puts of 256 bytes by 1 to 256 writers, compared with etcd on the same disk in
+//! the same run.
 //!
-//! Each server is measured with its own protocol: HTTP/1.1 with one connection per writer, and gRPC with eight
-//! connections, because etcd's JSON gateway is an internal proxy and would be slower. CPU time per write is
-//! printed separately for server and client, because the protocols differ in their cost for the client.
+//! Each server is measured with its own protocol: HTTP/1.1 with one connection per writer, and gRPC
+//! with eight connections, because etcd's JSON gateway is an internal proxy and would be slower.
+//! CPU time per write is printed separately for server and client, because the protocols differ in
+//! their cost for the client.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -35,30 +37,60 @@ struct Round {
     client_us: f64,
 }
 
-/// Measures clusters of `size` servers. Writes go to the leader; the CPU time is that of all servers.
+/// Measures clusters of `size` servers. Writes go to the leader; the CPU time is that of all
+/// servers.
 pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> Result<()> {
     let (nodes, members) = (Node::cluster(size).await?, Etcd::cluster(size).await?);
     let (node, etcd) = (&nodes[0], &members[0]);
     let our_pids: Vec<u32> = nodes.iter().map(Node::pid).collect();
     let their_pids: Vec<u32> = members.iter().map(Etcd::pid).collect();
-    let title = if size == 1 { "KV put".to_owned() } else { format!("KV put, {size} nodes") };
+    let title = if size == 1 {
+        "KV put".to_owned()
+    } else {
+        format!("KV put, {size} nodes")
+    };
     let mut floors = Vec::new();
     let mut ours: [Vec<Round>; 4] = Default::default();
     let mut theirs: [Vec<Round>; 4] = Default::default();
     for _ in 0..effort.rounds {
         floors.push(disk_floor(node.dir(), Duration::from_secs(1))?);
         for (place, &writers) in WRITERS.iter().enumerate() {
-            ours[place].push(round(Server::Ours(node.http), &our_pids, writers, effort.time).await?);
-            theirs[place].push(round(Server::Etcd(etcd.address()), &their_pids, writers, effort.time).await?);
+            ours[place]
+                .push(round(Server::Ours(node.http), &our_pids, writers, effort.time).await?);
+            theirs[place].push(
+                round(
+                    Server::Etcd(etcd.address()),
+                    &their_pids,
+                    writers,
+                    effort.time,
+                )
+                .await?,
+            );
         }
     }
-    table.add("disk: 4 KiB append + fdatasync, serial", "1/s", floors, Aim::None);
+    table.add(
+        "disk: 4 KiB append + fdatasync, serial",
+        "1/s",
+        floors,
+        Aim::None,
+    );
     for (place, writers) in WRITERS.iter().enumerate() {
-        let take = |rounds: &[Round], get: fn(&Round) -> f64| rounds.iter().map(get).collect::<Vec<_>>();
+        let take =
+            |rounds: &[Round], get: fn(&Round) -> f64| rounds.iter().map(get).collect::<Vec<_>>();
         let (ours, theirs) = (&ours[place], &theirs[place]);
-        let aim = if *writers >= 16 { Aim::Times(1.0) } else { Aim::None };
+        let aim = if *writers >= 16 {
+            Aim::Times(1.0)
+        } else {
+            Aim::None
+        };
         let mut row = |name: &str, unit, get: fn(&Round) -> f64, aim| {
-            table.beside(format!("{title}, {writers} writers{name}"), unit, take(ours, get), take(theirs, get), aim);
+            table.beside(
+                format!("{title}, {writers} writers{name}"),
+                unit,
+                take(ours, get),
+                take(theirs, get),
+                aim,
+            );
         };
         row("", "1/s", |round| round.per_second, aim);
         row(": p50", "ms", |round| round.p50_ms, Aim::None);
@@ -69,19 +101,30 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> R
     Ok(())
 }
 
-/// Measures what the history costs a write: one server with it, and one without. The keys of 64 writers fill it.
+/// Measures what the history costs a write: one server with it, and one without. The keys of 64
+/// writers fill it.
 pub(crate) async fn measure_history(table: &mut Table, effort: Effort) -> Result<()> {
-    let nodes = [("with", Node::start().await?), ("without", Node::without_history().await?)];
+    let nodes = [
+        ("with", Node::start().await?),
+        ("without", Node::without_history().await?),
+    ];
     for writers in [1, 64] {
         let mut results: [Vec<Round>; 2] = Default::default();
         for _ in 0..effort.rounds {
             for ((_, node), rounds) in nodes.iter().zip(&mut results) {
-                rounds.push(round(Server::Ours(node.http), &[node.pid()], writers, effort.time).await?);
+                rounds.push(
+                    round(Server::Ours(node.http), &[node.pid()], writers, effort.time).await?,
+                );
             }
         }
         for ((with, _), rounds) in nodes.iter().zip(&results) {
             let name = format!("KV put {with} history, {writers} writers");
-            table.add(&name, "1/s", rounds.iter().map(|round| round.per_second).collect(), Aim::None);
+            table.add(
+                &name,
+                "1/s",
+                rounds.iter().map(|round| round.per_second).collect(),
+                Aim::None,
+            );
             let cpu = rounds.iter().map(|round| round.server_us).collect();
             table.add(format!("{name}: server CPU"), "us/put", cpu, Aim::None);
         }
@@ -96,7 +139,11 @@ enum Server {
 }
 
 async fn round(server: Server, pids: &[u32], writers: usize, time: Duration) -> Result<Round> {
-    let server_cpu = || pids.iter().map(|pid| cpu(*pid)).sum::<Result<Duration, _>>();
+    let server_cpu = || {
+        pids.iter()
+            .map(|pid| cpu(*pid))
+            .sum::<Result<Duration, _>>()
+    };
     let stop = Rc::new(Cell::new(false));
     let tasks = LocalSet::new();
     let mut channels = Vec::new();
@@ -119,13 +166,16 @@ async fn round(server: Server, pids: &[u32], writers: usize, time: Duration) -> 
                 // A put of the present value would cost our server less.
                 value.replace_range(..20, &format!("{:020}", fastrand::u64(..)));
                 let begun = Instant::now();
-                target.put(&format!("bench/{writer}/{}", times.len() % KEYS), &value).await?;
+                target
+                    .put(&format!("bench/{writer}/{}", times.len() % KEYS), &value)
+                    .await?;
                 times.push(begun.elapsed());
             }
             anyhow::Ok(times)
         }));
     }
-    let (begun, server_before, client_before) = (Instant::now(), server_cpu()?, cpu(std::process::id())?);
+    let (begun, server_before, client_before) =
+        (Instant::now(), server_cpu()?, cpu(std::process::id())?);
     let mut times = tasks
         .run_until(async {
             tokio::time::sleep(time).await;
@@ -141,13 +191,15 @@ async fn round(server: Server, pids: &[u32], writers: usize, time: Duration) -> 
     ensure!(!times.is_empty(), "no write succeeded");
     times.sort_unstable();
     let puts = times.len() as f64;
-    let percentile = |share: f64| times[((puts * share) as usize).min(times.len() - 1)].as_secs_f64() * 1e3;
+    let percentile =
+        |share: f64| times[((puts * share) as usize).min(times.len() - 1)].as_secs_f64() * 1e3;
     Ok(Round {
         per_second: puts / taken.as_secs_f64(),
         p50_ms: percentile(0.5),
         p99_ms: percentile(0.99),
         server_us: (server_cpu()?.saturating_sub(server_before)).as_secs_f64() * 1e6 / puts,
-        client_us: (cpu(std::process::id())?.saturating_sub(client_before)).as_secs_f64() * 1e6 / puts,
+        client_us: (cpu(std::process::id())?.saturating_sub(client_before)).as_secs_f64() * 1e6
+            / puts,
     })
 }
 
@@ -162,7 +214,10 @@ impl Target {
         match self {
             Target::Ours(connection) => {
                 let reply = connection.put(&format!("/v1/kv/{key}"), value).await?;
-                ensure!(reply.status == 200 && reply.body.starts_with(b"true"), "{reply:?}");
+                ensure!(
+                    reply.status == 200 && reply.body.starts_with(b"true"),
+                    "{reply:?}"
+                );
                 Ok(())
             }
             Target::Etcd(channel) => channel.put(key.as_bytes(), value.as_bytes()).await,
@@ -180,7 +235,9 @@ pub(crate) async fn fill(node: &Node, keys: usize) -> Result<()> {
         running.push(tasks.spawn_local(async move {
             let value = "v".repeat(256);
             for key in (filler..keys).step_by(FILLERS) {
-                let reply = connection.put(&format!("/v1/kv/fill/{key}"), &value).await?;
+                let reply = connection
+                    .put(&format!("/v1/kv/fill/{key}"), &value)
+                    .await?;
                 ensure!(reply.status == 200, "{reply:?}");
             }
             Ok(())

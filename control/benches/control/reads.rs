@@ -1,8 +1,8 @@
-//! Reads per second: the health of a service with ten instances and a key, measured with `wrk`, and SRV records,
-//! measured with `dnsperf`.
+//! Reads per second: the health of a service with ten instances and a key, measured with `wrk`, and
+//! SRV records, measured with `dnsperf`.
 //!
-//! Both load generators use one thread, on the same processors as the server. The CPU time of a read stands beside
-//! that of a bare hyper server that sends the same bytes.
+//! Both load generators use one thread, on the same processors as the server. The CPU time of a
+//! read stands beside that of a bare hyper server that sends the same bytes.
 
 use std::net::SocketAddr;
 
@@ -32,8 +32,16 @@ pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: b
     ensure!(reply.status == 200, "{reply:?}");
     let mut asked = Vec::new();
     if health {
-        asked.push(("health of 10 instances, default", "/v1/health/service/web", 36_305.0));
-        asked.push(("health of 10 instances, stale", "/v1/health/service/web?stale", 45_015.0));
+        asked.push((
+            "health of 10 instances, default",
+            "/v1/health/service/web",
+            36_305.0,
+        ));
+        asked.push((
+            "health of 10 instances, stale",
+            "/v1/health/service/web?stale",
+            45_015.0,
+        ));
     }
     if get {
         asked.push(("KV get of 256 B", "/v1/kv/bench/key", 62_314.0));
@@ -48,23 +56,46 @@ pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: b
             wrk(&mut ours, node.pid(), node.http, path, effort).await?;
             wrk(&mut theirs, std::process::id(), floor, path, effort).await?;
         }
-        table.add(format!("{name}, 32 connections"), "1/s", ours.per_second, Aim::AtLeast(aim));
+        table.add(
+            format!("{name}, 32 connections"),
+            "1/s",
+            ours.per_second,
+            Aim::AtLeast(aim),
+        );
         table.add(format!("{name}: p99"), "ms", ours.p99_ms, Aim::None);
-        table.beside(format!("{name}: CPU"), "us", ours.cpu_us, theirs.cpu_us, Aim::None);
+        table.beside(
+            format!("{name}: CPU"),
+            "us",
+            ours.cpu_us,
+            theirs.cpu_us,
+            Aim::None,
+        );
     }
     runtime.shutdown_background();
     Ok(())
 }
 
 /// Adds a round against the server with this process id.
-async fn wrk(rounds: &mut Rounds, pid: u32, server: SocketAddr, path: &str, effort: Effort) -> Result<()> {
-    let (time, url) = (format!("-d{}s", effort.time.as_secs()), format!("http://{server}{path}"));
+async fn wrk(
+    rounds: &mut Rounds,
+    pid: u32,
+    server: SocketAddr,
+    path: &str,
+    effort: Effort,
+) -> Result<()> {
+    let (time, url) = (
+        format!("-d{}s", effort.time.as_secs()),
+        format!("http://{server}{path}"),
+    );
     let before = cpu(pid)?;
     let text = output("wrk", &["-t1", "-c32", &time, "--latency", &url]).await?;
     ensure!(!text.contains("Non-2xx"), "{text}");
     let after = |label: &str| {
-        let line = text.lines().find_map(|line| line.trim().strip_prefix(label));
-        line.map(str::trim).with_context(|| format!("wrk did not print {label}: {text}"))
+        let line = text
+            .lines()
+            .find_map(|line| line.trim().strip_prefix(label));
+        line.map(str::trim)
+            .with_context(|| format!("wrk did not print {label}: {text}"))
     };
     let rate = after("Requests/sec:")?.parse()?;
     let p99 = after("99%")?;
@@ -73,8 +104,14 @@ async fn wrk(rounds: &mut Rounds, pid: u32, server: SocketAddr, path: &str, effo
         p99 if p99.ends_with("ms") => (p99.trim_end_matches("ms"), 1.0),
         p99 => (p99.trim_end_matches('s'), 1e3),
     };
-    let requests = text.lines().find_map(|line| line.split_once(" requests in ")).context("wrk printed no count")?.0;
-    rounds.cpu_us.push((cpu(pid)? - before).as_secs_f64() * 1e6 / requests.trim().parse::<f64>()?);
+    let requests = text
+        .lines()
+        .find_map(|line| line.split_once(" requests in "))
+        .context("wrk printed no count")?
+        .0;
+    rounds
+        .cpu_us
+        .push((cpu(pid)? - before).as_secs_f64() * 1e6 / requests.trim().parse::<f64>()?);
     rounds.per_second.push(rate);
     rounds.p99_ms.push(number.parse::<f64>()? * scale);
     Ok(())
@@ -88,24 +125,57 @@ pub(crate) async fn dns(table: &mut Table, effort: Effort) -> Result<()> {
     std::fs::write(&questions, "web.service.consul SRV\n")?;
     let (questions, port) = (questions.display().to_string(), node.dns.port().to_string());
     let time = effort.time.as_secs().to_string();
-    let common = ["-s", "127.0.0.1", "-p", &port, "-d", &questions, "-l", &time, "-c", "8", "-q", "200"];
+    let common = [
+        "-s",
+        "127.0.0.1",
+        "-p",
+        &port,
+        "-d",
+        &questions,
+        "-l",
+        &time,
+        "-c",
+        "8",
+        "-q",
+        "200",
+    ];
     let mut plain = Vec::new();
     let mut extended = Vec::new();
     for _ in 0..effort.rounds {
         plain.push(answers(&output("dnsperf", &common).await?)?);
-        extended.push(answers(&output("dnsperf", &[&common[..], &["-e"]].concat()).await?)?);
+        extended.push(answers(
+            &output("dnsperf", &[&common[..], &["-e"]].concat()).await?,
+        )?);
     }
-    table.add("SRV of 10 instances, UDP", "1/s", plain, Aim::AtLeast(55_775.0));
-    table.add("SRV of 10 instances, UDP with EDNS", "1/s", extended, Aim::AtLeast(55_775.0));
+    table.add(
+        "SRV of 10 instances, UDP",
+        "1/s",
+        plain,
+        Aim::AtLeast(55_775.0),
+    );
+    table.add(
+        "SRV of 10 instances, UDP with EDNS",
+        "1/s",
+        extended,
+        Aim::AtLeast(55_775.0),
+    );
     Ok(())
 }
 
 fn answers(text: &str) -> Result<f64> {
     let after = |label: &str| {
-        let line = text.lines().find_map(|line| line.trim().strip_prefix(label));
-        line.map(str::trim).with_context(|| format!("dnsperf did not print {label}: {text}"))
+        let line = text
+            .lines()
+            .find_map(|line| line.trim().strip_prefix(label));
+        line.map(str::trim)
+            .with_context(|| format!("dnsperf did not print {label}: {text}"))
     };
     let codes = after("Response codes:")?;
-    ensure!(codes.starts_with("NOERROR") && codes.contains("(100"), "some responses were errors: {text}");
-    after("Queries per second:")?.parse().context("queries per second")
+    ensure!(
+        codes.starts_with("NOERROR") && codes.contains("(100"),
+        "some responses were errors: {text}"
+    );
+    after("Queries per second:")?
+        .parse()
+        .context("queries per second")
 }

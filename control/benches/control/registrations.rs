@@ -1,5 +1,6 @@
-//! What a registration and a heartbeat cost, at 16 connections: as the SDK sends them, and as Consul's clients do, whose
-//! registrations the agent also stores in its local state. With `CALLBOARD_RELEASED=PATH`, beside the program at that path.
+//! What a registration and a heartbeat cost, at 16 connections: as the SDK sends them, and as
+//! Consul's clients do, whose registrations the agent also stores in its local state. With
+//! `CALLBOARD_RELEASED=PATH`, beside the program at that path.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -22,7 +23,10 @@ type Cost = (f64, f64);
 
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     let released = std::env::var_os("CALLBOARD_RELEASED").map(PathBuf::from);
-    for (owner, query) in [("application", "?node=host&node-address=127.0.0.1"), ("agent", "")] {
+    for (owner, query) in [
+        ("application", "?node=host&node-address=127.0.0.1"),
+        ("agent", ""),
+    ] {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..effort.rounds {
             ours.push(round(Node::start().await?, query).await?);
@@ -30,12 +34,27 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
                 theirs.push(round(Node::start_program(program).await?, query).await?);
             }
         }
-        let rows = [("registration", [Aim::None, Aim::AtMost(200.0)]), ("heartbeat", [Aim::None; 2])];
+        let rows = [
+            ("registration", [Aim::None, Aim::AtMost(200.0)]),
+            ("heartbeat", [Aim::None; 2]),
+        ];
         for (place, (what, aims)) in rows.into_iter().enumerate() {
             let [(rates, times), (their_rates, their_times)] =
                 [&ours, &theirs].map(|rounds| rounds.iter().map(|round| round[place]).unzip());
-            table.beside(format!("{what}, owned by the {owner}"), "1/s", rates, their_rates, aims[0]);
-            table.beside(format!("{what}, owned by the {owner}: CPU"), "us", times, their_times, aims[1]);
+            table.beside(
+                format!("{what}, owned by the {owner}"),
+                "1/s",
+                rates,
+                their_rates,
+                aims[0],
+            );
+            table.beside(
+                format!("{what}, owned by the {owner}: CPU"),
+                "us",
+                times,
+                their_times,
+                aims[1],
+            );
         }
     }
     Ok(())
@@ -46,18 +65,30 @@ async fn round(node: Node, query: &'static str) -> Result<[Cost; 2]> {
     // Named after their services, so that consecutive ones are far apart in the tables.
     let name = |number: usize| format!("s{}-{}", number % SERVICES, number / SERVICES);
     let register = move |number: usize| {
-        let (id, service, check) = (name(number), number % SERVICES, r#"{"TTL": "1h", "Status": "passing"}"#);
+        let (id, service, check) = (
+            name(number),
+            number % SERVICES,
+            r#"{"TTL": "1h", "Status": "passing"}"#,
+        );
         let body = format!(
             r#"{{"ID": "{id}", "Name": "s{service}", "Address": "127.0.0.1", "Port": {number}, "Check": {check}}}"#
         );
         (format!("/v1/agent/service/register{query}"), body)
     };
-    let beat = move |number| (format!("/v1/agent/check/pass/service:{}{query}", name(number)), String::new());
+    let beat = move |number| {
+        (
+            format!("/v1/agent/check/pass/service:{}{query}", name(number)),
+            String::new(),
+        )
+    };
     Ok([send(&node, register).await?, send(&node, beat).await?])
 }
 
 /// Sends path and body of each instance.
-async fn send(node: &Node, request: impl Fn(usize) -> (String, String) + Copy + Send + 'static) -> Result<Cost> {
+async fn send(
+    node: &Node,
+    request: impl Fn(usize) -> (String, String) + Copy + Send + 'static,
+) -> Result<Cost> {
     let (begun, before) = (Instant::now(), cpu(node.pid())?);
     let mut senders = JoinSet::new();
     for first in 0..CONNECTIONS {
@@ -65,12 +96,23 @@ async fn send(node: &Node, request: impl Fn(usize) -> (String, String) + Copy + 
         senders.spawn(async move {
             for (path, body) in (first..INSTANCES).step_by(CONNECTIONS).map(request) {
                 let reply = connection.put(&path, &body).await?;
-                ensure!(reply.status == 200, "{path}: {}", String::from_utf8_lossy(reply.body));
+                ensure!(
+                    reply.status == 200,
+                    "{path}: {}",
+                    String::from_utf8_lossy(reply.body)
+                );
             }
             Ok(())
         });
     }
-    senders.join_all().await.into_iter().collect::<Result<()>>()?;
+    senders
+        .join_all()
+        .await
+        .into_iter()
+        .collect::<Result<()>>()?;
     let count = INSTANCES as f64;
-    Ok((count / begun.elapsed().as_secs_f64(), (cpu(node.pid())? - before).as_secs_f64() * 1e6 / count))
+    Ok((
+        count / begun.elapsed().as_secs_f64(),
+        (cpu(node.pid())? - before).as_secs_f64() * 1e6 / count,
+    ))
 }

@@ -1,5 +1,5 @@
-//! SIGKILL under load with 100,000 keys in the store: the time until the node responds to a default read again, and whether
-//! this read shows every acknowledged write.
+//! SIGKILL under load with 100,000 keys in the store: the time until the node responds to a default
+//! read again, and whether this read shows every acknowledged write.
 
 use std::time::{Duration, Instant};
 
@@ -31,20 +31,37 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         let mut connection = Connection::open(node.http).await?;
         let mut lost = 0;
         for (writer, newest) in acknowledged.into_iter().enumerate() {
-            let reply = connection.get(&format!("/v1/kv/restart/{writer}?raw")).await?;
+            let reply = connection
+                .get(&format!("/v1/kv/restart/{writer}?raw"))
+                .await?;
             let found: u64 = match reply.status {
                 404 => 0,
-                _ => std::str::from_utf8(reply.body)?.parse().context("the value of a writer is not a number")?,
+                _ => std::str::from_utf8(reply.body)?
+                    .parse()
+                    .context("the value of a writer is not a number")?,
             };
             lost += u64::from(found < newest);
         }
         missed.push(lost as f64);
         let reply = connection.get("/v1/kv/fill/?keys").await?;
         let keys = reply.body.iter().filter(|byte| **byte == b',').count() + 1;
-        ensure!(keys == KEYS, "only {keys} of {KEYS} keys exist after the restart");
+        ensure!(
+            keys == KEYS,
+            "only {keys} of {KEYS} keys exist after the restart"
+        );
     }
-    table.add("kill -9 with 100,000 keys: start to serving", "s", times, Aim::AtMost(0.5));
-    table.add("acknowledged writes missing in the first read", "", missed, Aim::AtMost(0.0));
+    table.add(
+        "kill -9 with 100,000 keys: start to serving",
+        "s",
+        times,
+        Aim::AtMost(0.5),
+    );
+    table.add(
+        "acknowledged writes missing in the first read",
+        "",
+        missed,
+        Aim::AtMost(0.0),
+    );
     Ok(())
 }
 

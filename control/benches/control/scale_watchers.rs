@@ -1,5 +1,6 @@
-//! Ten watchers for every service of a large catalog, while each service changes once a second: the time from the
-//! acknowledgement of a change to the first response of each watcher that includes it.
+//! Ten watchers for every service of a large catalog, while each service changes once a second: the
+//! time from the acknowledgement of a change to the first response of each watcher that includes
+//! it.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -25,7 +26,8 @@ pub(crate) const INSTANCES: usize = 172;
 const WATCHERS: usize = 10;
 
 /// How the first instance of a service shows its revision.
-static REVISION: LazyLock<Regex> = LazyLock::new(|| Regex::new("revision-([0-9]+)").expect("it is valid"));
+static REVISION: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("revision-([0-9]+)").expect("it is valid"));
 
 /// Services whose instances are spread over ten times as many hosts.
 #[derive(Clone, Copy)]
@@ -42,8 +44,15 @@ impl Catalog {
         revision: usize,
     ) -> Result<()> {
         let host = (service * INSTANCES + instance) % (self.services * 10);
-        let (id, address) = (format!("s{service}-{instance}"), format!("10.1.{}.{}", host / 256, host % 256));
-        let version = if revision == 0 { "1.2.3".to_owned() } else { format!("revision-{revision}") };
+        let (id, address) = (
+            format!("s{service}-{instance}"),
+            format!("10.1.{}.{}", host / 256, host % 256),
+        );
+        let version = if revision == 0 {
+            "1.2.3".to_owned()
+        } else {
+            format!("revision-{revision}")
+        };
         let body = format!(
             r#"{{"Node": "host-{host}", "Address": "{address}",
                 "Service": {{"ID": "{id}", "Service": "s{service}", "Port": 8080, "Tags": ["v1", "primary"],
@@ -51,7 +60,11 @@ impl Catalog {
                 "Check": {{"CheckID": "service:{id}", "Name": "Service check", "Status": "passing", "ServiceID": "{id}"}}}}"#
         );
         let reply = at.put("/v1/catalog/register", &body).await?;
-        ensure!(reply.status == 200, "registering: {}", String::from_utf8_lossy(reply.body));
+        ensure!(
+            reply.status == 200,
+            "registering: {}",
+            String::from_utf8_lossy(reply.body)
+        );
         Ok(())
     }
 }
@@ -89,10 +102,13 @@ pub(crate) async fn measure(
     let change = async |service: usize| {
         let mut due = begun + Duration::from_secs_f64(service as f64 / catalog.services as f64);
         sleep_until(due).await;
-        let (mut connection, mut acknowledged) = (Connection::open(nodes[0].http).await?, Vec::new());
+        let (mut connection, mut acknowledged) =
+            (Connection::open(nodes[0].http).await?, Vec::new());
         for revision in revisions.clone() {
             sleep_until(due).await;
-            catalog.register(&mut connection, service, 0, revision).await?;
+            catalog
+                .register(&mut connection, service, 0, revision)
+                .await?;
             acknowledged.push(Instant::now());
             due += Duration::from_secs(1);
         }
@@ -101,14 +117,23 @@ pub(crate) async fn measure(
     let memory = async {
         // While all watchers are still connected.
         sleep_until(begun + Duration::from_secs(seconds as u64 - 1)).await;
-        nodes.iter().try_fold(0, |most, node| Ok(resident(node.pid())?.all.max(most)))
+        nodes
+            .iter()
+            .try_fold(0, |most, node| Ok(resident(node.pid())?.all.max(most)))
     };
-    let (acknowledged, memory) = tokio::try_join!(try_join_all((0..catalog.services).map(change)), memory)?;
+    let (acknowledged, memory) =
+        tokio::try_join!(try_join_all((0..catalog.services).map(change)), memory)?;
     let rate = (catalog.services * seconds) as f64 / begun.elapsed().as_secs_f64();
     let mut delays = Vec::new();
     for (number, watcher) in watchers.into_iter().enumerate() {
-        let seen = timeout(Duration::from_secs(60), watcher).await.context("a watcher missed a change")???;
-        delays.extend(seen.iter().zip(&acknowledged[number / WATCHERS]).map(|(seen, at)| seen.duration_since(*at)));
+        let seen = timeout(Duration::from_secs(60), watcher)
+            .await
+            .context("a watcher missed a change")???;
+        delays.extend(
+            seen.iter()
+                .zip(&acknowledged[number / WATCHERS])
+                .map(|(seen, at)| seen.duration_since(*at)),
+        );
     }
     delays.sort_unstable();
     let title = format!("scale, {} {name}", catalog.services * WATCHERS);
@@ -117,19 +142,31 @@ pub(crate) async fn measure(
         let delay = delays[delays.len() * percent / 100].as_secs_f64() * 1e3;
         table.add(format!("{title}: p{percent}"), "ms", vec![delay], aim);
     }
-    table.add(format!("{title}: largest node"), "MB", vec![memory as f64 / 1e6], Aim::AtMost(600.0));
+    table.add(
+        format!("{title}: largest node"),
+        "MB",
+        vec![memory as f64 / 1e6],
+        Aim::AtMost(600.0),
+    );
     Ok(())
 }
 
 async fn query(node: SocketAddr, service: usize, revisions: Range<usize>) -> Result<Watcher> {
-    let (mut connection, path) = (Connection::open(node).await?, format!("/v1/health/service/s{service}"));
+    let (mut connection, path) = (
+        Connection::open(node).await?,
+        format!("/v1/health/service/s{service}"),
+    );
     let mut index = connection.get(&path).await?.index;
     Ok(tokio::spawn(async move {
         let mut seen = Vec::new();
         while seen.len() < revisions.len() {
             connection.shrink();
             let reply = connection.get(&format!("{path}?index={index}")).await?;
-            ensure!(reply.status == 200, "{}", String::from_utf8_lossy(reply.body));
+            ensure!(
+                reply.status == 200,
+                "{}",
+                String::from_utf8_lossy(reply.body)
+            );
             index = reply.index;
             note(reply.body, revisions.start, &mut seen)?;
         }
@@ -140,9 +177,12 @@ async fn query(node: SocketAddr, service: usize, revisions: Range<usize>) -> Res
 async fn stream(node: SocketAddr, service: usize, revisions: Range<usize>) -> Result<Watcher> {
     let mut stream = TcpStream::connect(node).await?;
     let path = format!("/v1/health/service/s{service}");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: bench\r\nAccept: application/x-ndjson\r\n\r\n");
+    let request =
+        format!("GET {path} HTTP/1.1\r\nHost: bench\r\nAccept: application/x-ndjson\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    timeout(Duration::from_secs(30), lines(&mut stream)).await.context("the stream does not begin")??;
+    timeout(Duration::from_secs(30), lines(&mut stream))
+        .await
+        .context("the stream does not begin")??;
     Ok(tokio::spawn(async move {
         let mut seen = Vec::new();
         while seen.len() < revisions.len() {
@@ -156,7 +196,10 @@ async fn stream(node: SocketAddr, service: usize, revisions: Range<usize>) -> Re
 async fn lines(stream: &mut TcpStream) -> Result<Vec<u8>> {
     let mut lines = Vec::with_capacity(2048);
     while !lines.ends_with(b"}\n\r\n") {
-        ensure!(stream.read_buf(&mut lines).await? > 0, "the server closed a stream");
+        ensure!(
+            stream.read_buf(&mut lines).await? > 0,
+            "the server closed a stream"
+        );
     }
     Ok(lines)
 }
@@ -165,7 +208,10 @@ async fn lines(stream: &mut TcpStream) -> Result<Vec<u8>> {
 fn note(answer: &[u8], first: usize, seen: &mut Vec<Instant>) -> Result<()> {
     if let Some(found) = REVISION.captures_iter(answer).last() {
         let revision: usize = std::str::from_utf8(&found[1])?.parse()?;
-        seen.resize(seen.len().max((revision + 1).saturating_sub(first)), Instant::now());
+        seen.resize(
+            seen.len().max((revision + 1).saturating_sub(first)),
+            Instant::now(),
+        );
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! What a change costs a sidecar whose upstream has 1,000 instances, at 20 changes a second, and how soon calls follow it.
+//! What a change costs a sidecar whose upstream has 1,000 instances, at 20 changes a second, and
+//! how soon calls follow it.
 //!
 //! It needs `cargo build --release -p callboard-sidecar`.
 
@@ -28,15 +29,29 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     let node = Node::start().await?;
     let mut writer = Connection::open(node.http).await?;
     for id in 1..INSTANCES {
-        register(&mut writer, id, bare::serve(Response::new("old".into()))?, 1).await?;
+        register(
+            &mut writer,
+            id,
+            bare::serve(Response::new("old".into()))?,
+            1,
+        )
+        .await?;
     }
     let joining = bare::serve(Response::new("new".into()))?;
     let upstream = SocketAddr::from(([127, 0, 0, 1], free_port()));
     let program = Path::new(env!("CARGO_BIN_EXE_callboard")).with_file_name("callboard-sidecar");
     let mut command = Command::new(&program);
-    command.args(["--control", &node.http.to_string(), "--admin", "127.0.0.1:0"]);
+    command.args([
+        "--control",
+        &node.http.to_string(),
+        "--admin",
+        "127.0.0.1:0",
+    ]);
     command.args(["--upstream", &format!("web={upstream},policy=weighted")]);
-    ensure!(program.is_file(), "the sidecar is missing; `cargo build --release -p callboard-sidecar` builds it");
+    ensure!(
+        program.is_file(),
+        "the sidecar is missing; `cargo build --release -p callboard-sidecar` builds it"
+    );
     let sidecar = Process::start(&mut command);
     let pid = sidecar.pid();
     until_called(upstream, b"old").await?;
@@ -62,24 +77,47 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         }
         late.push(slowest.as_secs_f64() * 1e3);
     }
-    table.add("sidecar, 1,000 instances: CPU per change", "ms", busy, Aim::AtMost(1.0));
-    table.add("sidecar: new instance called, slowest of 10", "ms", late, Aim::AtMost(100.0));
+    table.add(
+        "sidecar, 1,000 instances: CPU per change",
+        "ms",
+        busy,
+        Aim::AtMost(1.0),
+    );
+    table.add(
+        "sidecar: new instance called, slowest of 10",
+        "ms",
+        late,
+        Aim::AtMost(100.0),
+    );
     Ok(())
 }
 
-async fn register(writer: &mut Connection, id: usize, address: SocketAddr, weight: u16) -> Result<()> {
+async fn register(
+    writer: &mut Connection,
+    id: usize,
+    address: SocketAddr,
+    weight: u16,
+) -> Result<()> {
     let (node, port) = (id / 10, address.port());
     let body = format!(
         r#"{{"Node": "host-{node}", "Address": "127.0.0.1",
             "Service": {{"ID": "web-{id}", "Service": "web", "Port": {port}, "Weights": {{"Passing": {weight}, "Warning": 1}}}},
             "Check": {{"CheckID": "web-{id}", "Name": "web", "Status": "passing", "ServiceID": "web-{id}"}}}}"#
     );
-    ensure!(writer.put("/v1/catalog/register", &body).await?.status == 200, "registering failed");
+    ensure!(
+        writer.put("/v1/catalog/register", &body).await?.status == 200,
+        "registering failed"
+    );
     Ok(())
 }
 
 async fn deregister(writer: &mut Connection) -> Result<()> {
-    let reply = writer.put("/v1/catalog/deregister", r#"{"Node": "host-0", "ServiceID": "web-0"}"#).await?;
+    let reply = writer
+        .put(
+            "/v1/catalog/deregister",
+            r#"{"Node": "host-0", "ServiceID": "web-0"}"#,
+        )
+        .await?;
     ensure!(reply.status == 200, "deregistering failed");
     Ok(())
 }
@@ -93,7 +131,10 @@ async fn until_called(upstream: SocketAddr, answer: &[u8]) -> Result<Duration> {
         {
             return Ok(begun.elapsed());
         }
-        ensure!(begun.elapsed() < WAIT_MAX, "the sidecar does not call the instance");
+        ensure!(
+            begun.elapsed() < WAIT_MAX,
+            "the sidecar does not call the instance"
+        );
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

@@ -1,5 +1,5 @@
-//! What a change costs that change streams tell: the server's time per reader, the bytes, and how long until the last
-//! reader has it. One instance of services of different sizes changes.
+//! What a change costs that change streams tell: the server's time per reader, the bytes, and how
+//! long until the last reader has it. One instance of services of different sizes changes.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,13 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     readers(table, effort, 10, 5000, Aim::None).await
 }
 
-async fn readers(table: &mut Table, effort: Effort, size: usize, count: usize, slowest: Aim) -> Result<()> {
+async fn readers(
+    table: &mut Table,
+    effort: Effort,
+    size: usize,
+    count: usize,
+    slowest: Aim,
+) -> Result<()> {
     let node = Node::start().await?;
     node.register("web", size).await?;
     let mut writer = Connection::open(node.http).await?;
@@ -43,9 +49,19 @@ async fn readers(table: &mut Table, effort: Effort, size: usize, count: usize, s
         late.push(round.late);
     }
     let name = format!("{count} streams, {size} instances");
-    table.add(format!("{name}: CPU per reader and change"), "us", busy, Aim::AtMost(30.0));
+    table.add(
+        format!("{name}: CPU per reader and change"),
+        "us",
+        busy,
+        Aim::AtMost(30.0),
+    );
     table.add(format!("{name}: size of a change"), "B", bytes, Aim::None);
-    table.add(format!("{name}: last reader, 99th percentile"), "ms", late, slowest);
+    table.add(
+        format!("{name}: last reader, 99th percentile"),
+        "ms",
+        late,
+        slowest,
+    );
     Ok(())
 }
 
@@ -53,12 +69,17 @@ struct Round {
     /// The CPU time of the server.
     busy: Duration,
     bytes: usize,
-    /// The time until the last reader had a change, in milliseconds: the 99th percentile of the changes.
+    /// The time until the last reader had a change, in milliseconds: the 99th percentile of the
+    /// changes.
     late: f64,
 }
 
 /// Makes changes one after another; each reader reads each.
-async fn changes(node: &Node, writer: &mut Connection, streams: &mut Vec<Connection>) -> Result<Round> {
+async fn changes(
+    node: &Node,
+    writer: &mut Connection,
+    streams: &mut Vec<Connection>,
+) -> Result<Round> {
     let before = processor_time(node.pid())?;
     let (mut bytes, mut times) = (0, Vec::with_capacity(CHANGES));
     for change in 0..CHANGES {
@@ -70,7 +91,17 @@ async fn changes(node: &Node, writer: &mut Connection, streams: &mut Vec<Connect
             });
         }
         tokio::time::sleep(PAUSE).await;
-        writer.register("web", 0, if change % 2 == 0 { "critical" } else { "passing" }).await?;
+        writer
+            .register(
+                "web",
+                0,
+                if change % 2 == 0 {
+                    "critical"
+                } else {
+                    "passing"
+                },
+            )
+            .await?;
         let (done, mut last) = (Instant::now(), Duration::ZERO);
         while let Some(line) = lines.join_next().await {
             let (stream, size, read) = line??;
@@ -82,10 +113,17 @@ async fn changes(node: &Node, writer: &mut Connection, streams: &mut Vec<Connect
     }
     times.sort_by(f64::total_cmp);
     let late = times[times.len() * 99 / 100];
-    Ok(Round { busy: processor_time(node.pid())?.saturating_sub(before), bytes, late })
+    Ok(Round {
+        busy: processor_time(node.pid())?.saturating_sub(before),
+        bytes,
+        late,
+    })
 }
 
 /// How long all threads of a process have run.
 fn processor_time(pid: u32) -> Result<Duration> {
-    Ok(callboard_tests::usage::threads(pid)?.values().map(|(time, _)| time).sum())
+    Ok(callboard_tests::usage::threads(pid)?
+        .values()
+        .map(|(time, _)| time)
+        .sum())
 }

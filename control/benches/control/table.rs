@@ -29,7 +29,13 @@ pub(crate) struct Table(Vec<Row>);
 
 impl Table {
     /// Adds a value with one measurement per round.
-    pub(crate) fn add(&mut self, name: impl Into<String>, unit: &'static str, ours: Vec<f64>, aim: Aim) {
+    pub(crate) fn add(
+        &mut self,
+        name: impl Into<String>,
+        unit: &'static str,
+        ours: Vec<f64>,
+        aim: Aim,
+    ) {
         self.beside(name, unit, ours, Vec::new(), aim);
     }
 
@@ -42,7 +48,13 @@ impl Table {
         beside: Vec<f64>,
         aim: Aim,
     ) {
-        self.0.push(Row { name: name.into(), unit, ours, beside, aim });
+        self.0.push(Row {
+            name: name.into(),
+            unit,
+            ours,
+            beside,
+            aim,
+        });
     }
 }
 

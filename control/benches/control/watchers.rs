@@ -1,5 +1,5 @@
-//! Five thousand blocking queries for a service with ten instances: the memory of each, and the time from a change
-//! until the last one is answered.
+//! Five thousand blocking queries for a service with ten instances: the memory of each, and the
+//! time from a change until the last one is answered.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,11 @@ const WATCHERS: usize = 5000;
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     let node = Node::start().await?;
     node.register("web", 10).await?;
-    let mut index = Connection::open(node.http).await?.get("/v1/health/service/web").await?.index;
+    let mut index = Connection::open(node.http)
+        .await?
+        .get("/v1/health/service/web")
+        .await?
+        .index;
     let before = resident(node.pid())?.all;
     let mut watchers = Vec::with_capacity(WATCHERS);
     let begun = Instant::now();
@@ -25,7 +29,12 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         watchers.push(Connection::open(node.http).await?);
     }
     let connected = begun.elapsed().as_secs_f64();
-    table.add("5,000 watchers: time to connect, one after another", "s", vec![connected], Aim::None);
+    table.add(
+        "5,000 watchers: time to connect, one after another",
+        "s",
+        vec![connected],
+        Aim::None,
+    );
     let mut writer = Connection::open(node.http).await?;
     let (mut waited, mut memory) = (Vec::new(), Vec::new());
     // The first round is excluded, because the first response on a connection is slower.
@@ -33,9 +42,15 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         watchers = ask(watchers, index).await?;
         await_waiters(&mut writer, WATCHERS).await?;
         if round > 0 {
-            memory.push((resident(node.pid())?.all.saturating_sub(before)) as f64 / WATCHERS as f64 / 1000.0);
+            memory.push(
+                (resident(node.pid())?.all.saturating_sub(before)) as f64
+                    / WATCHERS as f64
+                    / 1000.0,
+            );
         } else {
-            let kilobytes = (resident(node.pid())?.all.saturating_sub(before)) as f64 / WATCHERS as f64 / 1000.0;
+            let kilobytes = (resident(node.pid())?.all.saturating_sub(before)) as f64
+                / WATCHERS as f64
+                / 1000.0;
             table.add(
                 "5,000 watchers: memory each, before the first response",
                 "kB",
@@ -43,7 +58,11 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
                 Aim::AtMost(20.0),
             );
         }
-        let status = if round % 2 == 0 { "critical" } else { "passing" };
+        let status = if round % 2 == 0 {
+            "critical"
+        } else {
+            "passing"
+        };
         let mut answers = JoinSet::new();
         for mut watcher in watchers.drain(..) {
             answers.spawn(async move {
@@ -69,8 +88,18 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
             waited.push(begun.elapsed().as_secs_f64() * 1e3);
         }
     }
-    table.add("5,000 watchers: memory each, after a response", "kB", memory, Aim::AtMost(20.0));
-    table.add("5,000 watchers: change to last response", "ms", waited, Aim::AtMost(150.0));
+    table.add(
+        "5,000 watchers: memory each, after a response",
+        "kB",
+        memory,
+        Aim::AtMost(20.0),
+    );
+    table.add(
+        "5,000 watchers: change to last response",
+        "ms",
+        waited,
+        Aim::AtMost(150.0),
+    );
     Ok(())
 }
 
@@ -90,7 +119,9 @@ async fn await_waiters(connection: &mut Connection, wanted: usize) -> Result<()>
     loop {
         let reply = connection.get("/metrics").await?;
         let text = String::from_utf8_lossy(reply.body);
-        let waiting = text.lines().find_map(|line| line.strip_prefix("callboard_watch_waiters "));
+        let waiting = text
+            .lines()
+            .find_map(|line| line.strip_prefix("callboard_watch_waiters "));
         let waiting: usize = waiting.unwrap_or("0").trim().parse()?;
         if waiting >= wanted {
             return Ok(());

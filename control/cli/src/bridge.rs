@@ -55,8 +55,13 @@ pub(crate) enum Bridge {
 }
 
 fn side() -> impl TypedValueParser<Value = Side> {
-    PossibleValuesParser::new(["consul", "callboard"])
-        .map(|name| if name == "consul" { Side::Consul } else { Side::Callboard })
+    PossibleValuesParser::new(["consul", "callboard"]).map(|name| {
+        if name == "consul" {
+            Side::Consul
+        } else {
+            Side::Callboard
+        }
+    })
 }
 
 #[derive(Debug, Args)]
@@ -70,7 +75,15 @@ pub(crate) struct End {
 
 impl End {
     async fn run(self, phase: Phase) -> CommandResult {
-        print_line(Box::pin(bridge::end(&self.client.api()?.current().remote(), phase, self.force)).await?).map(|()| 0)
+        print_line(
+            Box::pin(bridge::end(
+                &self.client.api()?.current().remote(),
+                phase,
+                self.force,
+            ))
+            .await?,
+        )
+        .map(|()| 0)
     }
 }
 
@@ -97,12 +110,18 @@ pub(crate) async fn run(bridge: Bridge) -> CommandResult {
         Bridge::Abort(end) => return end.run(Phase::GivenUp).await,
         Bridge::Reset(client) => {
             bridge::reset(&client.api()?.current().remote()).await?;
-            return print_line("The next bridge begins a new move, with Consul leading").map(|()| 0);
+            return print_line("The next bridge begins a new move, with Consul leading")
+                .map(|()| 0);
         }
     };
-    match (bridge::send(&client.api()?.current().remote(), &request).await?, request) {
+    match (
+        bridge::send(&client.api()?.current().remote(), &request).await?,
+        request,
+    ) {
         (Ok(text), _) => print_line(text).map(|()| 0),
-        (Err(text), Request::Status | Request::Overwrite) => print_line(text).map(|()| PROBLEMS_FOUND),
+        (Err(text), Request::Status | Request::Overwrite) => {
+            print_line(text).map(|()| PROBLEMS_FOUND)
+        }
         (Err(text), _) => Err(Failure::new(Kind::Conflict, text)),
     }
 }
@@ -113,9 +132,13 @@ async fn start(consul: Consul) -> CommandResult {
     let to = consul.client.api()?.current().remote();
     let (report, reports) = watch::channel(Report::new(|line| print_note(line)));
     if let Some(address) = consul.metrics_addr {
-        let failed = |error| Failure::caused_by(Kind::Failed, format!("listening on {address}"), &error);
+        let failed =
+            |error| Failure::caused_by(Kind::Failed, format!("listening on {address}"), &error);
         let listener = TcpListener::bind(address).await.map_err(failed)?;
-        print_note(format!("Metrics are at http://{}/metrics", listener.local_addr().map_err(failed)?));
+        print_note(format!(
+            "Metrics are at http://{}/metrics",
+            listener.local_addr().map_err(failed)?
+        ));
         tokio::spawn(serve_metrics(listener, reports));
     }
     let mut interrupt = listen(SignalKind::interrupt())?;
@@ -131,16 +154,23 @@ async fn serve_metrics(listener: TcpListener, report: watch::Receiver<Report>) -
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                print_note(format!("accepting a connection for metrics failed; retrying: {error}"));
+                print_note(format!(
+                    "accepting a connection for metrics failed; retrying: {error}"
+                ));
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 continue;
             }
         };
         let report = report.clone();
         let service = service_fn(move |_| {
-            let response = http::Response::builder().header(http::header::CONTENT_TYPE, "text/plain; version=0.0.4");
+            let response = http::Response::builder()
+                .header(http::header::CONTENT_TYPE, "text/plain; version=0.0.4");
             std::future::ready(response.body(report.borrow().metrics()))
         });
-        tokio::spawn(http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service));
+        tokio::spawn(
+            http1::Builder::new()
+                .timer(TokioTimer::new())
+                .serve_connection(TokioIo::new(stream), service),
+        );
     }
 }

@@ -78,7 +78,11 @@ pub(crate) async fn run(catalog: Catalog) -> CommandResult {
     match catalog.command {
         CatalogCommand::Datacenters(datacenters) => {
             let target = Target::new("/v1/catalog/datacenters");
-            let found: Vec<String> = datacenters.client.api()?.json("Error listing datacenters", target).await?;
+            let found: Vec<String> = datacenters
+                .client
+                .api()?
+                .json("Error listing datacenters", target)
+                .await?;
             if datacenters.shape.is_data() {
                 datacenters.shape.print(&found, &found)?;
             } else {
@@ -95,7 +99,9 @@ pub(crate) async fn run(catalog: Catalog) -> CommandResult {
 fn with_meta(mut target: Target, pairs: &[String]) -> Result<Target, Failure> {
     for pair in pairs {
         let Some((key, value)) = pair.split_once('=') else {
-            return Err(Failure::usage(format!("-node-meta {pair:?} is invalid; accepted: KEY=VALUE")));
+            return Err(Failure::usage(format!(
+                "-node-meta {pair:?} is invalid; accepted: KEY=VALUE"
+            )));
         };
         target = target.parameter("node-meta", format!("{key}:{value}"));
     }
@@ -110,7 +116,13 @@ async fn nodes(flags: Nodes) -> Result<(), Failure> {
     let target = with_meta(target, &flags.node_meta)?
         .maybe("near", flags.near.as_deref())
         .maybe("filter", flags.filter.as_deref());
-    let mut found = rows(flags.client.api()?.json("Error listing nodes", target).await?);
+    let mut found = rows(
+        flags
+            .client
+            .api()?
+            .json("Error listing nodes", target)
+            .await?,
+    );
     // A node can have several instances.
     let mut seen = std::collections::HashSet::new();
     found.retain(|row| seen.insert(text(row, "Node")));
@@ -118,19 +130,36 @@ async fn nodes(flags: Nodes) -> Result<(), Failure> {
         found.sort_by_key(|row| text(row, "Node"));
     }
     if flags.shape.is_data() {
-        return flags.shape.print(&found, found.iter().map(|row| text(row, "Node")));
+        return flags
+            .shape
+            .print(&found, found.iter().map(|row| text(row, "Node")));
     }
     if found.is_empty() {
         print_note("No nodes match the given query - try expanding your search");
         return Ok(());
     }
     let detailed = flags.detailed || flags.shape.is_wide();
-    let meta = if flags.service.is_some() { "NodeMeta" } else { "Meta" };
+    let meta = if flags.service.is_some() {
+        "NodeMeta"
+    } else {
+        "Meta"
+    };
     let line = |row: &Value| {
         let id = text(row, "ID");
-        let begin = |id: &str| vec![text(row, "Node"), id.to_owned(), text(row, "Address"), text(row, "Datacenter")];
+        let begin = |id: &str| {
+            vec![
+                text(row, "Node"),
+                id.to_owned(),
+                text(row, "Address"),
+                text(row, "Datacenter"),
+            ]
+        };
         match detailed {
-            true => [begin(&id), vec![pairs(&row["TaggedAddresses"]), pairs(&row[meta])]].concat(),
+            true => [
+                begin(&id),
+                vec![pairs(&row["TaggedAddresses"]), pairs(&row[meta])],
+            ]
+            .concat(),
             false => begin(id.split('-').next().unwrap_or_default()),
         }
     };
@@ -145,17 +174,31 @@ async fn services(flags: Services) -> Result<(), Failure> {
     let api = flags.client.api()?;
     let doing = "Error listing services";
     let mut found: Vec<(String, Vec<String>)> = Vec::new();
-    let tags = |list: &Value| rows(list.clone()).iter().filter_map(|tag| tag.as_str().map(str::to_owned)).collect();
+    let tags = |list: &Value| {
+        rows(list.clone())
+            .iter()
+            .filter_map(|tag| tag.as_str().map(str::to_owned))
+            .collect()
+    };
     match &flags.node {
         None => {
             let target = with_meta(Target::new("/v1/catalog/services"), &flags.node_meta)?;
             let all: Value = api.json(doing, target).await?;
-            found.extend(all.as_object().into_iter().flatten().map(|(name, list)| (name.clone(), tags(list))));
+            found.extend(
+                all.as_object()
+                    .into_iter()
+                    .flatten()
+                    .map(|(name, list)| (name.clone(), tags(list))),
+            );
         }
         Some(node) => {
             let target = with_meta(Target::of("/v1/catalog/node/", node), &flags.node_meta)?;
             let all: Value = api.json(doing, target).await?;
-            for row in all["Services"].as_object().into_iter().flat_map(|rows| rows.values()) {
+            for row in all["Services"]
+                .as_object()
+                .into_iter()
+                .flat_map(|rows| rows.values())
+            {
                 let (name, more): (_, Vec<String>) = (text(row, "Service"), tags(&row["Tags"]));
                 match found.iter_mut().find(|(known, _)| *known == name) {
                     Some((_, known)) => known.extend(more),
@@ -180,6 +223,9 @@ async fn services(flags: Services) -> Result<(), Failure> {
     if !flags.tags && !flags.shape.is_wide() {
         return found.iter().try_for_each(|(name, _)| print_line(name));
     }
-    let lines: Vec<Vec<String>> = found.into_iter().map(|(name, tags)| cells([name, tags.join(",")])).collect();
+    let lines: Vec<Vec<String>> = found
+        .into_iter()
+        .map(|(name, tags)| cells([name, tags.join(",")]))
+        .collect();
     write(table(&lines).as_bytes())
 }

@@ -8,10 +8,15 @@ pub(crate) use callboard_cluster::tls::{Certificate, Validity};
 ///
 /// # Errors
 /// The reason, if there is no TLS connection.
-pub(crate) async fn presented(settings: &ClientBuilder, server: &Address) -> Result<Certificate, String> {
+pub(crate) async fn presented(
+    settings: &ClientBuilder,
+    server: &Address,
+) -> Result<Certificate, String> {
     let handshake = settings.presented_certificates(server);
     let chain = tokio::time::timeout(std::time::Duration::from_secs(5), handshake).await;
-    let chain = chain.map_err(|_| "no response within 5s".to_owned())?.map_err(|error| error.to_string())?;
+    let chain = chain
+        .map_err(|_| "no response within 5s".to_owned())?
+        .map_err(|error| error.to_string())?;
     let own = chain.first().and_then(|der| Certificate::from_der(der));
     own.ok_or_else(|| "the server presents no readable certificate".to_owned())
 }

@@ -1,7 +1,7 @@
 //! The outputs of checks in reports.
 //!
-//! An agent of Consul or of an earlier release writes even the first output of a failing check to the registry only after
-//! minutes. It always knows the newest output of its own checks.
+//! An agent of Consul or of an earlier release writes even the first output of a failing check to
+//! the registry only after minutes. It always knows the newest output of its own checks.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,16 @@ pub(crate) async fn fill_outputs<'a>(
     if missing.peek().is_none() || api.remote_datacenter().await?.is_some() {
         return Ok(());
     }
-    let own: Sight<BTreeMap<String, HealthCheck>> = api.look(Target::new("/v1/agent/checks")).await?;
-    let Some(own) = own.value() else { return Ok(()) };
+    let own: Sight<BTreeMap<String, HealthCheck>> =
+        api.look(Target::new("/v1/agent/checks")).await?;
+    let Some(own) = own.value() else {
+        return Ok(());
+    };
     for check in missing {
-        if let Some(known) = own.get(check.id.as_str()).filter(|known| known.node == check.node) {
+        if let Some(known) = own
+            .get(check.id.as_str())
+            .filter(|known| known.node == check.node)
+        {
             check.output = known.output.clone();
         }
     }

@@ -1,7 +1,7 @@
 //! The connection to an agent: its flags, and requests over the SDK's client.
 //!
-//! The SDK reads the environment variables. A flag takes precedence over `CALLBOARD_…`, which takes precedence over
-//! `CONSUL_…`.
+//! The SDK reads the environment variables. A flag takes precedence over `CALLBOARD_…`, which takes
+//! precedence over `CONSUL_…`.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -46,14 +46,15 @@ impl std::str::FromStr for Secret {
     }
 }
 
-/// Set on each flag, because a heading of the struct would also apply to the arguments that follow it in a command.
+/// Set on each flag, because a heading of the struct would also apply to the arguments that follow
+/// it in a command.
 const HEADING: &str = "Connection";
 
 /// The flags for the connection to an agent.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ClientFlags {
-    /// Address of the agent: HOST:PORT, http://…, https://… or unix:///PATH [env: CONSUL_HTTP_ADDR] [default:
-    /// 127.0.0.1:8500]
+    /// Address of the agent: HOST:PORT, http://…, https://… or unix:///PATH [env: CONSUL_HTTP_ADDR]
+    /// [default: 127.0.0.1:8500]
     #[arg(long, value_name = "ADDRESS", help_heading = HEADING)]
     http_addr: Option<String>,
     /// ACL token [env: CONSUL_HTTP_TOKEN]
@@ -93,8 +94,17 @@ pub(crate) struct ClientFlags {
 
 impl ClientFlags {
     /// Creates a client to which neither flags nor the environment apply. It does not connect yet.
-    pub(crate) fn api_at(addresses: String, ca_file: PathBuf, token: Secret) -> Result<Api, Failure> {
-        let flags = Self { http_addr: Some(addresses), ca_file: Some(ca_file), token: Some(token), ..Self::default() };
+    pub(crate) fn api_at(
+        addresses: String,
+        ca_file: PathBuf,
+        token: Secret,
+    ) -> Result<Api, Failure> {
+        let flags = Self {
+            http_addr: Some(addresses),
+            ca_file: Some(ca_file),
+            token: Some(token),
+            ..Self::default()
+        };
         Api::new(flags.settings(), &flags)
     }
 
@@ -112,7 +122,11 @@ impl ClientFlags {
 
     /// The settings of the client. Settings without a flag are read from the environment.
     fn settings(&self) -> ClientBuilder {
-        let builder = at(self.http_addr.as_deref().unwrap_or_default(), self.token.clone()).tls(self.tls());
+        let builder = at(
+            self.http_addr.as_deref().unwrap_or_default(),
+            self.token.clone(),
+        )
+        .tls(self.tls());
         match &self.token_file {
             Some(path) => builder.token_file(path),
             None => builder,
@@ -139,7 +153,10 @@ impl ClientFlags {
             Some(path) => format!("unix://{path}"),
             None => format!("{scheme}://{}{}", server.authority(), server.path()),
         };
-        Self { http_addr: Some(address), ..self.clone() }
+        Self {
+            http_addr: Some(address),
+            ..self.clone()
+        }
     }
 
     /// The flag or variable that sets the token; `None` without a token.
@@ -148,7 +165,9 @@ impl ClientFlags {
         match (is_given, &self.token_file) {
             (true, _) => Some("-token".to_owned()),
             (false, Some(_)) => Some("-token-file".to_owned()),
-            (false, None) => variable_in_use("HTTP_TOKEN_FILE").or_else(|| variable_in_use("HTTP_TOKEN")),
+            (false, None) => {
+                variable_in_use("HTTP_TOKEN_FILE").or_else(|| variable_in_use("HTTP_TOKEN"))
+            }
         }
     }
 
@@ -165,9 +184,14 @@ impl ClientFlags {
 
     /// Creates the client. It does not connect yet.
     pub(crate) fn api(&self) -> Result<Api, Failure> {
-        for (flag, given) in [("-namespace", &self.namespace), ("-partition", &self.partition)] {
+        for (flag, given) in [
+            ("-namespace", &self.namespace),
+            ("-partition", &self.partition),
+        ] {
             if !matches!(given.as_deref(), None | Some("" | "default")) {
-                let text = format!("{flag} is a feature of Consul Enterprise; only \"default\" is accepted");
+                let text = format!(
+                    "{flag} is a feature of Consul Enterprise; only \"default\" is accepted"
+                );
                 return Err(Failure::usage(text));
             }
         }
@@ -204,7 +228,11 @@ pub(crate) struct SourceFlags {
 impl SourceFlags {
     /// The TLS settings in a form that other hosts can use.
     pub(crate) fn connection(&self) -> Result<Connection, Failure> {
-        let read = |path: &Option<PathBuf>| path.as_ref().map(|path| file_text(&path.to_string_lossy())).transpose();
+        let read = |path: &Option<PathBuf>| {
+            path.as_ref()
+                .map(|path| file_text(&path.to_string_lossy()))
+                .transpose()
+        };
         let identity = read(&self.from_client_cert)?.zip(read(&self.from_client_key)?);
         Ok(Connection {
             ca: read(&self.from_ca_file)?,
@@ -218,7 +246,9 @@ impl SourceFlags {
     pub(crate) fn api(self, command: &str) -> Result<Api, Failure> {
         let from = self.from.filter(|from| !from.is_empty());
         let flags = ClientFlags {
-            http_addr: Some(from.ok_or_else(|| Failure::usage(format!("{command} requires -from ADDRESS")))?),
+            http_addr: Some(
+                from.ok_or_else(|| Failure::usage(format!("{command} requires -from ADDRESS")))?,
+            ),
             token: self.from_token,
             token_file: self.from_token_file,
             ca_file: self.from_ca_file,
@@ -235,7 +265,12 @@ impl SourceFlags {
 fn at(addresses: &str, token: Option<Secret>) -> ClientBuilder {
     let builder = ClientBuilder::default()
         .watch_thread(false)
-        .servers(addresses.split(',').map(str::trim).filter(|text| !text.is_empty()))
+        .servers(
+            addresses
+                .split(',')
+                .map(str::trim)
+                .filter(|text| !text.is_empty()),
+        )
         .stale_reads(false)
         .request_timeout(PATIENCE);
     match token.filter(|token| !token.0.is_empty()) {
@@ -263,7 +298,11 @@ pub(crate) struct Agent {
 
 impl Api {
     fn new(settings: ClientBuilder, flags: &ClientFlags) -> Result<Self, Failure> {
-        Ok(Self { client: settings.build()?, datacenter: flags.datacenter.clone(), stale: flags.stale })
+        Ok(Self {
+            client: settings.build()?,
+            datacenter: flags.datacenter.clone(),
+            stale: flags.stale,
+        })
     }
 
     /// The same cluster, for copying.
@@ -273,19 +312,31 @@ impl Api {
 
     /// The same API, with reads that the leader answers.
     pub(crate) fn current(self) -> Self {
-        Self { stale: false, ..self }
+        Self {
+            stale: false,
+            ..self
+        }
     }
 
     /// The same API for another datacenter.
     pub(crate) fn for_datacenter(&self, datacenter: &str) -> Self {
-        Self { datacenter: Some(datacenter.to_owned()), ..self.clone() }
+        Self {
+            datacenter: Some(datacenter.to_owned()),
+            ..self.clone()
+        }
     }
 
     /// The datacenter that requests go to.
     pub(crate) async fn asked_datacenter(&self) -> Result<String, Failure> {
         match &self.datacenter {
             Some(name) => Ok(name.clone()),
-            None => Ok(self.client.catalog_datacenters().await?.into_iter().next().unwrap_or_default()),
+            None => Ok(self
+                .client
+                .catalog_datacenters()
+                .await?
+                .into_iter()
+                .next()
+                .unwrap_or_default()),
         }
     }
 
@@ -296,12 +347,19 @@ impl Api {
         struct Own {
             config: Agent,
         }
-        Ok(self.json::<Own>(doing, Target::new("/v1/agent/self")).await?.config)
+        Ok(self
+            .json::<Own>(doing, Target::new("/v1/agent/self"))
+            .await?
+            .config)
     }
 
     /// The target with the parameters from the flags.
     pub(crate) fn full(&self, target: Target, reads: bool) -> String {
-        target.maybe("dc", self.datacenter.as_deref()).flag("stale", reads && self.stale).as_str().to_owned()
+        target
+            .maybe("dc", self.datacenter.as_deref())
+            .flag("stale", reads && self.stale)
+            .as_str()
+            .to_owned()
     }
 
     /// Sends a request and returns the response with any status.
@@ -313,32 +371,53 @@ impl Api {
         patience: Duration,
     ) -> Result<Answer, Failure> {
         let target = self.full(target, method == Method::GET);
-        let answer = self.client.request_within(method, &target, body, patience).await?;
+        let answer = self
+            .client
+            .request_within(method, &target, body, patience)
+            .await?;
         // Warn only once, because some commands send many requests.
         static TOLD: AtomicBool = AtomicBool::new(false);
         if answer.header(FILTERED_BY_ACLS) == Some("true") && !TOLD.swap(true, Ordering::Relaxed) {
             print_note("The result is incomplete: the token may not read all of it");
         }
-        let ignored = answer.header("x-callboard-ignored").filter(|_| target.as_str().starts_with("/v1/acl/policy"));
+        let ignored = answer
+            .header("x-callboard-ignored")
+            .filter(|_| target.as_str().starts_with("/v1/acl/policy"));
         if let Some(names) = ignored {
-            print_note(format!("These parts of the policy are unknown, and grant nothing: {names}"));
+            print_note(format!(
+                "These parts of the policy are unknown, and grant nothing: {names}"
+            ));
         }
         Ok(answer)
     }
 
     /// Sends a GET request; any status but 2xx is an error.
     pub(crate) async fn get(&self, doing: &str, target: Target) -> Result<Answer, Failure> {
-        success(doing, self.ask(Method::GET, target, Bytes::new(), PATIENCE).await?)
+        success(
+            doing,
+            self.ask(Method::GET, target, Bytes::new(), PATIENCE)
+                .await?,
+        )
     }
 
     /// Reads JSON.
-    pub(crate) async fn json<T: DeserializeOwned>(&self, doing: &str, target: Target) -> Result<T, Failure> {
+    pub(crate) async fn json<T: DeserializeOwned>(
+        &self,
+        doing: &str,
+        target: Target,
+    ) -> Result<T, Failure> {
         decode(doing, &self.get(doing, target).await?)
     }
 
     /// Reads JSON; `None` for status 404.
-    pub(crate) async fn json_if<T: DeserializeOwned>(&self, doing: &str, target: Target) -> Result<Option<T>, Failure> {
-        let answer = self.ask(Method::GET, target, Bytes::new(), PATIENCE).await?;
+    pub(crate) async fn json_if<T: DeserializeOwned>(
+        &self,
+        doing: &str,
+        target: Target,
+    ) -> Result<Option<T>, Failure> {
+        let answer = self
+            .ask(Method::GET, target, Bytes::new(), PATIENCE)
+            .await?;
         if answer.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
@@ -346,13 +425,24 @@ impl Api {
     }
 
     /// Sends a PUT request; any status but 2xx is an error.
-    pub(crate) async fn put(&self, doing: &str, target: Target, body: impl Into<Bytes>) -> Result<Answer, Failure> {
+    pub(crate) async fn put(
+        &self,
+        doing: &str,
+        target: Target,
+        body: impl Into<Bytes>,
+    ) -> Result<Answer, Failure> {
         self.send(doing, Method::PUT, target, body).await
     }
 
     /// Sends JSON.
-    pub(crate) async fn put_json(&self, doing: &str, target: Target, body: &Value) -> Result<Answer, Failure> {
-        self.send(doing, Method::PUT, target, body.to_string()).await
+    pub(crate) async fn put_json(
+        &self,
+        doing: &str,
+        target: Target,
+        body: &Value,
+    ) -> Result<Answer, Failure> {
+        self.send(doing, Method::PUT, target, body.to_string())
+            .await
     }
 
     /// Sends a DELETE request; any status but 2xx is an error.
@@ -374,12 +464,22 @@ impl Api {
 
 /// Turns any status but 2xx into an error.
 pub(crate) fn success(doing: &str, answer: Answer) -> Result<Answer, Failure> {
-    if answer.status.is_success() { Ok(answer) } else { Err(Failure::from_response(doing, &answer)) }
+    if answer.status.is_success() {
+        Ok(answer)
+    } else {
+        Err(Failure::from_response(doing, &answer))
+    }
 }
 
 /// Parses a JSON response.
 pub(crate) fn decode<T: DeserializeOwned>(doing: &str, answer: &Answer) -> Result<T, Failure> {
-    let wrong = |error| Failure::caused_by(Kind::Failed, format!("{doing}: unexpected response"), &error);
+    let wrong = |error| {
+        Failure::caused_by(
+            Kind::Failed,
+            format!("{doing}: unexpected response"),
+            &error,
+        )
+    };
     serde_json::from_slice(&answer.body).map_err(wrong)
 }
 
@@ -403,13 +503,21 @@ mod tests {
             ..ClientFlags::default()
         };
         let shown = format!("{:?}", flags.settings());
-        assert!(shown.contains(r#"["c:3", "d:4"]"#) && !shown.contains("\"u\""), "{shown}");
+        assert!(
+            shown.contains(r#"["c:3", "d:4"]"#) && !shown.contains("\"u\""),
+            "{shown}"
+        );
         assert_eq!(format!("{:?}", flags.token), "Some(Secret)");
     }
 
     #[test]
     fn one_server_is_addressed_as_it_was_given() {
-        for text in ["http://a:1", "https://proxy:443/consul", "http://[::1]:8500", "unix:///run/agent.sock"] {
+        for text in [
+            "http://a:1",
+            "https://proxy:443/consul",
+            "http://[::1]:8500",
+            "unix:///run/agent.sock",
+        ] {
             let flags = ClientFlags::default().at(&Address::parse(text).unwrap());
             assert_eq!(flags.http_addr.as_deref(), Some(text));
         }

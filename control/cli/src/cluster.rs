@@ -65,7 +65,10 @@ pub(crate) async fn join(join: Join) -> CommandResult {
     let (mut joined, mut last) = (0, None);
     for address in &join.addresses {
         let target = Target::of("/v1/agent/join/", address).parameter_if("wan", "1", join.wan);
-        match api.put(&format!("Error joining address '{address}'"), target, "").await {
+        match api
+            .put(&format!("Error joining address '{address}'"), target, "")
+            .await
+        {
             Ok(_) => joined += 1,
             Err(failure) => {
                 print_error(&failure);
@@ -74,9 +77,14 @@ pub(crate) async fn join(join: Join) -> CommandResult {
         }
     }
     if joined == 0 {
-        return Err(Failure::new(last.unwrap_or(Kind::Failed), "Failed to join any nodes."));
+        return Err(Failure::new(
+            last.unwrap_or(Kind::Failed),
+            "Failed to join any nodes.",
+        ));
     }
-    print_line(format!("Successfully joined cluster by contacting {joined} nodes."))?;
+    print_line(format!(
+        "Successfully joined cluster by contacting {joined} nodes."
+    ))?;
     Ok(0)
 }
 
@@ -88,11 +96,15 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
     if leave.if_scaled_down {
         let pod = &api.agent("Error reading the node's name").await?.node_name;
         let is_scaled_away = async { Kubernetes::own()?.is_scaled_away(pod).await }.await;
-        if !is_scaled_away.map_err(|error| Failure::caused_by(Kind::Failed, "Error leaving", &error))? {
+        if !is_scaled_away
+            .map_err(|error| Failure::caused_by(Kind::Failed, "Error leaving", &error))?
+        {
             return print_line(format!("{pod} will return, and stays a member")).map(|()| 0);
         }
     }
-    let answer = api.ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE).await?;
+    let answer = api
+        .ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE)
+        .await?;
     success("Error leaving", answer)?;
     print_line("Graceful leave complete")?;
     Ok(0)
@@ -111,7 +123,11 @@ pub(crate) async fn force_leave(leave: ForceLeave) -> CommandResult {
 
 /// Runs `reload`.
 pub(crate) async fn reload(reload: Reload) -> CommandResult {
-    reload.client.api()?.put("Error reloading", Target::new("/v1/agent/reload"), "").await?;
+    reload
+        .client
+        .api()?
+        .put("Error reloading", Target::new("/v1/agent/reload"), "")
+        .await?;
     print_line("Configuration reload triggered")?;
     Ok(0)
 }

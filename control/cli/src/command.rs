@@ -6,14 +6,19 @@ use crate::error::{CommandResult, ExitCodes, Failure, Kind};
 use crate::help::{man, with_examples, with_groups};
 use crate::inventory::{checks, events, nodes};
 use crate::{
-    acl, bridge, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug, doctor, event, exec,
-    grpc, info, init, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor, operator, release,
-    resolve, rtt, services, session, snapshot, status, tls, top, version, watch,
+    acl, bridge, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug,
+    doctor, event, exec, grpc, info, init, intention, keygen, keyring, kv, lock, login, maint,
+    members, migrate, monitor, operator, release, resolve, rtt, services, session, snapshot,
+    status, tls, top, version, watch,
 };
 
 /// Service discovery and client-side load balancing: control node and command line
 #[derive(Debug, Parser)]
-#[command(name = "callboard", disable_version_flag = true, args_override_self = true)]
+#[command(
+    name = "callboard",
+    disable_version_flag = true,
+    args_override_self = true
+)]
 #[command(after_help = "\
 Examples:
   callboard agent -dev       start a node for experiments
@@ -123,24 +128,39 @@ enum Command {
     Watch(Box<watch::Watch>),
 }
 
-/// The whole command line: these commands and `more`, with their examples and their flags for confirmation.
+/// The whole command line: these commands and `more`, with their examples and their flags for
+/// confirmation.
 pub fn definition(more: impl IntoIterator<Item = clap::Command>) -> clap::Command {
     fn completed(path: &str, command: clap::Command) -> clap::Command {
-        let command =
-            command.mut_subcommands(|inner| completed(format!("{path} {}", inner.get_name()).trim_start(), inner));
+        let command = command.mut_subcommands(|inner| {
+            completed(format!("{path} {}", inner.get_name()).trim_start(), inner)
+        });
         with_examples(path, confirm::with_flag(path, command))
     }
     // The manual page lists commands of the same display order alphabetically.
-    with_groups(completed("", Cli::command().subcommands(more).mut_subcommands(|command| command.display_order(0))))
+    with_groups(completed(
+        "",
+        Cli::command()
+            .subcommands(more)
+            .mut_subcommands(|command| command.display_order(0)),
+    ))
 }
 
-/// Runs the command that `matches` names. `definition` is the whole command line, for completion and manual pages.
-pub(crate) fn run(matches: &ArgMatches, definition: clap::Command, exit_codes: ExitCodes) -> CommandResult {
-    let Cli { command } = Cli::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))?;
+/// Runs the command that `matches` names. `definition` is the whole command line, for completion
+/// and manual pages.
+pub(crate) fn run(
+    matches: &ArgMatches,
+    definition: clap::Command,
+    exit_codes: ExitCodes,
+) -> CommandResult {
+    let Cli { command } =
+        Cli::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))?;
     if exit_codes == ExitCodes::Own {
         confirm::ask_on_terminal(matches)?;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     let runtime = runtime.map_err(|error| Failure::caused_by(Kind::Failed, "starting", &error))?;
     runtime.block_on(async {
         match command {
@@ -148,7 +168,9 @@ pub(crate) fn run(matches: &ArgMatches, definition: clap::Command, exit_codes: E
             Command::Bridge(bridge) => bridge::run(bridge).await,
             Command::Catalog(catalog) => catalog::run(catalog).await,
             Command::Checks(checks) => checks::run(checks).await,
-            Command::Completion(completion) => completion::run(completion, definition, exit_codes).await,
+            Command::Completion(completion) => {
+                completion::run(completion, definition, exit_codes).await
+            }
             Command::Config(config) => config_entry::run(config).await,
             Command::Connect(connect) => connect::run(connect).await,
             Command::DataDir(arguments) => data_dir::run(&arguments),

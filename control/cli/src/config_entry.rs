@@ -69,7 +69,11 @@ struct One {
 
 impl One {
     fn history(&self) -> Result<History, Failure> {
-        Ok(History::of_entry(self.client.api()?, &self.kind, &self.name))
+        Ok(History::of_entry(
+            self.client.api()?,
+            &self.kind,
+            &self.name,
+        ))
     }
 }
 
@@ -143,11 +147,24 @@ pub(crate) async fn run(config: Config) -> CommandResult {
         ConfigCommand::Write(write) => put(write).await,
         ConfigCommand::List(list) => names(list).await,
         ConfigCommand::Delete(delete) => remove(delete).await,
-        ConfigCommand::History(Versions { kind, name, listing, client }) => {
-            History::of_entry(client.api()?, &kind.unwrap_or_default(), &name.unwrap_or_default()).show(&listing).await
+        ConfigCommand::History(Versions {
+            kind,
+            name,
+            listing,
+            client,
+        }) => {
+            History::of_entry(
+                client.api()?,
+                &kind.unwrap_or_default(),
+                &name.unwrap_or_default(),
+            )
+            .show(&listing)
+            .await
         }
         ConfigCommand::Diff { span, entry } => entry.history()?.diff(&span).await,
-        ConfigCommand::Rollback { version, entry } => entry.history()?.roll_back(version, false).await,
+        ConfigCommand::Rollback { version, entry } => {
+            entry.history()?.roll_back(version, false).await
+        }
         ConfigCommand::Purge { which, entry } => entry.history()?.purge(false, &which).await,
     }
 }
@@ -159,26 +176,44 @@ pub(crate) fn entry_path(kind: &str, name: &str) -> Target {
 
 async fn read(one: One) -> CommandResult {
     let doing = format!("Error reading config entry {}/{}", one.kind, one.name);
-    let found: Value = one.client.api()?.json(&doing, entry_path(&one.kind, &one.name)).await?;
+    let found: Value = one
+        .client
+        .api()?
+        .json(&doing, entry_path(&one.kind, &one.name))
+        .await?;
     print_json(&found)?;
     Ok(0)
 }
 
 /// Reads an entry from a file, with its kind and name.
 fn entry(path: &str) -> Result<(Value, String, String), Failure> {
-    let value = loose::entry(definition_file::read(path, "Failed to decode config entry input")?);
+    let value = loose::entry(definition_file::read(
+        path,
+        "Failed to decode config entry input",
+    )?);
     let member = |name: &str| {
         let map = value.as_object()?;
-        map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?.1.as_str().map(str::to_owned)
+        map.iter()
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))?
+            .1
+            .as_str()
+            .map(str::to_owned)
     };
     match (member("kind"), member("name")) {
         (Some(kind), name) => {
             // Some kinds have a single entry, whose name can be omitted.
-            let name = name.unwrap_or_else(|| if kind == "mesh" { "mesh".into() } else { String::new() });
+            let name = name.unwrap_or_else(|| {
+                if kind == "mesh" {
+                    "mesh".into()
+                } else {
+                    String::new()
+                }
+            });
             Ok((value, kind, name))
         }
         _ => Err(Failure::usage(
-            "Failed to decode config entry input: payload does not contain a kind/Kind key at the top level",
+            "Failed to decode config entry input: payload does not contain a kind/Kind key at the \
+             top level",
         )),
     }
 }
@@ -191,7 +226,11 @@ async fn put(write: Write) -> CommandResult {
     let doing = format!("Error writing config entry {kind}/{name}");
     let api = write.client.api()?;
     let target = Target::new("/v1/config");
-    let target = if write.cas { target.parameter("cas", write.modify_index) } else { target };
+    let target = if write.cas {
+        target.parameter("cas", write.modify_index)
+    } else {
+        target
+    };
     written(&api, &doing, target, &value).await?;
     print_line(format!("Config entry written: {kind}/{name}"))?;
     Ok(0)
@@ -220,16 +259,25 @@ async fn remove(delete: Delete) -> CommandResult {
     let (kind, name) = match (&delete.filename, &delete.kind, &delete.name) {
         (Some(path), None, None) => entry(path).map(|(_, kind, name)| (kind, name))?,
         (None, Some(kind), Some(name)) => (kind.clone(), name.clone()),
-        _ => return Err(Failure::usage("set either -filename, or both -kind and -name")),
+        _ => {
+            return Err(Failure::usage(
+                "set either -filename, or both -kind and -name",
+            ));
+        }
     };
     if delete.modify_index > 0 && !delete.cas {
         return Err(Failure::usage("Cannot specify -modify-index without -cas"));
     }
     let doing = format!("Error deleting config entry {kind}/{name}");
     let target = entry_path(&kind, &name);
-    let target = if delete.cas { target.parameter("cas", delete.modify_index) } else { target };
+    let target = if delete.cas {
+        target.parameter("cas", delete.modify_index)
+    } else {
+        target
+    };
     let answer = delete.client.api()?.delete(&doing, target).await?;
-    let refused = delete.cas && answer.status == StatusCode::OK && answer.body.starts_with(b"false");
+    let refused =
+        delete.cas && answer.status == StatusCode::OK && answer.body.starts_with(b"false");
     if refused {
         return Err(Failure::new(Kind::Conflict, format!("{doing}: CAS failed")));
     }

@@ -1,7 +1,7 @@
 //! Confirmation prompts for commands that cannot be undone.
 //!
-//! Callboard's own commands need a confirmation or `-yes`. Consul's commands ask only on a terminal, so that scripts
-//! keep working.
+//! Callboard's own commands need a confirmation or `-yes`. Consul's commands ask only on a
+//! terminal, so that scripts keep working.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 
@@ -11,19 +11,44 @@ use clap::{ArgMatches, Args, Command};
 use crate::error::{Failure, Kind};
 use crate::output::printable_cell;
 
-/// The Consul commands that prompt: their names, the arguments that can name the subject, and the prompt.
+/// The Consul commands that prompt: their names, the arguments that can name the subject, and the
+/// prompt.
 const QUESTIONS: [(&str, &[&str], &str); 11] = [
-    ("acl auth-method delete", &["name"], "Delete the auth method {} with its binding rules and tokens?"),
-    ("acl binding-rule delete", &["id"], "Delete the binding rule {}?"),
-    ("acl policy delete", &["id", "name"], "Delete the policy {}?"),
+    (
+        "acl auth-method delete",
+        &["name"],
+        "Delete the auth method {} with its binding rules and tokens?",
+    ),
+    (
+        "acl binding-rule delete",
+        &["id"],
+        "Delete the binding rule {}?",
+    ),
+    (
+        "acl policy delete",
+        &["id", "name"],
+        "Delete the policy {}?",
+    ),
     ("acl role delete", &["id", "name"], "Delete the role {}?"),
     ("acl token delete", &["accessor_id"], "Delete the token {}?"),
-    ("config delete", &["kind", "name", "filename"], "Delete the config entry {}?"),
+    (
+        "config delete",
+        &["kind", "name", "filename"],
+        "Delete the config entry {}?",
+    ),
     ("force-leave", &["node"], "Remove {} from the cluster?"),
-    ("intention delete", &["source", "destination"], "Delete the intention {}?"),
+    (
+        "intention delete",
+        &["source", "destination"],
+        "Delete the intention {}?",
+    ),
     (KV_DELETE, &["key"], "Delete the key {}?"),
     ("leave", &[], "Make the agent leave the cluster and stop?"),
-    ("operator raft remove-peer", &["id", "address"], "Remove the server {} from the voters?"),
+    (
+        "operator raft remove-peer",
+        &["id", "address"],
+        "Remove the server {} from the voters?",
+    ),
 ];
 
 const KV_DELETE: &str = "kv delete";
@@ -42,7 +67,11 @@ pub(crate) struct Consent {
 impl Consent {
     /// Asks only on a terminal, because scripts for Consul's command have no flag.
     pub(crate) fn on_terminal(&self, question: &str) -> Result<(), Failure> {
-        if can_ask() { self.require(question) } else { Ok(()) }
+        if can_ask() {
+            self.require(question)
+        } else {
+            Ok(())
+        }
     }
 
     /// Succeeds if the user agrees, by the flag or on the terminal.
@@ -50,16 +79,21 @@ impl Consent {
         match (self.yes, can_ask()) {
             (true, _) => Ok(()),
             (false, true) => ask(question),
-            (false, false) => {
-                Err(Failure::usage(format!("there is no terminal to ask: {question}")).hint("add -yes to go ahead"))
-            }
+            (false, false) => Err(Failure::usage(format!(
+                "there is no terminal to ask: {question}"
+            ))
+            .hint("add -yes to go ahead")),
         }
     }
 }
 
 /// Adds `-yes` to a Consul command that prompts.
 pub(crate) fn with_flag(path: &str, command: Command) -> Command {
-    if QUESTIONS.iter().any(|(known, ..)| *known == path) { Consent::augment_args(command) } else { command }
+    if QUESTIONS.iter().any(|(known, ..)| *known == path) {
+        Consent::augment_args(command)
+    } else {
+        command
+    }
 }
 
 /// Prompts for confirmation, if the Consul command has a prompt and runs on a terminal.
@@ -76,9 +110,17 @@ fn question(mut matches: &ArgMatches) -> Option<String> {
         path.push(name);
         matches = inner;
     }
-    let (path, arguments, question) = QUESTIONS.iter().find(|(known, ..)| *known == path.join(" "))?;
-    let values = arguments.iter().filter_map(|id| matches.get_raw(id)).flatten();
-    let subject = values.map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(" ");
+    let (path, arguments, question) = QUESTIONS
+        .iter()
+        .find(|(known, ..)| *known == path.join(" "))?;
+    let values = arguments
+        .iter()
+        .filter_map(|id| matches.get_raw(id))
+        .flatten();
+    let subject = values
+        .map(|value| value.to_string_lossy())
+        .collect::<Vec<_>>()
+        .join(" ");
     let is_tree = *path == KV_DELETE && matches.get_flag("recurse");
     match subject.as_str() {
         _ if matches.get_flag("yes") => None,

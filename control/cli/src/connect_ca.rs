@@ -46,18 +46,32 @@ pub(crate) async fn run(ca: Ca) -> CommandResult {
     let target = Target::new("/v1/connect/ca/configuration");
     match ca.command {
         CaCommand::GetConfig(flags) => {
-            let found: Value = flags.client.api()?.json("Error querying CA configuration", target).await?;
+            let found: Value = flags
+                .client
+                .api()?
+                .json("Error querying CA configuration", target)
+                .await?;
             print_json(&found)?;
         }
         CaCommand::SetConfig(flags) => {
-            let mut body = parse_json(&format!("reading {}", flags.config_file), &file_text(&flags.config_file)?)?;
+            let mut body = parse_json(
+                &format!("reading {}", flags.config_file),
+                &file_text(&flags.config_file)?,
+            )?;
             if !body.is_object() {
-                return Err(Failure::usage(format!("{} contains no JSON object", flags.config_file)));
+                return Err(Failure::usage(format!(
+                    "{} contains no JSON object",
+                    flags.config_file
+                )));
             }
             if flags.force_without_cross_signing {
                 body["ForceWithoutCrossSigning"] = Value::Bool(true);
             }
-            flags.client.api()?.put_json("Error setting CA configuration", target, &body).await?;
+            flags
+                .client
+                .api()?
+                .put_json("Error setting CA configuration", target, &body)
+                .await?;
             print_line("Configuration updated!")?;
         }
     }

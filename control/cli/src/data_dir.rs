@@ -38,8 +38,11 @@ struct Folder {
 }
 
 pub(crate) fn run(arguments: &DataDir) -> CommandResult {
-    let (DataDirCommand::Downgrade(Folder { folder }) | DataDirCommand::Truncate { folder: Folder { folder }, .. }) =
-        &arguments.command;
+    let (DataDirCommand::Downgrade(Folder { folder })
+    | DataDirCommand::Truncate {
+        folder: Folder { folder },
+        ..
+    }) = &arguments.command;
     check_owner(folder)?;
     let result = match &arguments.command {
         DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| match changed {
@@ -47,25 +50,42 @@ pub(crate) fn run(arguments: &DataDir) -> CommandResult {
             false => "Nothing to convert: Callboard 0.3.0 can use this directory",
         }),
         DataDirCommand::Truncate { consent, .. } => {
-            consent.require(&format!("Discard the log in {} from its first damage on?", folder.display()))?;
+            consent.require(&format!(
+                "Discard the log in {} from its first damage on?",
+                folder.display()
+            ))?;
             offline::truncate(folder).map(|changed| match changed {
                 true => "Removed the damaged part of the log",
                 false => "Found no damage in the log",
             })
         }
     };
-    print_line(result.map_err(|error| Failure::caused_by(Kind::Failed, "Error changing the data directory", &error))?)?;
+    print_line(result.map_err(|error| {
+        Failure::caused_by(Kind::Failed, "Error changing the data directory", &error)
+    })?)?;
     Ok(0)
 }
 
 /// Requires the directory's owner, because the node could not read files that another user creates.
 fn check_owner(folder: &Path) -> Result<(), Failure> {
-    let missing =
-        |error| Failure::caused_by(Kind::NotFound, format!("{} is not a data directory", folder.display()), &error);
-    let owner = std::fs::metadata(folder.join("lock")).map_err(missing)?.uid();
+    let missing = |error| {
+        Failure::caused_by(
+            Kind::NotFound,
+            format!("{} is not a data directory", folder.display()),
+            &error,
+        )
+    };
+    let owner = std::fs::metadata(folder.join("lock"))
+        .map_err(missing)?
+        .uid();
     if owner == rustix::process::geteuid().as_raw() {
         return Ok(());
     }
-    let failure = Failure::new(Kind::Denied, format!("{} belongs to user {owner}", folder.display()));
-    Err(failure.hint(format!("run the command as that user: sudo -u '#{owner}' callboard data-dir ...")))
+    let failure = Failure::new(
+        Kind::Denied,
+        format!("{} belongs to user {owner}", folder.display()),
+    );
+    Err(failure.hint(format!(
+        "run the command as that user: sudo -u '#{owner}' callboard data-dir ..."
+    )))
 }

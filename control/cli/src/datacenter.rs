@@ -14,7 +14,14 @@ use crate::output::{cells, print_line, table, write};
 
 const ROUTE: &str = "/v1/operator/datacenters";
 /// The titles of [`columns`].
-pub(crate) const HEAD: [&str; 6] = ["DATACENTER", "ROLE", "LINK", "ROUND TRIP", "COPIES", "REPLICATION"];
+pub(crate) const HEAD: [&str; 6] = [
+    "DATACENTER",
+    "ROLE",
+    "LINK",
+    "ROUND TRIP",
+    "COPIES",
+    "REPLICATION",
+];
 /// The timeout of a change, for which a server may wait for the primary twice.
 const PATIENCE: Duration = Duration::from_secs(150);
 
@@ -56,7 +63,8 @@ struct List {
 
 #[derive(Debug, Args)]
 struct Promote {
-    /// Also if the present primary does not hand over; its last writes are lost, except revocations
+    /// Also if the present primary does not hand over; its last writes are lost, except
+    /// revocations
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -65,7 +73,8 @@ struct Promote {
 
 #[derive(Debug, Args)]
 struct Follow {
-    /// Replace the policies, roles, global tokens and config entries of this datacenter by those of the primary
+    /// Replace the policies, roles, global tokens and config entries of this datacenter by those
+    /// of the primary
     #[arg(long)]
     discard: bool,
     /// Follow this datacenter from now on
@@ -81,17 +90,37 @@ pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
         DatacenterCommand::List(flags) => return list(flags).await,
         DatacenterCommand::Promote(Promote { force, client }) => {
             let target = Target::new("/v1/operator/datacenters/promote").flag("force", force);
-            (client, target, "promoting the datacenter", "The datacenter is the primary")
+            (
+                client,
+                target,
+                "promoting the datacenter",
+                "The datacenter is the primary",
+            )
         }
-        DatacenterCommand::Follow(Follow { discard, primary, client }) => {
+        DatacenterCommand::Follow(Follow {
+            discard,
+            primary,
+            client,
+        }) => {
             let target = Target::new("/v1/operator/datacenters/follow")
                 .flag("discard", discard)
                 .maybe("primary", primary.as_deref());
-            (client, target, "following the primary", "The datacenter follows the primary")
+            (
+                client,
+                target,
+                "following the primary",
+                "The datacenter follows the primary",
+            )
         }
         DatacenterCommand::Expel(Named { client, name }) => {
-            let done = "The datacenter is expelled; it still knows the tokens and the mesh's root key that it had";
-            (client, Target::of("/v1/operator/datacenters/expel/", &name), "expelling the datacenter", done)
+            let done = "The datacenter is expelled; it still knows the tokens and the mesh's root \
+                        key that it had";
+            (
+                client,
+                Target::of("/v1/operator/datacenters/expel/", &name),
+                "expelling the datacenter",
+                done,
+            )
         }
         DatacenterCommand::Admit(Named { client, name }) => (
             client,
@@ -100,13 +129,19 @@ pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
             "The datacenter is admitted",
         ),
     };
-    success(doing, client.api()?.ask(Method::PUT, target, "", PATIENCE).await?)?;
+    success(
+        doing,
+        client.api()?.ask(Method::PUT, target, "", PATIENCE).await?,
+    )?;
     print_line(done)?;
     Ok(0)
 }
 
 async fn list(List { shape, client }: List) -> CommandResult {
-    let found: Vec<DatacenterReport> = client.api()?.json("listing the datacenters", Target::new(ROUTE)).await?;
+    let found: Vec<DatacenterReport> = client
+        .api()?
+        .json("listing the datacenters", Target::new(ROUTE))
+        .await?;
     if shape.is_data() {
         shape.print(&found, found.iter().map(|row| &row.name))?;
         return Ok(0);
@@ -114,8 +149,9 @@ async fn list(List { shape, client }: List) -> CommandResult {
     let mut lines = vec![cells(HEAD.into_iter().chain(["ERROR"]))];
     for row in &found {
         let error = row.link.as_ref().and_then(|link| link.error.clone());
-        let error =
-            error.or_else(|| row.replication.as_ref()?.error.clone()).or_else(|| row.following.as_ref()?.error.clone());
+        let error = error
+            .or_else(|| row.replication.as_ref()?.error.clone())
+            .or_else(|| row.following.as_ref()?.error.clone());
         lines.push(cells(columns(row).into_iter().chain([or_dash(error)])));
     }
     write(table(&lines).as_bytes())?;
@@ -124,23 +160,43 @@ async fn list(List { shape, client }: List) -> CommandResult {
 
 /// A datacenter as a row of a table.
 pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
-    let link = row.link.as_ref().map_or(if row.local { "local" } else { "-" }, |link| match link.state {
-        LinkState::Up => "up",
-        LinkState::Leaderless => "leaderless",
-        LinkState::Connecting => "connecting",
-        LinkState::Down => "down",
-    });
-    let round_trip = row.link.as_ref().and_then(|link| Some(format!("{:.1}ms", link.round_trip_seconds? * 1000.0)));
+    let link = row
+        .link
+        .as_ref()
+        .map_or(if row.local { "local" } else { "-" }, |link| {
+            match link.state {
+                LinkState::Up => "up",
+                LinkState::Leaderless => "leaderless",
+                LinkState::Connecting => "connecting",
+                LinkState::Down => "down",
+            }
+        });
+    let round_trip = row
+        .link
+        .as_ref()
+        .and_then(|link| Some(format!("{:.1}ms", link.round_trip_seconds? * 1000.0)));
     let copies = row.copies.as_ref().map(|copies| match copies.stale {
         0 => copies.services.to_string(),
-        stale => format!("{} ({stale} stale, {})", copies.services, age(copies.age_seconds)),
+        stale => format!(
+            "{} ({stale} stale, {})",
+            copies.services,
+            age(copies.age_seconds)
+        ),
     });
-    let replication = row.replication.as_ref().map(|replication| match (replication.lag_seconds, &replication.error) {
-        (None, _) => "starting".to_owned(),
-        (Some(_), None) => "current".to_owned(),
-        (Some(lag), Some(_)) => format!("{} behind", age(lag)),
+    let replication = row.replication.as_ref().map(|replication| {
+        match (replication.lag_seconds, &replication.error) {
+            (None, _) => "starting".to_owned(),
+            (Some(_), None) => "current".to_owned(),
+            (Some(lag), Some(_)) => format!("{} behind", age(lag)),
+        }
     });
-    let following = row.following.as_ref().map(|state| if state.error.is_some() { "stopped" } else { "current" });
+    let following = row.following.as_ref().map(|state| {
+        if state.error.is_some() {
+            "stopped"
+        } else {
+            "current"
+        }
+    });
     let replication = replication.or(following.map(str::to_owned));
     let role = if row.expelled {
         "expelled"
@@ -149,7 +205,14 @@ pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
     } else {
         "secondary"
     };
-    [row.name.clone(), role.to_owned(), link.to_owned(), or_dash(round_trip), or_dash(copies), or_dash(replication)]
+    [
+        row.name.clone(),
+        role.to_owned(),
+        link.to_owned(),
+        or_dash(round_trip),
+        or_dash(copies),
+        or_dash(replication),
+    ]
 }
 
 fn or_dash(text: Option<String>) -> String {
@@ -160,15 +223,31 @@ impl Api {
     /// The datacenter that `-datacenter` names, if it is not that of the agent.
     pub(crate) async fn remote_datacenter(&self) -> Result<Option<String>, Failure> {
         let query = self.full(Target::new("/"), false);
-        let Some(named) = query.strip_prefix("/?dc=").filter(|named| !named.is_empty()) else { return Ok(None) };
-        let known: Vec<String> = self.json("listing the datacenters", Target::new("/v1/catalog/datacenters")).await?;
+        let Some(named) = query
+            .strip_prefix("/?dc=")
+            .filter(|named| !named.is_empty())
+        else {
+            return Ok(None);
+        };
+        let known: Vec<String> = self
+            .json(
+                "listing the datacenters",
+                Target::new("/v1/catalog/datacenters"),
+            )
+            .await?;
         // The agent's own is the first.
-        Ok(known.first().is_none_or(|own| !own.eq_ignore_ascii_case(named)).then(|| named.to_owned()))
+        Ok(known
+            .first()
+            .is_none_or(|own| !own.eq_ignore_ascii_case(named))
+            .then(|| named.to_owned()))
     }
 
-    /// Refuses another datacenter for work that needs the routes of the agent or a session on its node.
+    /// Refuses another datacenter for work that needs the routes of the agent or a session on its
+    /// node.
     pub(crate) async fn require_own_datacenter(&self, doing: &str) -> Result<(), Failure> {
-        let Some(remote) = self.remote_datacenter().await? else { return Ok(()) };
+        let Some(remote) = self.remote_datacenter().await? else {
+            return Ok(());
+        };
         let failure = Failure::usage(format!("{doing} works only in the datacenter of the agent"));
         Err(failure.hint(format!("name an agent of {remote} with -http-addr")))
     }

@@ -63,22 +63,39 @@ type Piece = (String, Vec<u8>);
 
 fn time(flag: &str, text: &str) -> Result<Duration, Failure> {
     let parsed = GoDuration::parse(text).ok().and_then(GoDuration::positive);
-    parsed.ok_or_else(|| Failure::usage(format!("{flag} {text:?} is not a duration; expected for example 30s")))
+    parsed.ok_or_else(|| {
+        Failure::usage(format!(
+            "{flag} {text:?} is not a duration; expected for example 30s"
+        ))
+    })
 }
 
 /// Runs `debug`.
 pub(crate) async fn run(debug: Debug) -> CommandResult {
-    let (duration, interval) = (time("-duration", &debug.duration)?, time("-interval", &debug.interval)?);
+    let (duration, interval) = (
+        time("-duration", &debug.duration)?,
+        time("-interval", &debug.interval)?,
+    );
     let rounds = (duration.as_nanos() / interval.as_nanos()).max(1);
-    let rounds = u32::try_from(rounds).ok().filter(|rounds| *rounds <= ROUNDS_MAX);
+    let rounds = u32::try_from(rounds)
+        .ok()
+        .filter(|rounds| *rounds <= ROUNDS_MAX);
     let Some(rounds) = rounds else {
-        return Err(Failure::usage(format!("-duration is more than {ROUNDS_MAX} times -interval")));
+        return Err(Failure::usage(format!(
+            "-duration is more than {ROUNDS_MAX} times -interval"
+        )));
     };
     let api = debug.client.api()?;
     let wants = |capture: Capture| debug.capture.is_empty() || debug.capture.contains(&capture);
-    let began = SystemTime::now().duration_since(UNIX_EPOCH).map(|time| time.as_secs()).unwrap_or_default();
+    let began = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map(|time| time.as_secs())
+        .unwrap_or_default();
     let folder = format!("consul-debug-{began}");
-    let path = debug.output.clone().unwrap_or_else(|| PathBuf::from(&folder));
+    let path = debug
+        .output
+        .clone()
+        .unwrap_or_else(|| PathBuf::from(&folder));
     let path = PathBuf::from(format!("{}.tar.gz", path.display()));
     let mut pieces: Vec<Piece> = Vec::new();
     let mut missing = Map::new();
@@ -105,7 +122,8 @@ pub(crate) async fn run(debug: Debug) -> CommandResult {
         for round in 0..rounds {
             if wants(Capture::Metrics) {
                 let name = format!("metrics/{round:04}.json");
-                capture_response(&api, &name, "/v1/agent/metrics", &mut pieces, &mut missing).await?;
+                capture_response(&api, &name, "/v1/agent/metrics", &mut pieces, &mut missing)
+                    .await?;
             }
             tokio::time::sleep_until(start + interval * (round + 1)).await;
             progress.add(1);
@@ -119,7 +137,10 @@ pub(crate) async fn run(debug: Debug) -> CommandResult {
     missing.extend(also_missing);
     match log {
         Ok(bytes) if bytes.is_empty() => {}
-        Ok(bytes) => pieces.push(("consul.log".to_owned(), mask(&String::from_utf8_lossy(&bytes)).as_bytes().to_vec())),
+        Ok(bytes) => pieces.push((
+            "consul.log".to_owned(),
+            mask(&String::from_utf8_lossy(&bytes)).as_bytes().to_vec(),
+        )),
         Err(failure) => {
             missing.insert("consul.log".to_owned(), json!(failure.text));
             print_error(&failure);
@@ -140,7 +161,10 @@ async fn capture_response(
     pieces: &mut Vec<Piece>,
     missing: &mut Map<String, Value>,
 ) -> Result<(), Failure> {
-    match api.json::<Value>(&format!("Error capturing {name}"), Target::new(target)).await {
+    match api
+        .json::<Value>(&format!("Error capturing {name}"), Target::new(target))
+        .await
+    {
         Ok(mut value) => {
             mask_json(&mut value);
             pieces.push((name.to_owned(), value.to_string().into_bytes()));
@@ -158,10 +182,19 @@ async fn capture_response(
 
 /// Captures the log.
 async fn log(api: &Api, duration: Duration) -> Result<Vec<u8>, Failure> {
-    let target = api.full(Target::new("/v1/agent/monitor").parameter("loglevel", "debug"), true);
-    let mut answer = api.client.request_streamed(Method::GET, &target, Bytes::new(), PATIENCE).await?;
+    let target = api.full(
+        Target::new("/v1/agent/monitor").parameter("loglevel", "debug"),
+        true,
+    );
+    let mut answer = api
+        .client
+        .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
+        .await?;
     if !answer.status.is_success() {
-        return Err(Failure::from_response("Error capturing the log", &answer.whole().await?));
+        return Err(Failure::from_response(
+            "Error capturing the log",
+            &answer.whole().await?,
+        ));
     }
     let (end, mut bytes) = (Instant::now() + duration, Vec::new());
     while let Ok(piece) = tokio::time::timeout_at(end, answer.piece()).await {
@@ -176,10 +209,14 @@ async fn log(api: &Api, duration: Duration) -> Result<Vec<u8>, Failure> {
 }
 
 fn pack(path: &Path, folder: &str, pieces: &[Piece]) -> Result<(), Failure> {
-    let failed = |error| Failure::caused_by(Kind::Failed, format!("writing {}", path.display()), &error);
+    let failed =
+        |error| Failure::caused_by(Kind::Failed, format!("writing {}", path.display()), &error);
     let write = || -> std::io::Result<()> {
         let file = private_files::create(path)?;
-        let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(file, flate2::Compression::default()));
+        let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(
+            file,
+            flate2::Compression::default(),
+        ));
         for (name, bytes) in pieces {
             let mut header = tar::Header::new_gnu();
             header.set_size(bytes.len() as u64);

@@ -11,7 +11,8 @@ use crate::output::print_note;
 /// Parses the file and prints warnings about it. `context` begins the message of a syntax error.
 pub(crate) fn read(path: &str, context: &str) -> Result<Value, Failure> {
     let parsed = hcl::parse_file(&file_text(path)?);
-    let (value, repeated) = parsed.map_err(|error| Failure::usage(format!("{context}: {error}")))?;
+    let (value, repeated) =
+        parsed.map_err(|error| Failure::usage(format!("{context}: {error}")))?;
     for warning in repeated.into_iter().chain(loose::mistaken_duration(&value)) {
         print_note(format!("warning: {path}: {warning}"));
     }

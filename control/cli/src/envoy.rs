@@ -1,4 +1,5 @@
-//! `connect envoy`: starts Envoy as the proxy of a registered service, or prints its bootstrap file.
+//! `connect envoy`: starts Envoy as the proxy of a registered service, or prints its bootstrap
+//! file.
 
 use std::io::{Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -20,9 +21,11 @@ use crate::output::{print_json, print_note};
 
 /// The name of the Envoy cluster that points at the agent.
 const AGENT: &str = "local_agent";
-/// The cluster that points at Envoy's admin page. The listener for metrics, which the agent sends, uses it.
+/// The cluster that points at Envoy's admin page. The listener for metrics, which the agent sends,
+/// uses it.
 const ADMIN: &str = "self_admin";
-/// The maximum size of a compiled regular expression, as in Consul. Envoy's own 100 refuses even `[^/]{1,32}`.
+/// The maximum size of a compiled regular expression, as in Consul. Envoy's own 100 refuses even
+/// `[^/]{1,32}`.
 const REGEX_PROGRAM_MAX: u32 = 1_048_576;
 /// The number of bytes that the buffer of any pipe holds.
 const PIPE_MAX: usize = 4096;
@@ -33,8 +36,9 @@ const DRAIN_STRATEGY: &str = "--drain-strategy";
 
 /// Run Envoy as the proxy of a service in the mesh
 ///
-/// Envoy gets its listeners, upstreams, certificates and intentions from the agent, and follows their changes. The
-/// proxy has to be registered, for example by `connect { sidecar_service {} }` in the definition of the service.
+/// Envoy gets its listeners, upstreams, certificates and intentions from the agent, and follows
+/// their changes. The proxy has to be registered, for example by `connect { sidecar_service {} }`
+/// in the definition of the service.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -43,7 +47,12 @@ Examples:
   callboard connect envoy -sidecar-for web -bootstrap > envoy.json")]
 pub(crate) struct Envoy {
     /// ID of the instance to be the proxy for
-    #[arg(long, value_name = "ID", required_unless_present = "proxy_id", conflicts_with = "proxy_id")]
+    #[arg(
+        long,
+        value_name = "ID",
+        required_unless_present = "proxy_id",
+        conflicts_with = "proxy_id"
+    )]
     sidecar_for: Option<String>,
     /// ID of the proxy's own registration
     #[arg(long, value_name = "ID")]
@@ -60,10 +69,12 @@ pub(crate) struct Envoy {
     /// File for the access log of the admin page
     #[arg(long, value_name = "FILE", default_value = "/dev/null")]
     admin_access_log_path: String,
-    /// gRPC address of the agent [env: CONSUL_GRPC_ADDR] [default: the address that the agent reports]
+    /// gRPC address of the agent [env: CONSUL_GRPC_ADDR] [default: the address that the agent
+    /// reports]
     #[arg(long, value_name = "ADDRESS")]
     grpc_addr: Option<String>,
-    /// File with the CA certificates to verify the agent's gRPC port [env: CONSUL_GRPC_CACERT] [default: -ca-file]
+    /// File with the CA certificates to verify the agent's gRPC port [env: CONSUL_GRPC_CACERT]
+    /// [default: -ca-file]
     #[arg(long, value_name = "FILE")]
     grpc_ca_file: Option<PathBuf>,
     /// Directory with such files [env: CONSUL_GRPC_CAPATH] [default: -ca-path]
@@ -84,11 +95,23 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
     let api = envoy.client.api()?;
     let (id, registration) = proxy(&api, &envoy).await?;
     // Envoy has to start also while the servers are away.
-    if !matches!(tokio::time::timeout(NOTES_MAX, print_notes(&api, &registration)).await, Ok(Ok(()))) {
-        print_note("The config entries cannot be read now; the server will log settings that do not take effect");
+    if !matches!(
+        tokio::time::timeout(NOTES_MAX, print_notes(&api, &registration)).await,
+        Ok(Ok(()))
+    ) {
+        print_note(
+            "The config entries cannot be read now; the server will log settings that do not take \
+             effect",
+        );
     }
-    let service = registration["Proxy"]["DestinationServiceName"].as_str().unwrap_or_default();
-    let tls = AgentTls::new(envoy.client.tls(), envoy.grpc_ca_file.clone(), envoy.grpc_ca_path.clone());
+    let service = registration["Proxy"]["DestinationServiceName"]
+        .as_str()
+        .unwrap_or_default();
+    let tls = AgentTls::new(
+        envoy.client.tls(),
+        envoy.grpc_ca_file.clone(),
+        envoy.grpc_ca_path.clone(),
+    );
     let address = tls.address(&api, envoy.grpc_addr.as_deref()).await?;
     let token = envoy.client.token_text()?;
     let config = bootstrap(&envoy, &address, &tls, &id, service, token.as_deref())?;
@@ -97,11 +120,20 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
         return Ok(0);
     }
     let mut command = Command::new(&envoy.envoy_binary);
-    // The token must not appear in the process list, and nothing would remove a named file, because Envoy replaces
-    // this process.
-    command.stdin(unnamed_file(&config.to_string())?).args(["--config-path", "/dev/fd/0", "--disable-hot-restart"]);
-    if !envoy.arguments.iter().any(|argument| argument.starts_with(DRAIN_STRATEGY)) {
-        // HTTP connections move to a changed listener after their next response. Streams keep the whole drain time.
+    // The token must not appear in the process list, and nothing would remove a named file, because
+    // Envoy replaces this process.
+    command.stdin(unnamed_file(&config.to_string())?).args([
+        "--config-path",
+        "/dev/fd/0",
+        "--disable-hot-restart",
+    ]);
+    if !envoy
+        .arguments
+        .iter()
+        .any(|argument| argument.starts_with(DRAIN_STRATEGY))
+    {
+        // HTTP connections move to a changed listener after their next response. Streams keep the
+        // whole drain time.
         command.args([DRAIN_STRATEGY, "immediate"]);
     }
     let error = command.args(&envoy.arguments).exec();
@@ -109,7 +141,8 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
     Err(Failure::caused_by(Kind::Failed, doing, &error).hint("install Envoy, or set -envoy-binary"))
 }
 
-/// A file without a name that contains a text: a pipe, which needs no writable directory, if the text fits.
+/// A file without a name that contains a text: a pipe, which needs no writable directory, if the
+/// text fits.
 fn unnamed_file(text: &str) -> Result<Stdio, Failure> {
     let fill = || -> std::io::Result<Stdio> {
         if text.len() <= PIPE_MAX {
@@ -120,23 +153,34 @@ fn unnamed_file(text: &str) -> Result<Stdio, Failure> {
         file.write_all(text.as_bytes())?;
         file.rewind().map(|()| file.into())
     };
-    fill().map_err(|error| Failure::caused_by(Kind::Failed, "passing the configuration to Envoy", &error))
+    fill().map_err(|error| {
+        Failure::caused_by(Kind::Failed, "passing the configuration to Envoy", &error)
+    })
 }
 
 /// Prints the settings of a proxy that do not take effect.
 async fn print_notes(api: &Api, registration: &Value) -> Result<(), Failure> {
     let proxy = ProxyRequest::read(&registration["Proxy"], Unknown::Ignore);
-    let proxy = proxy.map_err(|error| Failure::caused_by(Kind::Failed, "reading the proxy", &error))?;
+    let proxy =
+        proxy.map_err(|error| Failure::caused_by(Kind::Failed, "reading the proxy", &error))?;
     let entry = async |kind: &str, name: &str| {
         let target = Target::of(&format!("/v1/config/{kind}/"), name);
-        api.json_if::<Value>("Error reading a config entry", target).await.map(Option::unwrap_or_default)
+        api.json_if::<Value>("Error reading a config entry", target)
+            .await
+            .map(Option::unwrap_or_default)
     };
     let entries = Entries {
         proxies: entry("proxy-defaults", "global").await?,
         service: entry("service-defaults", &proxy.destination_service_name).await?,
         mesh: entry("mesh", "mesh").await?,
     };
-    for note in ProxySettings::read(&proxy, &entries, registration["Datacenter"].as_str().unwrap_or_default()).notes {
+    for note in ProxySettings::read(
+        &proxy,
+        &entries,
+        registration["Datacenter"].as_str().unwrap_or_default(),
+    )
+    .notes
+    {
         print_note(format!("Warning: {note}"));
     }
     Ok(())
@@ -144,7 +188,12 @@ async fn print_notes(api: &Api, registration: &Value) -> Result<(), Failure> {
 
 /// The ID of the proxy's registration, and the registration.
 async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, Value), Failure> {
-    let services: Value = api.json("Error listing the agent's services", Target::new("/v1/agent/services")).await?;
+    let services: Value = api
+        .json(
+            "Error listing the agent's services",
+            Target::new("/v1/agent/services"),
+        )
+        .await?;
     let all = services.as_object().into_iter().flatten();
     let proxies = all.filter(|(_, service)| service["Kind"] == "connect-proxy");
     let is_meant = |(id, service): &(&String, &Value)| match (&envoy.proxy_id, &envoy.sidecar_for) {
@@ -154,19 +203,26 @@ async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, Value), Failure> {
     };
     let found: Vec<(&String, &Value)> = proxies.filter(is_meant).collect();
     let wanted = match (&envoy.proxy_id, &envoy.sidecar_for) {
-        (Some(id), _) => format!("no sidecar proxy with the ID {id:?} is registered with this agent"),
+        (Some(id), _) => {
+            format!("no sidecar proxy with the ID {id:?} is registered with this agent")
+        }
         (None, instance) => {
-            format!("no sidecar proxy for {:?} is registered with this agent", instance.as_deref().unwrap_or_default())
+            format!(
+                "no sidecar proxy for {:?} is registered with this agent",
+                instance.as_deref().unwrap_or_default()
+            )
         }
     };
     match found[..] {
         [(id, service)] => Ok((id.clone(), service.clone())),
-        [] => {
-            Err(Failure::new(Kind::NotFound, wanted).hint("register the service with `connect { sidecar_service {} }`"))
-        }
+        [] => Err(Failure::new(Kind::NotFound, wanted)
+            .hint("register the service with `connect { sidecar_service {} }`")),
         _ => {
             let ids: Vec<&str> = found.iter().map(|(id, _)| id.as_str()).collect();
-            Err(Failure::usage(format!("several proxies fit: {}; set -proxy-id", ids.join(", "))))
+            Err(Failure::usage(format!(
+                "several proxies fit: {}; set -proxy-id",
+                ids.join(", ")
+            )))
         }
     }
 }
@@ -179,11 +235,23 @@ fn bootstrap(
     service: &str,
     token: Option<&str>,
 ) -> Result<Value, Failure> {
-    let socket = |host: &str, port: u16| json!({"socket_address": {"address": host, "port_value": port}});
-    let admin = envoy.admin_bind.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-    let (host, port) = admin
-        .ok_or_else(|| Failure::usage(format!("-admin-bind {:?} is invalid; accepted: HOST:PORT", envoy.admin_bind)))?;
-    let host = if host == "localhost" { "127.0.0.1" } else { host.trim_matches(['[', ']']) };
+    let socket =
+        |host: &str, port: u16| json!({"socket_address": {"address": host, "port_value": port}});
+    let admin = envoy
+        .admin_bind
+        .rsplit_once(':')
+        .and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) = admin.ok_or_else(|| {
+        Failure::usage(format!(
+            "-admin-bind {:?} is invalid; accepted: HOST:PORT",
+            envoy.admin_bind
+        ))
+    })?;
+    let host = if host == "localhost" {
+        "127.0.0.1"
+    } else {
+        host.trim_matches(['[', ']'])
+    };
     let is_name = agent.host.parse::<std::net::IpAddr>().is_err();
     let mut cluster = json!({
         "name": AGENT,

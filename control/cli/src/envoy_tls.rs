@@ -1,5 +1,6 @@
-//! TLS between Envoy and the agent, for the bootstrap file of `connect envoy`. This connection carries the token and the
-//! private key of the service, so the agent is verified as it is for the HTTP API: by its chain and its name.
+//! TLS between Envoy and the agent, for the bootstrap file of `connect envoy`. This connection
+//! carries the token and the private key of the service, so the agent is verified as it is for the
+//! HTTP API: by its chain and its name.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -31,39 +32,84 @@ pub(crate) struct AgentTls {
 
 impl AgentTls {
     /// Completes the flags from the environment. CAs for gRPC replace those for HTTP.
-    pub(crate) fn new(http: TlsOptions, grpc_file: Option<PathBuf>, grpc_path: Option<PathBuf>) -> AgentTls {
+    pub(crate) fn new(
+        http: TlsOptions,
+        grpc_file: Option<PathBuf>,
+        grpc_path: Option<PathBuf>,
+    ) -> AgentTls {
         let variable = |name: &str| std::env::var(variable_in_use(name)?).ok();
         let path = |flag: Option<PathBuf>, name| flag.or_else(|| variable(name).map(PathBuf::from));
-        let grpc = (path(grpc_file, "GRPC_CACERT"), path(grpc_path, "GRPC_CAPATH"));
+        let grpc = (
+            path(grpc_file, "GRPC_CACERT"),
+            path(grpc_path, "GRPC_CAPATH"),
+        );
         let is_required = grpc != (None, None);
-        let (ca_file, ca_path) =
-            if is_required { grpc } else { (path(http.ca_file, "CACERT"), path(http.ca_path, "CAPATH")) };
+        let (ca_file, ca_path) = if is_required {
+            grpc
+        } else {
+            (path(http.ca_file, "CACERT"), path(http.ca_path, "CAPATH"))
+        };
         let options = TlsOptions {
             ca_file,
             ca_path,
             client_cert: path(http.client_cert, "CLIENT_CERT"),
             client_key: path(http.client_key, "CLIENT_KEY"),
-            server_name: http.server_name.filter(|name| !name.is_empty()).or_else(|| variable("TLS_SERVER_NAME")),
-            verify: is_required || variable("HTTP_SSL_VERIFY").and_then(|text| parse_bool(&text)) != Some(false),
+            server_name: http
+                .server_name
+                .filter(|name| !name.is_empty())
+                .or_else(|| variable("TLS_SERVER_NAME")),
+            verify: is_required
+                || variable("HTTP_SSL_VERIFY").and_then(|text| parse_bool(&text)) != Some(false),
         };
-        AgentTls { options, is_required }
+        AgentTls {
+            options,
+            is_required,
+        }
     }
 
     /// The settings of gRPC's TLS credentials (gRFC A65).
     pub(crate) fn for_grpc(&self) -> Value {
-        let TlsOptions { ca_file, client_cert, client_key, .. } = &self.options;
-        let files =
-            [("ca_certificate_file", ca_file), ("certificate_file", client_cert), ("private_key_file", client_key)];
-        files.into_iter().filter_map(|(name, file)| Some((name, file.as_ref()?.to_string_lossy()))).collect()
+        let TlsOptions {
+            ca_file,
+            client_cert,
+            client_key,
+            ..
+        } = &self.options;
+        let files = [
+            ("ca_certificate_file", ca_file),
+            ("certificate_file", client_cert),
+            ("private_key_file", client_key),
+        ];
+        files
+            .into_iter()
+            .filter_map(|(name, file)| Some((name, file.as_ref()?.to_string_lossy())))
+            .collect()
     }
 
-    /// Finds the gRPC port. With any TLS setting, it has TLS unless the address says otherwise, or the agent is on this
-    /// host and reports that it has none.
-    pub(crate) async fn address(&self, api: &Api, given: Option<&str>) -> Result<GrpcAddress, Failure> {
-        let TlsOptions { ca_file, ca_path, client_cert, client_key, server_name, .. } = &self.options;
-        let is_wanted = [ca_file, ca_path, client_cert, client_key].iter().any(|file| file.is_some())
+    /// Finds the gRPC port. With any TLS setting, it has TLS unless the address says otherwise, or
+    /// the agent is on this host and reports that it has none.
+    pub(crate) async fn address(
+        &self,
+        api: &Api,
+        given: Option<&str>,
+    ) -> Result<GrpcAddress, Failure> {
+        let TlsOptions {
+            ca_file,
+            ca_path,
+            client_cert,
+            client_key,
+            server_name,
+            ..
+        } = &self.options;
+        let is_wanted = [ca_file, ca_path, client_cert, client_key]
+            .iter()
+            .any(|file| file.is_some())
             || server_name.is_some()
-            || api.client.servers().iter().any(callboard::http::Address::is_https);
+            || api
+                .client
+                .servers()
+                .iter()
+                .any(callboard::http::Address::is_https);
         let found = grpc_address::find(api, given).await?;
         if found.tls || !is_wanted {
             return Ok(found);
@@ -71,20 +117,30 @@ impl AgentTls {
         let given = grpc_address::configured(given);
         let has_scheme = given.as_ref().is_some_and(|text| text.contains("://"));
         if !has_scheme {
-            // A token need not be allowed to read the ports; the given one is then taken to have TLS.
+            // A token need not be allowed to read the ports; the given one is then taken to have
+            // TLS.
             let ports = grpc_address::ports(api).await.unwrap_or_default();
             if let Some(port) = ports.tls.filter(|_| given.is_none()) {
-                return Ok(GrpcAddress { port, tls: true, ..found });
+                return Ok(GrpcAddress {
+                    port,
+                    tls: true,
+                    ..found
+                });
             }
             if ports.plain != Some(found.port) {
                 return Ok(GrpcAddress { tls: true, ..found });
             }
         }
-        let is_local = found.host == "localhost" || found.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let text = format!("TLS is configured, but the gRPC port {} has no TLS", found.authority());
+        let is_local = found.host == "localhost"
+            || found.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let text = format!(
+            "TLS is configured, but the gRPC port {} has no TLS",
+            found.authority()
+        );
         if self.is_required || !(has_scheme || is_local) {
-            return Err(Failure::usage(text)
-                .hint("use the agent's ports.grpc_tls, or -grpc-addr http://… without a CA for gRPC"));
+            return Err(Failure::usage(text).hint(
+                "use the agent's ports.grpc_tls, or -grpc-addr http://… without a CA for gRPC",
+            ));
         }
         print_note(format!("{text}: Envoy does not verify the agent"));
         Ok(found)
@@ -113,33 +169,58 @@ impl AgentTls {
                 common["tls_certificates"] =
                     json!([{"certificate_chain": file(certificate)?, "private_key": file(key)?}]);
             }
-            _ => return Err(Failure::usage("-client-cert and -client-key must be set together")),
+            _ => {
+                return Err(Failure::usage(
+                    "-client-cert and -client-key must be set together",
+                ));
+            }
         }
-        Ok(json!({"name": "envoy.transport_sockets.tls", "typed_config": {
-            "@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
-            "common_tls_context": common,
-            "sni": sni,
-        }}))
+        Ok(
+            json!({"name": "envoy.transport_sockets.tls", "typed_config": {
+                "@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
+                "common_tls_context": common,
+                "sni": sni,
+            }}),
+        )
     }
 
-    /// The trusted CAs as a data source. Envoy reads only one file, so those of a directory are copied.
+    /// The trusted CAs as a data source. Envoy reads only one file, so those of a directory are
+    /// copied.
     fn trusted(&self) -> Result<Value, Failure> {
         let Some(directory) = &self.options.ca_path else {
-            let path = self.options.ca_file.clone().or_else(|| std::env::var_os("SSL_CERT_FILE").map(PathBuf::from));
-            let path = path.or_else(|| SYSTEM_CAS.iter().map(PathBuf::from).find(|path| path.is_file()));
-            return file(&path.ok_or_else(|| Failure::usage("no CA to verify the agent; set -grpc-ca-file"))?);
+            let path = self
+                .options
+                .ca_file
+                .clone()
+                .or_else(|| std::env::var_os("SSL_CERT_FILE").map(PathBuf::from));
+            let path = path.or_else(|| {
+                SYSTEM_CAS
+                    .iter()
+                    .map(PathBuf::from)
+                    .find(|path| path.is_file())
+            });
+            return file(
+                &path.ok_or_else(|| {
+                    Failure::usage("no CA to verify the agent; set -grpc-ca-file")
+                })?,
+            );
         };
-        let listed = std::fs::read_dir(directory).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+        let listed = std::fs::read_dir(directory)
+            .and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
         let mut paths: Vec<PathBuf> = listed.map_err(|error| unreadable(directory, &error))?;
         paths.retain(|path| path.is_file());
         paths.sort();
         let mut trusted = String::new();
         for path in self.options.ca_file.iter().chain(&paths) {
             let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
-            trusted.extend(certificates(&String::from_utf8_lossy(&bytes)).flat_map(|one| [one, "\n"]));
+            trusted
+                .extend(certificates(&String::from_utf8_lossy(&bytes)).flat_map(|one| [one, "\n"]));
         }
         if trusted.is_empty() {
-            return Err(Failure::usage(format!("{} holds no certificate in PEM", directory.display())));
+            return Err(Failure::usage(format!(
+                "{} holds no certificate in PEM",
+                directory.display()
+            )));
         }
         Ok(json!({"inline_string": trusted}))
     }
@@ -148,11 +229,14 @@ impl AgentTls {
 /// The certificates in a PEM text, without any private key beside them.
 fn certificates(text: &str) -> impl Iterator<Item = &str> {
     const END: &str = "-----END CERTIFICATE-----";
-    let blocks = text.split_inclusive(END).filter(|block| block.ends_with(END));
+    let blocks = text
+        .split_inclusive(END)
+        .filter(|block| block.ends_with(END));
     blocks.filter_map(|block| block.get(block.rfind("-----BEGIN CERTIFICATE-----")?..))
 }
 
-/// A file as a data source. It need not exist here: a printed bootstrap file may be used in another container.
+/// A file as a data source. It need not exist here: a printed bootstrap file may be used in another
+/// container.
 fn file(path: &Path) -> Result<Value, Failure> {
     let absolute = std::path::absolute(path).map_err(|error| unreadable(path, &error))?;
     Ok(json!({"filename": absolute.to_string_lossy()}))

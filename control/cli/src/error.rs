@@ -1,7 +1,7 @@
 //! Errors of commands and their exit codes.
 //!
-//! Called as `consul`, the binary exits with 1 for every error, like Consul's. Under its own name, the exit code tells
-//! the kind of error. Messages that scripts may match have Consul's wording.
+//! Called as `consul`, the binary exits with 1 for every error, like Consul's. Under its own name,
+//! the exit code tells the kind of error. Messages that scripts may match have Consul's wording.
 
 use callboard::http::ApiResponse as Answer;
 use callboard_node::host::child_process::ProgramError;
@@ -81,7 +81,12 @@ pub struct Failure {
 impl Failure {
     /// An error without a cause.
     pub(crate) fn new(kind: Kind, text: impl Into<String>) -> Self {
-        Self { kind, text: text.into(), causes: Vec::new(), hint: None }
+        Self {
+            kind,
+            text: text.into(),
+            causes: Vec::new(),
+            hint: None,
+        }
     }
 
     /// An error with the chain of causes.
@@ -108,7 +113,10 @@ impl Failure {
 
     /// The message and its causes in one line, without secrets.
     pub(crate) fn line(&self) -> String {
-        let parts: Vec<&str> = std::iter::once(&self.text).chain(&self.causes).map(String::as_str).collect();
+        let parts: Vec<&str> = std::iter::once(&self.text)
+            .chain(&self.causes)
+            .map(String::as_str)
+            .collect();
         mask(&parts.join(": ")).replace('\n', " ")
     }
 
@@ -117,23 +125,54 @@ impl Failure {
         let cut = &answer.body[..answer.body.len().min(4096)];
         let body = String::from_utf8_lossy(cut);
         let code = answer.status.as_u16();
-        let text = format!("{doing}: Unexpected response code: {code} ({})", body.trim());
+        let text = format!(
+            "{doing}: Unexpected response code: {code} ({})",
+            body.trim()
+        );
         // The response for a missing policy or role ends with "ACL not found", too.
         let fits = |part: &str| body.contains(part) && !body.starts_with("Requested ");
-        let hint = HINTS.iter().find(|(part, _)| fits(part)).map(|(_, hint)| (*hint).to_owned());
-        Self { hint, ..Self::new(kind_of(answer.status), text) }
+        let hint = HINTS
+            .iter()
+            .find(|(part, _)| fits(part))
+            .map(|(_, hint)| (*hint).to_owned());
+        Self {
+            hint,
+            ..Self::new(kind_of(answer.status), text)
+        }
     }
 }
 
 /// Parts of error responses, and what to try next.
 const HINTS: [(&str, &str); 7] = [
-    ("ACL support disabled", "set acl.enabled = true on the servers, and restart them"),
-    ("ACL not found", "the token is mistyped, expired or of another cluster; `callboard doctor` shows what sets it"),
-    ("lacks permission", "set a token with this permission by -token-file or CONSUL_HTTP_TOKEN"),
-    ("No cluster leader", "`callboard status` shows which servers are missing"),
-    ("No path to datacenter", "`callboard catalog datacenters` prints the linked datacenters"),
-    ("Unknown service ID", "`callboard services get SERVICE` shows ids and nodes; run the command on that node"),
-    ("Unknown check ID", "`callboard checks list` shows ids and nodes; run the command on that node"),
+    (
+        "ACL support disabled",
+        "set acl.enabled = true on the servers, and restart them",
+    ),
+    (
+        "ACL not found",
+        "the token is mistyped, expired or of another cluster; `callboard doctor` shows what sets \
+         it",
+    ),
+    (
+        "lacks permission",
+        "set a token with this permission by -token-file or CONSUL_HTTP_TOKEN",
+    ),
+    (
+        "No cluster leader",
+        "`callboard status` shows which servers are missing",
+    ),
+    (
+        "No path to datacenter",
+        "`callboard catalog datacenters` prints the linked datacenters",
+    ),
+    (
+        "Unknown service ID",
+        "`callboard services get SERVICE` shows ids and nodes; run the command on that node",
+    ),
+    (
+        "Unknown check ID",
+        "`callboard checks list` shows ids and nodes; run the command on that node",
+    ),
 ];
 
 /// The kind of an error response.
@@ -159,9 +198,10 @@ impl From<callboard::Error> for Failure {
         let mut failure = Self::caused_by(kind, String::new(), &error);
         failure.text = failure.causes.remove(0);
         match kind {
-            Kind::Unreachable => {
-                failure.hint("start an agent, or set its address with -http-addr or CONSUL_HTTP_ADDR; `callboard doctor` examines the connection")
-            }
+            Kind::Unreachable => failure.hint(
+                "start an agent, or set its address with -http-addr or CONSUL_HTTP_ADDR; \
+                 `callboard doctor` examines the connection",
+            ),
             _ => failure,
         }
     }
@@ -176,9 +216,8 @@ impl From<callboard_migrate::Error> for Failure {
             Error::Settings(_) => Self::usage(text),
             Error::Denied(_) => Self::new(Kind::Denied, text),
             Error::Conflict(_) => Self::new(Kind::Conflict, text),
-            Error::NoBridge => {
-                Self::new(Kind::NotFound, text).hint("start `callboard bridge consul`, or read its output")
-            }
+            Error::NoBridge => Self::new(Kind::NotFound, text)
+                .hint("start `callboard bridge consul`, or read its output"),
             Error::Ended(_) => Self::new(Kind::NotFound, text),
             Error::Silent => Self::new(Kind::TimedOut, text),
             Error::Failed(_) => Self::new(Kind::Failed, text),
@@ -214,9 +253,18 @@ mod tests {
             (Kind::Partial, 9),
         ];
         for (kind, code) in kinds {
-            assert_eq!((kind.code(ExitCodes::Own), kind.code(ExitCodes::Consul)), (code, 1), "{kind:?}");
+            assert_eq!(
+                (kind.code(ExitCodes::Own), kind.code(ExitCodes::Consul)),
+                (code, 1),
+                "{kind:?}"
+            );
         }
-        for (status, kind) in [(404, Kind::NotFound), (403, Kind::Denied), (409, Kind::Conflict), (500, Kind::Failed)] {
+        for (status, kind) in [
+            (404, Kind::NotFound),
+            (403, Kind::Denied),
+            (409, Kind::Conflict),
+            (500, Kind::Failed),
+        ] {
             assert_eq!(kind_of(StatusCode::from_u16(status).unwrap()), kind);
         }
     }

@@ -31,7 +31,14 @@ pub(crate) enum Shape {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ShapeFlag {
     /// Output format
-    #[arg(long = "format", alias = "output", short = 'o', value_name = "FORMAT", value_enum, default_value = "table")]
+    #[arg(
+        long = "format",
+        alias = "output",
+        short = 'o',
+        value_name = "FORMAT",
+        value_enum,
+        default_value = "table"
+    )]
     pub(crate) shape: Shape,
 }
 
@@ -78,7 +85,14 @@ pub(crate) enum ListShape {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ListFlag {
     /// Output format
-    #[arg(long = "format", alias = "output", short = 'o', value_name = "FORMAT", value_enum, default_value = "table")]
+    #[arg(
+        long = "format",
+        alias = "output",
+        short = 'o',
+        value_name = "FORMAT",
+        value_enum,
+        default_value = "table"
+    )]
     pub(crate) shape: ListShape,
 }
 
@@ -103,7 +117,9 @@ impl ListFlag {
         names: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<(), Failure> {
         match self.shape {
-            ListShape::Name => names.into_iter().try_for_each(|name| print_line(printable_cell(name.as_ref()))),
+            ListShape::Name => names
+                .into_iter()
+                .try_for_each(|name| print_line(printable_cell(name.as_ref()))),
             ListShape::Yaml => ShapeFlag { shape: Shape::Yaml }.print(list),
             _ => print_json(list),
         }
@@ -121,7 +137,12 @@ pub(crate) struct ShellFlag {
 impl ShellFlag {
     /// Whether a shell runs the command.
     pub(crate) fn by_shell(&self) -> Result<bool, Failure> {
-        let wrong = || Failure::usage(format!("-shell {:?} is invalid; accepted: true, false", self.shell));
+        let wrong = || {
+            Failure::usage(format!(
+                "-shell {:?} is invalid; accepted: true, false",
+                self.shell
+            ))
+        };
         parse_bool(&self.shell).ok_or_else(wrong)
     }
 }
@@ -129,12 +150,15 @@ impl ShellFlag {
 /// Parses a non-negative duration.
 pub(crate) fn time(flag: &str, text: &str) -> Result<Duration, Failure> {
     let parsed = GoDuration::parse(text).ok().filter(|time| time.0 >= 0);
-    parsed
-        .map(GoDuration::to_std)
-        .ok_or_else(|| Failure::usage(format!("{flag} {text:?} is not a duration; expected for example 10s")))
+    parsed.map(GoDuration::to_std).ok_or_else(|| {
+        Failure::usage(format!(
+            "{flag} {text:?} is not a duration; expected for example 10s"
+        ))
+    })
 }
 
 /// Starts listening for a signal.
 pub(crate) fn listen(kind: SignalKind) -> Result<Signal, Failure> {
-    signal(kind).map_err(|error| Failure::caused_by(Kind::Failed, "installing a signal handler", &error))
+    signal(kind)
+        .map_err(|error| Failure::caused_by(Kind::Failed, "installing a signal handler", &error))
 }

@@ -1,8 +1,10 @@
-//! Converts arguments in the style of Go programs, as Consul's users write them, to the style of `clap`. Pure.
+//! Converts arguments in the style of Go programs, as Consul's users write them, to the style of
+//! `clap`. Pure.
 //!
-//! Flags have one dash or two; `-flag=value` and `-flag value` are equal, and a value may begin with a dash; boolean
-//! flags can be written as `-flag=false`. Where a command accepts arbitrary text (a value, a command to run), nothing
-//! after the first such word is converted; elsewhere, flags may follow.
+//! Flags have one dash or two; `-flag=value` and `-flag value` are equal, and a value may begin
+//! with a dash; boolean flags can be written as `-flag=false`. Where a command accepts arbitrary
+//! text (a value, a command to run), nothing after the first such word is converted; elsewhere,
+//! flags may follow.
 
 use std::ffi::OsString;
 
@@ -48,7 +50,9 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
                 None | Some(Some(true)) => written.push(format!("--{name}").into()),
                 Some(Some(false)) => {}
                 // `clap` reports the unknown flag.
-                Some(None) => written.push(format!("--{text}", text = text.trim_start_matches('-')).into()),
+                Some(None) => {
+                    written.push(format!("--{text}", text = text.trim_start_matches('-')).into())
+                }
             },
             // A boolean flag: its value follows `=` or is omitted.
             Some(known) if known.is_require_equals_set() => {
@@ -70,7 +74,9 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
                 }
             },
             // A word that looks like a negative number is a value.
-            None if words && text[1..].bytes().all(|byte| byte.is_ascii_digit()) => written.push(argument),
+            None if words && text[1..].bytes().all(|byte| byte.is_ascii_digit()) => {
+                written.push(argument)
+            }
             // Short flags, help, and unknown flags.
             _ if text.len() == 2 => written.push(argument),
             _ => written.push(format!("--{}", text.trim_start_matches('-')).into()),
@@ -83,7 +89,10 @@ pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
 /// Finds a flag by its long name or an alias.
 fn flag<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     command.get_arguments().find(|argument| {
-        argument.get_long() == Some(name) || argument.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))
+        argument.get_long() == Some(name)
+            || argument
+                .get_all_aliases()
+                .is_some_and(|aliases| aliases.contains(&name))
     })
 }
 
@@ -93,7 +102,9 @@ fn is_switch(argument: &Arg) -> bool {
 
 /// Whether a command accepts arbitrary text.
 fn takes_any_text(command: &Command) -> bool {
-    command.get_positionals().any(Arg::is_allow_hyphen_values_set)
+    command
+        .get_positionals()
+        .any(Arg::is_allow_hyphen_values_set)
 }
 
 #[cfg(test)]
@@ -112,20 +123,33 @@ mod tests {
                         .arg(Arg::new("value").allow_hyphen_values(true)),
                 ),
             )
-            .subcommand(Command::new("run").arg(long("dev").num_args(0..=1).require_equals(true)).arg(long("port")))
-            .subcommand(Command::new("list").arg(long("dc").alias("datacenter")).arg(Arg::new("name")))
+            .subcommand(
+                Command::new("run")
+                    .arg(long("dev").num_args(0..=1).require_equals(true))
+                    .arg(long("port")),
+            )
+            .subcommand(
+                Command::new("list")
+                    .arg(long("dc").alias("datacenter"))
+                    .arg(Arg::new("name")),
+            )
     }
 
     #[test]
     fn go_style_arguments_are_converted() {
         let check = |line: &str, expect: &str| {
             let words = line.split(' ').map(OsString::from).collect();
-            let written: Vec<String> =
-                rewrite(&command(), words).into_iter().map(|word| word.into_string().unwrap()).collect();
+            let written: Vec<String> = rewrite(&command(), words)
+                .into_iter()
+                .map(|word| word.into_string().unwrap())
+                .collect();
             assert_eq!(written.join(" "), expect, "{line}");
         };
         check("kv put -cas key value", "kv put --cas -- key value");
-        check("kv put --cas=false -flags 7 key -cas", "kv put --flags=7 -- key -cas");
+        check(
+            "kv put --cas=false -flags 7 key -cas",
+            "kv put --flags=7 -- key -cas",
+        );
         check("kv put -cas=maybe key", "kv put --cas=maybe -- key");
         check("kv put -flags -7 key -", "kv put --flags=-7 -- key -");
         check("kv put -nope key", "kv put --nope -- key");

@@ -25,8 +25,8 @@ enum GrpcCommand {
 
 /// Print the bootstrap file of gRPC applications
 ///
-/// With it, an application calls a service of this registry by the address xds:///NAME. The variable GRPC_XDS_BOOTSTRAP
-/// names the file.
+/// With it, an application calls a service of this registry by the address xds:///NAME. The
+/// variable GRPC_XDS_BOOTSTRAP names the file.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -34,8 +34,8 @@ Examples:
   GRPC_XDS_BOOTSTRAP=grpc.json python3 app.py
   callboard grpc bootstrap -service web -zone eu-1a -client-token \"$TOKEN\" > grpc.json")]
 struct Bootstrap {
-    /// gRPC address of an agent or server, HOST:PORT; may be repeated to add fallbacks [env: CONSUL_GRPC_ADDR]
-    /// [default: the address that the agent reports]
+    /// gRPC address of an agent or server, HOST:PORT; may be repeated to add fallbacks [env:
+    /// CONSUL_GRPC_ADDR] [default: the address that the agent reports]
     #[arg(long, value_name = "ADDRESS")]
     grpc_addr: Vec<String>,
     /// File with the CA certificates to verify the agent, if its gRPC port has TLS
@@ -47,7 +47,8 @@ struct Bootstrap {
     /// Zone of the application; it prefers instances there
     #[arg(long)]
     zone: Option<String>,
-    /// Token for the application, with service:read on the services that it calls and node:read on their nodes
+    /// Token for the application, with service:read on the services that it calls and node:read on
+    /// their nodes
     #[arg(long, value_name = "TOKEN")]
     client_token: Option<Secret>,
     /// ID of the application in the agent's log [default: the service, or `app`]
@@ -66,9 +67,16 @@ pub(crate) async fn run(grpc: Grpc) -> CommandResult {
         servers.push(server(&grpc_address::find(&api, None).await?, &flags));
     }
     for address in &flags.grpc_addr {
-        servers.push(server(&grpc_address::find(&api, Some(address)).await?, &flags));
+        servers.push(server(
+            &grpc_address::find(&api, Some(address)).await?,
+            &flags,
+        ));
     }
-    let id = flags.node_id.as_deref().or(flags.service.as_deref()).unwrap_or("app");
+    let id = flags
+        .node_id
+        .as_deref()
+        .or(flags.service.as_deref())
+        .unwrap_or("app");
     // Node.js refuses a node without a locality.
     let mut node = json!({"id": id, "locality": {}});
     if let Some(zone) = &flags.zone {

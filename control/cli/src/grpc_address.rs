@@ -26,7 +26,11 @@ impl GrpcAddress {
         };
         let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        (!host.is_empty()).then_some(GrpcAddress { host: host.to_owned(), port: port.parse().ok()?, tls })
+        (!host.is_empty()).then_some(GrpcAddress {
+            host: host.to_owned(),
+            port: port.parse().ok()?,
+            tls,
+        })
     }
 
     /// `HOST:PORT`.
@@ -47,45 +51,93 @@ pub(crate) struct Ports {
 
 /// Asks the agent for its gRPC ports.
 pub(crate) async fn ports(api: &Api) -> Result<Ports, Failure> {
-    let own: Value = api.json("Error querying the agent", Target::new("/v1/agent/self")).await?;
-    let port = |name: &str| own["xDS"]["Ports"][name].as_u64().and_then(|port| u16::try_from(port).ok());
-    Ok(Ports { plain: port("Plaintext"), tls: port("TLS") })
+    let own: Value = api
+        .json("Error querying the agent", Target::new("/v1/agent/self"))
+        .await?;
+    let port = |name: &str| {
+        own["xDS"]["Ports"][name]
+            .as_u64()
+            .and_then(|port| u16::try_from(port).ok())
+    };
+    Ok(Ports {
+        plain: port("Plaintext"),
+        tls: port("TLS"),
+    })
 }
 
 /// The address from the flag or the environment.
 pub(crate) fn configured(given: Option<&str>) -> Option<String> {
-    let variable = || ["CALLBOARD_GRPC_ADDR", "CONSUL_GRPC_ADDR"].iter().find_map(|name| std::env::var(name).ok());
-    given.map(str::to_owned).or_else(variable).filter(|text| !text.is_empty())
+    let variable = || {
+        ["CALLBOARD_GRPC_ADDR", "CONSUL_GRPC_ADDR"]
+            .iter()
+            .find_map(|name| std::env::var(name).ok())
+    };
+    given
+        .map(str::to_owned)
+        .or_else(variable)
+        .filter(|text| !text.is_empty())
 }
 
-/// Finds the gRPC port: `given`, `CALLBOARD_GRPC_ADDR`, `CONSUL_GRPC_ADDR`, or the port that the agent reports.
+/// Finds the gRPC port: `given`, `CALLBOARD_GRPC_ADDR`, `CONSUL_GRPC_ADDR`, or the port that the
+/// agent reports.
 pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, Failure> {
     if let Some(text) = configured(given) {
-        let wrong = || Failure::usage(format!("the gRPC address {text:?} is invalid; accepted: HOST:PORT"));
+        let wrong = || {
+            Failure::usage(format!(
+                "the gRPC address {text:?} is invalid; accepted: HOST:PORT"
+            ))
+        };
         return GrpcAddress::parse(&text).ok_or_else(wrong);
     }
     let ports = match ports(api).await {
         Err(failure) if failure.kind == Kind::Denied => {
-            print_note("The token lacks agent:read; assuming the usual gRPC port. Set -grpc-addr for another one");
-            match api.client.servers().iter().any(callboard::http::Address::is_https) {
-                true => Ports { plain: None, tls: Some(8503) },
-                false => Ports { plain: Some(8502), tls: None },
+            print_note(
+                "The token lacks agent:read; assuming the usual gRPC port. Set -grpc-addr for \
+                 another one",
+            );
+            match api
+                .client
+                .servers()
+                .iter()
+                .any(callboard::http::Address::is_https)
+            {
+                true => Ports {
+                    plain: None,
+                    tls: Some(8503),
+                },
+                false => Ports {
+                    plain: Some(8502),
+                    tls: None,
+                },
             }
         }
         ports => ports?,
     };
-    let authority = api.client.servers().first().map(|server| server.authority().to_owned()).unwrap_or_default();
+    let authority = api
+        .client
+        .servers()
+        .first()
+        .map(|server| server.authority().to_owned())
+        .unwrap_or_default();
     let host = match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host.trim_matches(['[', ']']),
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
+            host.trim_matches(['[', ']'])
+        }
         // A Unix socket is on this host.
         _ => "127.0.0.1",
     };
-    let found = |port, tls| GrpcAddress { host: host.to_owned(), port, tls };
+    let found = |port, tls| GrpcAddress {
+        host: host.to_owned(),
+        port,
+        tls,
+    };
     let plain = ports.plain.map(|port| found(port, false));
-    plain.or_else(|| ports.tls.map(|port| found(port, true))).ok_or_else(|| {
-        Failure::new(Kind::Failed, "the agent does not serve xDS")
-            .hint("set ports.grpc in its configuration, or -grpc-addr here for another agent")
-    })
+    plain
+        .or_else(|| ports.tls.map(|port| found(port, true)))
+        .ok_or_else(|| {
+            Failure::new(Kind::Failed, "the agent does not serve xDS")
+                .hint("set ports.grpc in its configuration, or -grpc-addr here for another agent")
+        })
 }
 
 #[cfg(test)]
@@ -96,7 +148,11 @@ mod tests {
     fn addresses_are_read_as_people_write_them() {
         let check = |text: &str, expected: Option<(&str, bool)>| {
             let found = GrpcAddress::parse(text).map(|address| (address.authority(), address.tls));
-            assert_eq!(found, expected.map(|(authority, tls)| (authority.to_owned(), tls)), "{text}");
+            assert_eq!(
+                found,
+                expected.map(|(authority, tls)| (authority.to_owned(), tls)),
+                "{text}"
+            );
         };
         check("127.0.0.1:8502", Some(("127.0.0.1:8502", false)));
         check("https://agent:8503/", Some(("agent:8503", true)));

@@ -54,12 +54,24 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn of_key(api: Api, key: &str) -> History {
-        History { api, route: OF_KEYS, name: key.to_owned() }
+        History {
+            api,
+            route: OF_KEYS,
+            name: key.to_owned(),
+        }
     }
 
     pub(crate) fn of_entry(api: Api, kind: &str, name: &str) -> History {
-        let name = if kind.is_empty() { String::new() } else { format!("{kind}/{name}") };
-        History { api, route: "/v1/history/config/", name }
+        let name = if kind.is_empty() {
+            String::new()
+        } else {
+            format!("{kind}/{name}")
+        };
+        History {
+            api,
+            route: "/v1/history/config/",
+            name,
+        }
     }
 
     /// Lists versions, or prints one.
@@ -67,22 +79,44 @@ impl History {
         let versions = match listing.version {
             Some(version) if listing.shape.is_data() => vec![self.version(version).await?],
             Some(version) => {
-                let deletion =
-                    || Failure::new(Kind::NotFound, format!("version {version} is a deletion, without a value"));
+                let deletion = || {
+                    Failure::new(
+                        Kind::NotFound,
+                        format!("version {version} is a deletion, without a value"),
+                    )
+                };
                 let (value, _) = self.value(version).await?.ok_or_else(deletion)?;
                 return write_value(&[&value[..], b"\n"].concat()).map(|()| 0);
             }
-            None if listing.deleted => self.api.json(READING, self.target(None).flag("deleted", true)).await?,
+            None if listing.deleted => {
+                self.api
+                    .json(READING, self.target(None).flag("deleted", true))
+                    .await?
+            }
             None => {
                 self.print_purges().await?;
                 self.versions().await?
             }
         };
         if listing.shape.is_data() {
-            let name = |row: &VersionShown| if listing.deleted { row.key.to_string() } else { row.version.to_string() };
-            return listing.shape.print(&versions, versions.iter().map(name)).map(|()| 0);
+            let name = |row: &VersionShown| {
+                if listing.deleted {
+                    row.key.to_string()
+                } else {
+                    row.version.to_string()
+                }
+            };
+            return listing
+                .shape
+                .print(&versions, versions.iter().map(name))
+                .map(|()| 0);
         }
-        let mut lines = vec![cells(["Version", "Time", if listing.deleted { "Deleted" } else { "Change" }, "Token"])];
+        let mut lines = vec![cells([
+            "Version",
+            "Time",
+            if listing.deleted { "Deleted" } else { "Change" },
+            "Token",
+        ])];
         lines.extend(versions.iter().map(|row| line(row, listing.deleted)));
         write(table(&lines).as_bytes()).map(|()| 0)
     }
@@ -91,41 +125,69 @@ impl History {
     pub(crate) async fn diff(&self, span: &Span) -> CommandResult {
         let versions = self.versions().await?;
         let to = span.to.unwrap_or(versions[0].version);
-        let from = span.from.or(versions.iter().map(|row| row.version).find(|version| *version < to));
+        let from = span.from.or(versions
+            .iter()
+            .map(|row| row.version)
+            .find(|version| *version < to));
         let from = from.ok_or_else(|| {
-            Failure::new(Kind::NotFound, format!("the history has no version of {:?} before {to}", self.name))
+            Failure::new(
+                Kind::NotFound,
+                format!("the history has no version of {:?} before {to}", self.name),
+            )
         })?;
         let old = self.value(from).await?;
         let new = self.value(to).await?;
         let [from, to] = [from, to].map(|version| format!("{} (version {version})", self.name));
-        Ok(if unified_diff::print((&from, old.as_ref()), (&to, new.as_ref()))? { PROBLEMS_FOUND } else { 0 })
+        Ok(
+            if unified_diff::print((&from, old.as_ref()), (&to, new.as_ref()))? {
+                PROBLEMS_FOUND
+            } else {
+                0
+            },
+        )
     }
 
     /// Writes an old version again, or restores a deleted tree.
     pub(crate) async fn roll_back(&self, version: Option<u64>, is_tree: bool) -> CommandResult {
         let doing = format!("Error rolling back {}", self.name);
-        let response = self.api.put(&doing, self.target(version).flag("recurse", is_tree), "").await;
-        let RolledBack { keys, version, missing } = decode(&doing, &response.map_err(|error| self.with_hint(error))?)?;
+        let response = self
+            .api
+            .put(&doing, self.target(version).flag("recurse", is_tree), "")
+            .await;
+        let RolledBack {
+            keys,
+            version,
+            missing,
+        } = decode(&doing, &response.map_err(|error| self.with_hint(error))?)?;
         if version == 0 {
-            return print_line(format!("Undid the creation of {}; another rollback restores it", self.name))
-                .map(|()| 0);
+            return print_line(format!(
+                "Undid the creation of {}; another rollback restores it",
+                self.name
+            ))
+            .map(|()| 0);
         }
         if !is_tree {
-            return print_line(format!("Rolled {} back to version {version}", self.name)).map(|()| 0);
+            return print_line(format!("Rolled {} back to version {version}", self.name))
+                .map(|()| 0);
         }
-        keys.iter().try_for_each(|key| print_line(format!("Restored: {key}")))?;
+        keys.iter()
+            .try_for_each(|key| print_line(format!("Restored: {key}")))?;
         if missing > 0 {
-            let text = format!("the history lacks {missing} of the keys that version {version} deleted");
-            return Err(
-                Failure::new(Kind::Partial, text).hint("only a snapshot has them; history.max_size bounds the history")
-            );
+            let text =
+                format!("the history lacks {missing} of the keys that version {version} deleted");
+            return Err(Failure::new(Kind::Partial, text)
+                .hint("only a snapshot has them; history.max_size bounds the history"));
         }
         Ok(0)
     }
 
     /// Deletes some or all old versions.
     pub(crate) async fn purge(&self, is_tree: bool, purge: &Purging) -> CommandResult {
-        let of = if is_tree { format!("all keys that begin with {:?}", self.name) } else { self.name.clone() };
+        let of = if is_tree {
+            format!("all keys that begin with {:?}", self.name)
+        } else {
+            self.name.clone()
+        };
         let versions: Vec<String> = purge.version.iter().map(u64::to_string).collect();
         let what = if versions.is_empty() {
             "the old versions".to_owned()
@@ -135,7 +197,8 @@ impl History {
         // Also fails for a mistyped name, which must not pass for a purged secret.
         if !is_tree && self.versions().await?[0].current && versions.is_empty() {
             print_note(
-                "The current value stays. If it is the secret, roll it back first, and purge only its -version.",
+                "The current value stays. If it is the secret, roll it back first, and purge only \
+                 its -version.",
             );
         }
         if !versions.is_empty() && self.purges().await?.is_none() {
@@ -144,36 +207,56 @@ impl History {
                 "the server's release would purge all old versions; upgrade it first",
             ));
         }
-        purge.consent.require(&format!("Delete {what} of {of} permanently?"))?;
-        let target = versions.iter().fold(self.target(None), |target, version| target.maybe("version", Some(version)));
-        self.api.delete("Error purging the history", target.flag("recurse", is_tree)).await?;
+        purge
+            .consent
+            .require(&format!("Delete {what} of {of} permanently?"))?;
+        let target = versions.iter().fold(self.target(None), |target, version| {
+            target.maybe("version", Some(version))
+        });
+        self.api
+            .delete("Error purging the history", target.flag("recurse", is_tree))
+            .await?;
         print_line(format!("Purged {what} of {of}"))?;
-        print_note("Saved snapshots still have the values, and so do the servers' disks until two later checkpoints.");
+        print_note(
+            "Saved snapshots still have the values, and so do the servers' disks until two later \
+             checkpoints.",
+        );
         Ok(0)
     }
 
     /// `None` if the server is of release 0.3.1, which responds with the versions, without values.
     async fn purges(&self) -> Result<Option<Vec<VersionShown>>, Failure> {
-        let rows: Vec<VersionShown> = self.api.json(READING, self.target(None).flag("purges", true)).await?;
+        let rows: Vec<VersionShown> = self
+            .api
+            .json(READING, self.target(None).flag("purges", true))
+            .await?;
         Ok(rows.iter().all(|row| row.value.is_some()).then_some(rows))
     }
 
     async fn print_purges(&self) -> Result<(), Failure> {
         for purge in self.purges().await?.unwrap_or_default() {
-            let versions = purge.bytes().map_err(|error| Failure::caused_by(Kind::Failed, READING, &error))?;
+            let versions = purge
+                .bytes()
+                .map_err(|error| Failure::caused_by(Kind::Failed, READING, &error))?;
             let versions = String::from_utf8_lossy(versions.as_deref().unwrap_or_default());
             let by = if purge.accessor.is_empty() {
                 String::new()
             } else {
                 format!(" by {} {:?}", purge.accessor, purge.description)
             };
-            print_note(format!("Version {versions} purged at {}{by}", purge.time.unwrap_or_default()));
+            print_note(format!(
+                "Version {versions} purged at {}{by}",
+                purge.time.unwrap_or_default()
+            ));
         }
         Ok(())
     }
 
     fn target(&self, version: Option<u64>) -> Target {
-        Target::of(self.route, &self.name).maybe("version", version.map(|version| version.to_string()).as_deref())
+        Target::of(self.route, &self.name).maybe(
+            "version",
+            version.map(|version| version.to_string()).as_deref(),
+        )
     }
 
     /// At least one version, newest first.
@@ -192,9 +275,12 @@ impl History {
 
     /// The value of a version, with an entry in indented lines; `None` for a deletion.
     async fn value(&self, version: u64) -> Result<Option<Compared>, Failure> {
-        let invalid = |error: &dyn std::error::Error| Failure::caused_by(Kind::Failed, READING, error);
+        let invalid =
+            |error: &dyn std::error::Error| Failure::caused_by(Kind::Failed, READING, error);
         let row = self.version(version).await?;
-        let Some(bytes) = row.bytes().map_err(|error| invalid(&error))? else { return Ok(None) };
+        let Some(bytes) = row.bytes().map_err(|error| invalid(&error))? else {
+            return Ok(None);
+        };
         if self.route == OF_KEYS {
             return Ok(Some((bytes, Some(row.flags))));
         }
@@ -204,8 +290,10 @@ impl History {
 
     fn with_hint(&self, failure: Failure) -> Failure {
         match failure.kind {
-            Kind::NotFound if self.route == OF_KEYS => failure
-                .hint("`callboard kv history -deleted` lists deleted keys; `kv rollback -recurse` restores a tree"),
+            Kind::NotFound if self.route == OF_KEYS => failure.hint(
+                "`callboard kv history -deleted` lists deleted keys; `kv rollback -recurse` \
+                 restores a tree",
+            ),
             _ => failure,
         }
     }
@@ -215,10 +303,27 @@ fn line(row: &VersionShown, shows_key: bool) -> Vec<String> {
     let change = match row.action {
         _ if shows_key => row.key.to_string(),
         VersionAction::Delete => "deleted".to_owned(),
-        VersionAction::Set => format!("set, {} B{}", row.size, if row.current { " (current)" } else { "" }),
+        VersionAction::Set => format!(
+            "set, {} B{}",
+            row.size,
+            if row.current { " (current)" } else { "" }
+        ),
     };
-    let token = format!("{} {}", if row.accessor.is_empty() { "-" } else { &row.accessor }, row.description)
-        .trim_end()
-        .to_owned();
-    vec![row.version.to_string(), row.time.as_deref().unwrap_or("not recorded").to_owned(), change, token]
+    let token = format!(
+        "{} {}",
+        if row.accessor.is_empty() {
+            "-"
+        } else {
+            &row.accessor
+        },
+        row.description
+    )
+    .trim_end()
+    .to_owned();
+    vec![
+        row.version.to_string(),
+        row.time.as_deref().unwrap_or("not recorded").to_owned(),
+        change,
+        token,
+    ]
 }

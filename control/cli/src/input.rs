@@ -11,7 +11,8 @@ const INPUT_MAX: u64 = 64 << 20;
 /// The maximum number of rows in a document.
 const ROWS_MAX: usize = 1_000_000;
 
-/// Resolves an argument: `@FILE` reads the file, `-` reads standard input, and anything else is literal.
+/// Resolves an argument: `@FILE` reads the file, `-` reads standard input, and anything else is
+/// literal.
 pub(crate) fn data(word: &str) -> Result<Vec<u8>, Failure> {
     match word.strip_prefix('@') {
         Some(path) => read_file(path),
@@ -22,12 +23,26 @@ pub(crate) fn data(word: &str) -> Result<Vec<u8>, Failure> {
 
 /// Reads a text file, or standard input for `-`.
 pub(crate) fn file_text(path: &str) -> Result<String, Failure> {
-    text(path, if path == "-" { data(path)? } else { read_file(path)? })
+    text(
+        path,
+        if path == "-" {
+            data(path)?
+        } else {
+            read_file(path)?
+        },
+    )
 }
 
 /// The text that an argument stands for, as with [`data`].
 pub(crate) fn argument_text(word: &str) -> Result<String, Failure> {
-    text(if word.starts_with('@') || word == "-" { word } else { "the argument" }, data(word)?)
+    text(
+        if word.starts_with('@') || word == "-" {
+            word
+        } else {
+            "the argument"
+        },
+        data(word)?,
+    )
 }
 
 /// Parses JSON with a bounded number of values. `doing` begins the message of an error.
@@ -36,11 +51,12 @@ pub(crate) fn parse_json(doing: &str, text: &str) -> Result<Value, Failure> {
     serde_json::from_str(text).map_err(|error| Failure::caused_by(Kind::Usage, doing, &error))
 }
 
-/// Bounds the memory for a JSON document before it is parsed: the number of its rows, which lie within `depth` lists and
-/// objects, and the values of each row.
+/// Bounds the memory for a JSON document before it is parsed: the number of its rows, which lie
+/// within `depth` lists and objects, and the values of each row.
 pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
     let check = |row: &str| match row.len() > CONTAINERS_MAX {
-        true => check_json_size(row).map_err(|error| Failure::caused_by(Kind::Usage, "reading a row", &error)),
+        true => check_json_size(row)
+            .map_err(|error| Failure::caused_by(Kind::Usage, "reading a row", &error)),
         false => Ok(()),
     };
     let (mut level, mut rows, mut start, mut is_quoted) = (0_usize, 1, 0, false);
@@ -68,7 +84,8 @@ pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
 }
 
 fn text(what: &str, bytes: Vec<u8>) -> Result<String, Failure> {
-    decode(bytes).map_err(|error| Failure::caused_by(Kind::Usage, format!("reading {what}"), &error))
+    decode(bytes)
+        .map_err(|error| Failure::caused_by(Kind::Usage, format!("reading {what}"), &error))
 }
 
 fn read_file(path: &str) -> Result<Vec<u8>, Failure> {

@@ -99,7 +99,13 @@ pub(crate) async fn run(intention: Intention) -> CommandResult {
         IntentionCommand::Check(pair) => check(pair).await,
         IntentionCommand::Get(pair) => get(pair).await,
         IntentionCommand::Delete(pair) => {
-            pair.client.api()?.delete("Error deleting the intention", exact(&pair.source, &pair.destination)).await?;
+            pair.client
+                .api()?
+                .delete(
+                    "Error deleting the intention",
+                    exact(&pair.source, &pair.destination),
+                )
+                .await?;
             print_line("Intention deleted.")?;
             Ok(0)
         }
@@ -109,21 +115,31 @@ pub(crate) async fn run(intention: Intention) -> CommandResult {
 }
 
 fn exact(source: &str, destination: &str) -> Target {
-    Target::new("/v1/connect/intentions/exact").parameter("source", source).parameter("destination", destination)
+    Target::new("/v1/connect/intentions/exact")
+        .parameter("source", source)
+        .parameter("destination", destination)
 }
 
 /// An intention as one line.
 fn line(row: &Value) -> String {
     let action = match text(row, "Action") {
-        action if action.is_empty() => format!("{} permissions", rows(row["Permissions"].clone()).len()),
+        action if action.is_empty() => {
+            format!("{} permissions", rows(row["Permissions"].clone()).len())
+        }
         action => action,
     };
-    format!("{} => {} ({action})", text(row, "SourceName"), text(row, "DestinationName"))
+    format!(
+        "{} => {} ({action})",
+        text(row, "SourceName"),
+        text(row, "DestinationName")
+    )
 }
 
 async fn put(create: Create) -> CommandResult {
     if create.allow && create.deny {
-        return Err(Failure::usage("Only one of -allow, -deny, or -file may be specified."));
+        return Err(Failure::usage(
+            "Only one of -allow, -deny, or -file may be specified.",
+        ));
     }
     let mut wanted: Vec<Value> = Vec::new();
     if create.file {
@@ -132,18 +148,22 @@ async fn put(create: Create) -> CommandResult {
         }
     } else {
         let [source, destination] = create.words.as_slice() else {
-            return Err(Failure::usage("Must specify two arguments: source and destination"));
+            return Err(Failure::usage(
+                "Must specify two arguments: source and destination",
+            ));
         };
         let mut meta = json!({});
         for pair in &create.meta {
-            let (key, value) = pair
-                .split_once('=')
-                .ok_or_else(|| Failure::usage(format!("-meta {pair:?} is invalid; accepted: KEY=VALUE")))?;
+            let (key, value) = pair.split_once('=').ok_or_else(|| {
+                Failure::usage(format!("-meta {pair:?} is invalid; accepted: KEY=VALUE"))
+            })?;
             meta[key] = json!(value);
         }
         let action = if create.deny { "deny" } else { "allow" };
-        wanted.push(json!({"SourceName": source, "DestinationName": destination, "SourceType": "consul",
-            "Action": action, "Meta": meta}));
+        wanted.push(
+            json!({"SourceName": source, "DestinationName": destination, "SourceType": "consul",
+            "Action": action, "Meta": meta}),
+        );
     }
     let api = create.client.api()?;
     for row in &wanted {
@@ -156,7 +176,8 @@ async fn put(create: Create) -> CommandResult {
                 return Err(Failure::new(Kind::Conflict, there).hint("use -replace to replace it"));
             }
         }
-        api.put_json(&doing, exact(&source, &destination), row).await?;
+        api.put_json(&doing, exact(&source, &destination), row)
+            .await?;
         print_line(format!("Created: {}", line(row)))?;
     }
     Ok(0)
@@ -166,14 +187,24 @@ async fn check(pair: Pair) -> CommandResult {
     let target = Target::new("/v1/connect/intentions/check")
         .parameter("source", &pair.source)
         .parameter("destination", &pair.destination);
-    let IntentionCheck { allowed } = pair.client.api()?.json("Error checking the connection", target).await?;
+    let IntentionCheck { allowed } = pair
+        .client
+        .api()?
+        .json("Error checking the connection", target)
+        .await?;
     print_line(if allowed { "Allowed" } else { "Denied" })?;
     Ok(if allowed { 0 } else { DENIED })
 }
 
 async fn get(pair: Pair) -> CommandResult {
-    let found: Value =
-        pair.client.api()?.json("Error reading the intention", exact(&pair.source, &pair.destination)).await?;
+    let found: Value = pair
+        .client
+        .api()?
+        .json(
+            "Error reading the intention",
+            exact(&pair.source, &pair.destination),
+        )
+        .await?;
     let mut lines = Vec::new();
     for (title, member) in [
         ("Source:", "SourceName"),
@@ -201,9 +232,23 @@ async fn get(pair: Pair) -> CommandResult {
 }
 
 async fn show(list: List) -> CommandResult {
-    let found = rows(list.client.api()?.json("Error listing intentions", Target::new("/v1/connect/intentions")).await?);
+    let found = rows(
+        list.client
+            .api()?
+            .json(
+                "Error listing intentions",
+                Target::new("/v1/connect/intentions"),
+            )
+            .await?,
+    );
     if list.shape.is_data() {
-        let name = |row: &Value| format!("{} {}", text(row, "SourceName"), text(row, "DestinationName"));
+        let name = |row: &Value| {
+            format!(
+                "{} {}",
+                text(row, "SourceName"),
+                text(row, "DestinationName")
+            )
+        };
         list.shape.print(&found, found.iter().map(name))?;
         return Ok(0);
     }
@@ -211,21 +256,48 @@ async fn show(list: List) -> CommandResult {
         print_line("There are no intentions.")?;
         return Ok(0);
     }
-    let members = ["ID", "SourceName", "Action", "DestinationName", "Precedence"];
-    let mut lines = vec![cells(["ID", "Source", "Action", "Destination", "Precedence"])];
-    lines.extend(found.iter().map(|row| cells(members.map(|member| text(row, member)))));
+    let members = [
+        "ID",
+        "SourceName",
+        "Action",
+        "DestinationName",
+        "Precedence",
+    ];
+    let mut lines = vec![cells([
+        "ID",
+        "Source",
+        "Action",
+        "Destination",
+        "Precedence",
+    ])];
+    lines.extend(
+        found
+            .iter()
+            .map(|row| cells(members.map(|member| text(row, member)))),
+    );
     write(table(&lines).as_bytes())?;
     Ok(0)
 }
 
 async fn matching(about: Match) -> CommandResult {
-    let by = if about.source { "source" } else { "destination" };
-    let target = Target::new("/v1/connect/intentions/match").parameter("by", by).parameter("name", &about.service);
+    let by = if about.source {
+        "source"
+    } else {
+        "destination"
+    };
+    let target = Target::new("/v1/connect/intentions/match")
+        .parameter("by", by)
+        .parameter("name", &about.service);
     let api = about.client.api()?;
     let answer = api.ask(http::Method::GET, target, "", PATIENCE).await?;
     let doing = "Error matching the connection";
     let found: Value = crate::client::decode(doing, &crate::client::success(doing, answer)?)?;
-    for row in found.as_object().into_iter().flat_map(|lists| lists.values()).flat_map(|list| rows(list.clone())) {
+    for row in found
+        .as_object()
+        .into_iter()
+        .flat_map(|lists| lists.values())
+        .flat_map(|list| rows(list.clone()))
+    {
         print_line(line(&row))?;
     }
     Ok(0)

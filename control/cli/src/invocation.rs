@@ -1,7 +1,7 @@
 //! Parses a command line, and turns the result of its command into an exit code.
 //!
-//! Called as `consul`, or with `consul` as the first word, the binary uses Consul's exit codes; the commands are the
-//! same.
+//! Called as `consul`, or with `consul` as the first word, the binary uses Consul's exit codes; the
+//! commands are the same.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -27,7 +27,8 @@ pub struct Invocation {
 }
 
 impl Invocation {
-    /// Parses the arguments of the process. `definition_for` returns the command line that the first word needs.
+    /// Parses the arguments of the process. `definition_for` returns the command line that the
+    /// first word needs.
     ///
     /// # Errors
     /// The exit code, after the help or a usage error has been printed.
@@ -41,7 +42,11 @@ impl Invocation {
         built.build();
         let arguments = [vec![program], go_flags::rewrite(&built, arguments)].concat();
         match definition.clone().try_get_matches_from(&arguments) {
-            Ok(matches) => Ok(Invocation { matches, exit_codes, definition }),
+            Ok(matches) => Ok(Invocation {
+                matches,
+                exit_codes,
+                definition,
+            }),
             Err(error) => Err(report(&error, &arguments, &definition, exit_codes)),
         }
     }
@@ -49,7 +54,11 @@ impl Invocation {
     /// Runs the command, which must be defined in this crate.
     #[must_use]
     pub fn run(self) -> ExitCode {
-        self.exit_codes.report(command::run(&self.matches, self.definition, self.exit_codes))
+        self.exit_codes.report(command::run(
+            &self.matches,
+            self.definition,
+            self.exit_codes,
+        ))
     }
 }
 
@@ -66,7 +75,11 @@ impl ExitCodes {
 
 /// Separates the name of the binary from its arguments, and chooses the exit codes by it.
 fn split(mut arguments: Vec<OsString>) -> (ExitCodes, OsString, Vec<OsString>) {
-    let program = if arguments.is_empty() { OsString::from("callboard") } else { arguments.remove(0) };
+    let program = if arguments.is_empty() {
+        OsString::from("callboard")
+    } else {
+        arguments.remove(0)
+    };
     let mut exit_codes = match Path::new(&program).file_stem() {
         Some(name) if name == "consul" => ExitCodes::Consul,
         _ => ExitCodes::Own,
@@ -75,25 +88,46 @@ fn split(mut arguments: Vec<OsString>) -> (ExitCodes, OsString, Vec<OsString>) {
         exit_codes = ExitCodes::Consul;
         arguments.remove(0);
     }
-    if arguments.first().is_some_and(|word| word == "-v" || word == "-version" || word == "--version") {
+    if arguments
+        .first()
+        .is_some_and(|word| word == "-v" || word == "-version" || word == "--version")
+    {
         arguments[0] = "version".into();
     }
     (exit_codes, program, arguments)
 }
 
 /// Prints the help to standard output, or a usage error to standard error.
-fn report(error: &clap::Error, arguments: &[OsString], definition: &clap::Command, exit_codes: ExitCodes) -> ExitCode {
+fn report(
+    error: &clap::Error,
+    arguments: &[OsString],
+    definition: &clap::Command,
+    exit_codes: ExitCodes,
+) -> ExitCode {
     if !error.use_stderr() {
-        return if error.print().is_err() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
+        return if error.print().is_err() {
+            ExitCode::FAILURE
+        } else {
+            ExitCode::SUCCESS
+        };
     }
-    let is_unknown = matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument);
+    let is_unknown = matches!(
+        error.kind(),
+        ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument
+    );
     if let Some(failure) = is_unknown.then(|| absent::failure(arguments)).flatten() {
         return exit_codes.report(Err(failure));
     }
     output::print_note(
-        error.to_string().replace("\n\n  tip: ", "\nhint: ").replace("\n  tip: ", "\nhint: ").trim_end(),
+        error
+            .to_string()
+            .replace("\n\n  tip: ", "\nhint: ")
+            .replace("\n  tip: ", "\nhint: ")
+            .trim_end(),
     );
-    let names_command = arguments.get(1).is_some_and(|word| definition.find_subcommand(word).is_some());
+    let names_command = arguments
+        .get(1)
+        .is_some_and(|word| definition.find_subcommand(word).is_some());
     ExitCode::from(if exit_codes == ExitCodes::Consul && !names_command {
         NO_COMMAND
     } else {

@@ -17,9 +17,13 @@ pub(crate) fn run() -> CommandResult {
 pub(crate) fn gossip_key() -> Result<String, Failure> {
     let mut key = [0u8; 32];
     let read = getrandom(&mut key[..], GetRandomFlags::empty());
-    let read = read.map_err(|error| Failure::caused_by(Kind::Failed, "reading random bytes", &error))?;
+    let read =
+        read.map_err(|error| Failure::caused_by(Kind::Failed, "reading random bytes", &error))?;
     if read != key.len() {
-        return Err(Failure::new(Kind::Failed, "reading random bytes: too few available"));
+        return Err(Failure::new(
+            Kind::Failed,
+            "reading random bytes: too few available",
+        ));
     }
     Ok(STANDARD.encode(key))
 }

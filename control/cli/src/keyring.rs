@@ -40,24 +40,49 @@ pub(crate) struct Keyring {
 pub(crate) async fn run(keyring: Keyring) -> CommandResult {
     let lists = keyring.list || keyring.list_primary;
     let writes = [
-        (&keyring.install, Method::POST, "Installing new gossip encryption key..."),
-        (&keyring.used, Method::PUT, "Changing primary gossip encryption key..."),
-        (&keyring.remove, Method::DELETE, "Removing gossip encryption key..."),
+        (
+            &keyring.install,
+            Method::POST,
+            "Installing new gossip encryption key...",
+        ),
+        (
+            &keyring.used,
+            Method::PUT,
+            "Changing primary gossip encryption key...",
+        ),
+        (
+            &keyring.remove,
+            Method::DELETE,
+            "Removing gossip encryption key...",
+        ),
     ];
     let wanted = writes.iter().filter(|(key, ..)| key.is_some()).count() + usize::from(lists);
     if wanted != 1 {
-        return Err(Failure::usage("set exactly one of -list, -list-primary, -install, -use, -remove"));
+        return Err(Failure::usage(
+            "set exactly one of -list, -list-primary, -install, -use, -remove",
+        ));
     }
     let api = keyring.client.api()?;
     let relay = keyring.relay_factor.map(|factor| factor.to_string());
     let target = Target::new("/v1/operator/keyring").maybe("relay-factor", relay.as_deref());
     if lists {
-        return list(&api, target.flag("local-only", keyring.local_only), keyring.list_primary).await;
+        return list(
+            &api,
+            target.flag("local-only", keyring.local_only),
+            keyring.list_primary,
+        )
+        .await;
     }
     for (key, method, text) in writes {
         if let Some(key) = key {
             print_line(format!("==> {text}"))?;
-            api.send("error", method, target.clone(), json!({"Key": key.0}).to_string()).await?;
+            api.send(
+                "error",
+                method,
+                target.clone(),
+                json!({"Key": key.0}).to_string(),
+            )
+            .await?;
         }
     }
     Ok(0)
@@ -73,11 +98,22 @@ async fn list(api: &Api, target: Target, primary: bool) -> CommandResult {
         };
         print_line(format!("\n{name}:"))?;
         for (node, message) in pool["Messages"].as_object().into_iter().flatten() {
-            print_line(format!("  ===> {node}: {}", message.as_str().unwrap_or_default()))?;
+            print_line(format!(
+                "  ===> {node}: {}",
+                message.as_str().unwrap_or_default()
+            ))?;
         }
-        let keys = if primary { &pool["PrimaryKeys"] } else { &pool["Keys"] };
+        let keys = if primary {
+            &pool["PrimaryKeys"]
+        } else {
+            &pool["Keys"]
+        };
         for (key, nodes) in keys.as_object().into_iter().flatten() {
-            print_line(format!("  {key} [{}/{}]", nodes_of(nodes), text(pool, "NumNodes")))?;
+            print_line(format!(
+                "  {key} [{}/{}]",
+                nodes_of(nodes),
+                text(pool, "NumNodes")
+            ))?;
         }
     }
     Ok(0)

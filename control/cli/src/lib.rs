@@ -1,5 +1,6 @@
-//! The commands that are clients of a node, one file or directory each. `command` lists them, and [`Invocation`] parses a
-//! command line and runs one. The binary adds `agent` and `validate`, which read the configuration of a node.
+//! The commands that are clients of a node, one file or directory each. `command` lists them, and
+//! [`Invocation`] parses a command line and runs one. The binary adds `agent` and `validate`, which
+//! read the configuration of a node.
 
 mod absent;
 mod acl;

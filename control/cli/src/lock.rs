@@ -1,7 +1,8 @@
 //! `lock`: runs a command while holding a lock, or one of the slots of a semaphore.
 //!
-//! The keys are compatible with Consul's clients: `PREFIX/.lock` for a lock; for a semaphore, also one key per
-//! contender. When the lock is lost, the command and its child processes are stopped, after five seconds with SIGKILL.
+//! The keys are compatible with Consul's clients: `PREFIX/.lock` for a lock; for a semaphore, also
+//! one key per contender. When the lock is lost, the command and its child processes are stopped,
+//! after five seconds with SIGKILL.
 
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -38,13 +39,15 @@ pub(crate) struct Lock {
     /// Time without contact to the registry after which the lock is lost
     #[arg(long, value_name = "TIME", default_value = TTL_DEFAULT)]
     ttl: String,
-    /// Time until a lock that was lost, not released, can be taken again; at most 60s, not with -n [default: 15s]
+    /// Time until a lock that was lost, not released, can be taken again; at most 60s, not with -n
+    /// [default: 15s]
     #[arg(long, value_name = "TIME")]
     lock_delay: Option<String>,
     /// Exit with 2 if the command fails
     #[arg(long)]
     child_exit_code: bool,
-    /// Failed reads in a row, at most a second apart, before the lock counts as lost; the session's TTL applies too
+    /// Failed reads in a row, at most a second apart, before the lock counts as lost; the
+    /// session's TTL applies too
     #[arg(long, value_name = "TIMES", default_value_t = 3)]
     monitor_retry: u32,
     #[command(flatten)]
@@ -93,11 +96,16 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     if lock.n == 0 {
         return Err(Failure::usage("Lock holder limit must be positive"));
     }
-    let mut settings = SessionSettings { ttl, ..SessionSettings::default() };
+    let mut settings = SessionSettings {
+        ttl,
+        ..SessionSettings::default()
+    };
     if let Some(delay) = &lock.lock_delay {
         settings.lock_delay = time("-lock-delay", delay)?;
         if lock.n > 1 {
-            return Err(Failure::usage("-lock-delay cannot be used with -n: a slot of a semaphore has no lock delay"));
+            return Err(Failure::usage(
+                "-lock-delay cannot be used with -n: a slot of a semaphore has no lock delay",
+            ));
         }
         if settings.lock_delay > LOCK_DELAY_MAX {
             return Err(Failure::usage("-lock-delay must be at most 60s"));
@@ -114,9 +122,14 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
         }
     };
     talk(&format!("Setting up lock at path: {}", lock.prefix));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    settings.name =
-        lock.name.clone().unwrap_or_else(|| format!("Lock for {:?} at {:?}", lock.program.join(" "), lock.prefix));
+    let (mut terminate, mut interrupt) = (
+        listen(SignalKind::terminate())?,
+        listen(SignalKind::interrupt())?,
+    );
+    settings.name = lock
+        .name
+        .clone()
+        .unwrap_or_else(|| format!("Lock for {:?} at {:?}", lock.program.join(" "), lock.prefix));
     let taking = take(&client, &lock, settings);
     let result = tokio::select! {
         held = taking => held,
@@ -154,7 +167,11 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     client.shutdown().await;
     match released {
         // Report the first error.
-        Err(error) if ended.is_ok() => Err(Failure::caused_by(Kind::Failed, "Lock release failed", &error)),
+        Err(error) if ended.is_ok() => Err(Failure::caused_by(
+            Kind::Failed,
+            "Lock release failed",
+            &error,
+        )),
         _ => ended,
     }
 }
@@ -163,11 +180,20 @@ async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result
     let prefix = lock.prefix.trim_matches('/');
     if lock.n == 1 {
         let locked = client.lock(format!("{prefix}/.lock")).session(settings);
-        let locked = locked.monitor_failures_max(lock.monitor_retry).acquire().await?;
+        let locked = locked
+            .monitor_failures_max(lock.monitor_retry)
+            .acquire()
+            .await?;
         return Ok(Held::Alone(Box::new(locked)));
     }
-    let permit = client.semaphore(prefix, lock.n).ttl(settings.ttl).name(settings.name);
-    let permit = permit.monitor_failures_max(lock.monitor_retry).acquire().await?;
+    let permit = client
+        .semaphore(prefix, lock.n)
+        .ttl(settings.ttl)
+        .name(settings.name);
+    let permit = permit
+        .monitor_failures_max(lock.monitor_retry)
+        .acquire()
+        .await?;
     Ok(Held::Among(Box::new(permit)))
 }
 
@@ -183,5 +209,9 @@ fn exit_result(status: ExitStatus, tells: bool) -> CommandResult {
     if !status.success() {
         print_note(format!("Error running handler: {status}"));
     }
-    Ok(if tells && !status.success() { CHILD_FAILED } else { 0 })
+    Ok(if tells && !status.success() {
+        CHILD_FAILED
+    } else {
+        0
+    })
 }

@@ -43,18 +43,25 @@ pub(crate) struct Logout {
 pub(crate) async fn login(login: Login) -> CommandResult {
     let bearer = file_text(&login.bearer_token_file)?.trim().to_owned();
     if bearer.is_empty() {
-        return Err(Failure::usage(format!("No bearer token found in {}", login.bearer_token_file)));
+        return Err(Failure::usage(format!(
+            "No bearer token found in {}",
+            login.bearer_token_file
+        )));
     }
     let mut meta = json!({});
     for pair in &login.meta {
-        let pair = pair
-            .split_once('=')
-            .ok_or_else(|| Failure::usage(format!("-meta {pair:?} is invalid; accepted: KEY=VALUE")))?;
+        let pair = pair.split_once('=').ok_or_else(|| {
+            Failure::usage(format!("-meta {pair:?} is invalid; accepted: KEY=VALUE"))
+        })?;
         meta[pair.0] = json!(pair.1);
     }
     let body = json!({"AuthMethod": login.method, "BearerToken": bearer, "Meta": meta}).to_string();
     let doing = "Error logging in";
-    let answer = login.client.api()?.send(doing, Method::POST, Target::new("/v1/acl/login"), body).await?;
+    let answer = login
+        .client
+        .api()?
+        .send(doing, Method::POST, Target::new("/v1/acl/login"), body)
+        .await?;
     let token: Token = decode(doing, &answer)?;
     let path = &login.token_sink_file;
     let written = private_files::create(path).and_then(|mut file| {
@@ -62,13 +69,26 @@ pub(crate) async fn login(login: Login) -> CommandResult {
         file.sync_all()
     });
     written.map_err(|error| {
-        Failure::caused_by(Kind::Partial, format!("logged in, but could not write {}", path.display()), &error)
+        Failure::caused_by(
+            Kind::Partial,
+            format!("logged in, but could not write {}", path.display()),
+            &error,
+        )
     })?;
     Ok(0)
 }
 
 /// Runs `logout`.
 pub(crate) async fn logout(logout: Logout) -> CommandResult {
-    logout.client.api()?.send("Error destroying token", Method::POST, Target::new("/v1/acl/logout"), "").await?;
+    logout
+        .client
+        .api()?
+        .send(
+            "Error destroying token",
+            Method::POST,
+            Target::new("/v1/acl/logout"),
+            "",
+        )
+        .await?;
     Ok(0)
 }

@@ -35,15 +35,23 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
     api.require_own_datacenter("maint").await?;
     let service = maint.service.as_deref().filter(|id| !id.is_empty());
     match (maint.enable, maint.disable) {
-        (true, true) => return Err(Failure::usage("Only one of -enable or -disable may be provided")),
+        (true, true) => {
+            return Err(Failure::usage(
+                "Only one of -enable or -disable may be provided",
+            ));
+        }
         (false, false) if maint.reason.is_some() || service.is_some() => {
-            return Err(Failure::usage("-reason and -service require -enable or -disable"));
+            return Err(Failure::usage(
+                "-reason and -service require -enable or -disable",
+            ));
         }
         (false, true) if maint.reason.is_some() => {
             return Err(Failure::usage("Reason may only be provided with -enable"));
         }
         (false, false) => {
-            let checks = api.json("Error getting checks", Target::new("/v1/agent/checks")).await?;
+            let checks = api
+                .json("Error getting checks", Target::new("/v1/agent/checks"))
+                .await?;
             return list(&checks);
         }
         _ => {}
@@ -52,9 +60,12 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
         Some(id) => Target::of("/v1/agent/service/maintenance/", id),
         None => Target::new("/v1/agent/maintenance"),
     };
-    let target = target.parameter("enable", maint.enable).maybe("reason", maint.reason.as_deref());
+    let target = target
+        .parameter("enable", maint.enable)
+        .maybe("reason", maint.reason.as_deref());
     let state = if maint.enable { "enabled" } else { "disabled" };
-    api.put(&format!("Error setting maintenance to {state}"), target, "").await?;
+    api.put(&format!("Error setting maintenance to {state}"), target, "")
+        .await?;
     match service {
         Some(id) => print_line(format!("Service maintenance is now {state} for {id:?}"))?,
         None => print_line(format!("Node maintenance is now {state}"))?,
@@ -65,9 +76,15 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
 fn list(checks: &BTreeMap<String, HealthCheck>) -> CommandResult {
     for (id, check) in checks {
         if id == NODE_MAINTENANCE {
-            print_line(format!("Node:\n  Name:   {}\n  Reason: {}\n", check.node, check.notes))?;
+            print_line(format!(
+                "Node:\n  Name:   {}\n  Reason: {}\n",
+                check.node, check.notes
+            ))?;
         } else if let Some(instance) = id.strip_prefix(SERVICE_MAINTENANCE) {
-            print_line(format!("Service:\n  ID:     {instance}\n  Reason: {}\n", check.notes))?;
+            print_line(format!(
+                "Service:\n  ID:     {instance}\n  Reason: {}\n",
+                check.notes
+            ))?;
         }
     }
     Ok(0)

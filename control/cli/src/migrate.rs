@@ -1,7 +1,8 @@
 //! `import` and `export`: copy a registry, from Consul or between Callboard clusters.
 //!
-//! An import shows the differences before it writes anything. It copies every row that it can, compares again,
-//! and lists those that did not arrive as they are. Running it again changes nothing.
+//! An import shows the differences before it writes anything. It copies every row that it can,
+//! compares again, and lists those that did not arrive as they are. Running it again changes
+//! nothing.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -53,19 +54,35 @@ pub(crate) async fn import(import: Import) -> CommandResult {
     let target = import.client.api()?.current().remote();
     let source = match (import.source.as_str(), &import.from.from) {
         ("consul", _) => Source::Cluster(import.from.api("import consul")?.remote()),
-        (_, Some(_)) => return Err(Failure::usage("-from can only be used with `import consul`")),
+        (_, Some(_)) => {
+            return Err(Failure::usage(
+                "-from can only be used with `import consul`",
+            ));
+        }
         (path, None) => {
-            let wrong = |error| Failure::usage(format!("{path} is not a document written by `export`: {error}"));
+            let wrong = |error| {
+                Failure::usage(format!(
+                    "{path} is not a document written by `export`: {error}"
+                ))
+            };
             let text = file_text(path)?;
             check_rows(&text, 2)?;
             Source::Document(RegistryContents::parse(&text).map_err(wrong)?)
         }
     };
     if !import.dry_run && target.forwards_to_consul().await? {
-        return Err(Failure::new(Kind::Conflict, "a move is under way, so the import would write to Consul")
-            .hint("import after `callboard bridge cutover`"));
+        return Err(Failure::new(
+            Kind::Conflict,
+            "a move is under way, so the import would write to Consul",
+        )
+        .hint("import after `callboard bridge cutover`"));
     }
-    let mut plan = Box::pin(callboard_migrate::Import::plan(source, &target, &import.prefix)).await?;
+    let mut plan = Box::pin(callboard_migrate::Import::plan(
+        source,
+        &target,
+        &import.prefix,
+    ))
+    .await?;
     show(&plan.differences, import.all)?;
     for omission in plan.source.omissions() {
         print_note(format!("not imported: {omission}"));
@@ -76,7 +93,8 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         let mut progress = Progress::new("writing", Some(plan.due() as u64), Unit::Items);
         let written = Box::pin(plan.write(|count| progress.add(count as u64))).await;
         progress.end();
-        let written = written.map_err(|error| Failure::from(error).hint("run the same command again to continue"))?;
+        let written = written
+            .map_err(|error| Failure::from(error).hint("run the same command again to continue"))?;
         print_note(format!("{written} rows were written"));
     }
     for (what, rows) in [("refused", &plan.refused), ("changed", &plan.changed)] {
@@ -87,7 +105,9 @@ pub(crate) async fn import(import: Import) -> CommandResult {
     match [plan.lost(), plan.refused.len(), plan.changed.len()] {
         [0, 0, 0] => Ok(0),
         [lost, refused, changed] => {
-            let text = format!("the copy is incomplete: {lost} not imported, {refused} refused, {changed} changed");
+            let text = format!(
+                "the copy is incomplete: {lost} not imported, {refused} refused, {changed} changed"
+            );
             Err(Failure::new(Kind::Partial, text))
         }
     }
@@ -106,12 +126,19 @@ fn show(changes: &[(Change, RowId)], all: bool) -> Result<(), Failure> {
         print_line(format!("{sign} {row}"))?;
     }
     for noun in RowKind::ALL {
-        let count =
-            |wanted: Change| changes.iter().filter(|(change, row)| row.noun == noun && *change == wanted).count();
+        let count = |wanted: Change| {
+            changes
+                .iter()
+                .filter(|(change, row)| row.noun == noun && *change == wanted)
+                .count()
+        };
         let counts = [Change::Added, Change::Changed, Change::Same, Change::Extra].map(count);
         if counts.iter().sum::<usize>() > 0 {
             let [added, changed, same, extra] = counts;
-            print_line(format!("{}: {added} added, {changed} changed, {same} same, {extra} extra", noun.as_str()))?;
+            print_line(format!(
+                "{}: {added} added, {changed} changed, {same} same, {extra} extra",
+                noun.as_str()
+            ))?;
         }
     }
     Ok(())
@@ -122,7 +149,8 @@ pub(crate) async fn export(export: Export) -> CommandResult {
     let api = export.client.api()?;
     let portable = callboard_migrate::export(&api.remote(), &export.prefix).await?;
     let document = portable.document();
-    let document = document.map_err(|error| Failure::caused_by(Kind::Failed, "writing the document", &error))?;
+    let document = document
+        .map_err(|error| Failure::caused_by(Kind::Failed, "writing the document", &error))?;
     for left in portable.omissions() {
         print_note(format!("not exported: {left}"));
     }
@@ -135,12 +163,25 @@ pub(crate) async fn export(export: Export) -> CommandResult {
         file.write_all(document.as_bytes())?;
         file.write_all(b"\n")?;
         // A pipe or a device cannot be synchronized.
-        if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
+        if file.metadata()?.is_file() {
+            file.sync_all()
+        } else {
+            Ok(())
+        }
     });
-    if written.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe) {
+    if written
+        .as_ref()
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
+    {
         return Ok(0);
     }
-    written.map_err(|error| Failure::caused_by(Kind::Failed, format!("writing {}", path.display()), &error))?;
-    print_note(format!("{} rows were written to {}", portable.count(), path.display()));
+    written.map_err(|error| {
+        Failure::caused_by(Kind::Failed, format!("writing {}", path.display()), &error)
+    })?;
+    print_note(format!(
+        "{} rows were written to {}",
+        portable.count(),
+        path.display()
+    ));
     Ok(0)
 }

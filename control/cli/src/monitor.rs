@@ -24,18 +24,26 @@ pub(crate) struct Monitor {
 /// Prints the log until the agent stops or the command is interrupted.
 pub(crate) async fn run(monitor: Monitor) -> CommandResult {
     let api = monitor.client.api()?;
-    let target =
-        Target::new("/v1/agent/monitor").parameter("loglevel", &monitor.log_level).flag("logjson", monitor.log_json);
+    let target = Target::new("/v1/agent/monitor")
+        .parameter("loglevel", &monitor.log_level)
+        .flag("logjson", monitor.log_json);
     let target = api.full(target, true);
-    let mut answer = api.client.request_streamed(Method::GET, &target, Bytes::new(), PATIENCE).await?;
+    let mut answer = api
+        .client
+        .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
+        .await?;
     if !answer.status.is_success() {
-        return Err(Failure::from_response("Error starting monitor", &answer.whole().await?));
+        return Err(Failure::from_response(
+            "Error starting monitor",
+            &answer.whole().await?,
+        ));
     }
     while let Some(piece) = answer.piece().await? {
         write(&piece)?;
     }
     Err(Failure::new(
         Kind::Failed,
-        "Remote side ended the monitor! This usually means that the remote side has exited or crashed",
+        "Remote side ended the monitor! This usually means that the remote side has exited or \
+         crashed",
     ))
 }

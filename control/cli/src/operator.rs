@@ -146,35 +146,74 @@ enum UsageCommand {
 /// Runs a subcommand of `operator`.
 pub(crate) async fn run(operator: Operator) -> CommandResult {
     match operator.command {
-        OperatorCommand::Raft(Raft { command: RaftCommand::ListPeers(flags) }) => list_peers(flags).await,
-        OperatorCommand::Raft(Raft { command: RaftCommand::RemovePeer(flags) }) => remove_peer(flags).await,
-        OperatorCommand::Raft(Raft { command: RaftCommand::TransferLeader(flags) }) => transfer(flags).await,
-        OperatorCommand::Autopilot(Autopilot { command: AutopilotCommand::GetConfig(flags) }) => {
-            show(flags, "Error querying Autopilot configuration", "/v1/operator/autopilot/configuration").await
+        OperatorCommand::Raft(Raft {
+            command: RaftCommand::ListPeers(flags),
+        }) => list_peers(flags).await,
+        OperatorCommand::Raft(Raft {
+            command: RaftCommand::RemovePeer(flags),
+        }) => remove_peer(flags).await,
+        OperatorCommand::Raft(Raft {
+            command: RaftCommand::TransferLeader(flags),
+        }) => transfer(flags).await,
+        OperatorCommand::Autopilot(Autopilot {
+            command: AutopilotCommand::GetConfig(flags),
+        }) => {
+            show(
+                flags,
+                "Error querying Autopilot configuration",
+                "/v1/operator/autopilot/configuration",
+            )
+            .await
         }
-        OperatorCommand::Autopilot(Autopilot { command: AutopilotCommand::SetConfig(flags) }) => {
-            set_config(*flags).await
-        }
-        OperatorCommand::Autopilot(Autopilot { command: AutopilotCommand::State(flags) }) => {
-            show(flags, "Error querying Autopilot state", "/v1/operator/autopilot/state").await
+        OperatorCommand::Autopilot(Autopilot {
+            command: AutopilotCommand::SetConfig(flags),
+        }) => set_config(*flags).await,
+        OperatorCommand::Autopilot(Autopilot {
+            command: AutopilotCommand::State(flags),
+        }) => {
+            show(
+                flags,
+                "Error querying Autopilot state",
+                "/v1/operator/autopilot/state",
+            )
+            .await
         }
         OperatorCommand::Datacenter(command) => datacenter::run(command).await,
-        OperatorCommand::Usage(Usage { command: UsageCommand::Instances(flags) }) => usage(flags).await,
+        OperatorCommand::Usage(Usage {
+            command: UsageCommand::Instances(flags),
+        }) => usage(flags).await,
     }
 }
 
 async fn list_peers(flags: Peers) -> CommandResult {
     let detailed = flags.detailed || flags.shape.is_wide();
     let doing = "Error getting peers";
-    let found: Value = flags.client.api()?.json(doing, Target::new("/v1/operator/raft/configuration")).await?;
+    let found: Value = flags
+        .client
+        .api()?
+        .json(doing, Target::new("/v1/operator/raft/configuration"))
+        .await?;
     let servers = rows(found["Servers"].clone());
     if flags.shape.is_data() {
-        flags.shape.print(&found, servers.iter().map(|server| text(server, "Node")))?;
+        flags
+            .shape
+            .print(&found, servers.iter().map(|server| text(server, "Node")))?;
         return Ok(0);
     }
-    let leads = servers.iter().find(|server| server["Leader"] == true).and_then(|server| server["LastIndex"].as_u64());
-    let mut head =
-        cells(["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"]);
+    let leads = servers
+        .iter()
+        .find(|server| server["Leader"] == true)
+        .and_then(|server| server["LastIndex"].as_u64());
+    let mut head = cells([
+        "Node",
+        "ID",
+        "Address",
+        "State",
+        "Voter",
+        "RaftProtocol",
+        "Commit Index",
+        "Trails Leader By",
+    ]);
     let mut details = Details::default();
     if detailed {
         head.extend(cells(["Release", "Last Contact", "Healthy"]));
@@ -188,10 +227,34 @@ async fn list_peers(flags: Peers) -> CommandResult {
             _ => "unknown".to_owned(),
         };
         let state = if leader { "leader" } else { "follower" };
-        let [node, id, address, voter, protocol, index] =
-            ["Node", "ID", "Address", "Voter", "ProtocolVersion", "LastIndex"].map(|member| text(server, member));
-        let more = if detailed { details.of(&node, &id) } else { Vec::new() };
-        [vec![node, id, address, state.to_owned(), voter, protocol, index, behind], more].concat()
+        let [node, id, address, voter, protocol, index] = [
+            "Node",
+            "ID",
+            "Address",
+            "Voter",
+            "ProtocolVersion",
+            "LastIndex",
+        ]
+        .map(|member| text(server, member));
+        let more = if detailed {
+            details.of(&node, &id)
+        } else {
+            Vec::new()
+        };
+        [
+            vec![
+                node,
+                id,
+                address,
+                state.to_owned(),
+                voter,
+                protocol,
+                index,
+                behind,
+            ],
+            more,
+        ]
+        .concat()
     };
     write(table(&[vec![head], servers.iter().map(line).collect()].concat()).as_bytes())?;
     Ok(0)
@@ -207,20 +270,43 @@ struct Details {
 impl Details {
     async fn read(flags: &Peers) -> Result<Details, Failure> {
         let api = flags.client.api()?;
-        let members = rows(api.json("Error retrieving members", Target::new("/v1/agent/members")).await?);
-        let state: Value =
-            api.json("Error querying Autopilot state", Target::new("/v1/operator/autopilot/state")).await?;
-        let health =
-            state["Servers"].as_object().map(|servers| servers.values().cloned().collect()).unwrap_or_default();
+        let members = rows(
+            api.json("Error retrieving members", Target::new("/v1/agent/members"))
+                .await?,
+        );
+        let state: Value = api
+            .json(
+                "Error querying Autopilot state",
+                Target::new("/v1/operator/autopilot/state"),
+            )
+            .await?;
+        let health = state["Servers"]
+            .as_object()
+            .map(|servers| servers.values().cloned().collect())
+            .unwrap_or_default();
         Ok(Details { members, health })
     }
 
     fn of(&self, name: &str, id: &str) -> Vec<String> {
-        let find = |rows: &[Value], key: &str, value: &str| rows.iter().find(|row| text(row, key) == value).cloned();
+        let find = |rows: &[Value], key: &str, value: &str| {
+            rows.iter().find(|row| text(row, key) == value).cloned()
+        };
         let member = find(&self.members, "Name", name).unwrap_or_default();
         let health = find(&self.health, "ID", id).unwrap_or_default();
-        let cells = [text(&member["Tags"], "release"), text(&health, "LastContact"), text(&health, "Healthy")];
-        cells.map(|cell| if cell.is_empty() { "unknown".to_owned() } else { cell }).to_vec()
+        let cells = [
+            text(&member["Tags"], "release"),
+            text(&health, "LastContact"),
+            text(&health, "Healthy"),
+        ];
+        cells
+            .map(|cell| {
+                if cell.is_empty() {
+                    "unknown".to_owned()
+                } else {
+                    cell
+                }
+            })
+            .to_vec()
     }
 }
 
@@ -230,17 +316,29 @@ async fn remove_peer(flags: RemovePeer) -> CommandResult {
         (Some(address), None) => ("address", address),
         (None, Some(id)) => ("id", id),
         (Some(_), Some(_)) => return Err(Failure::usage("set either -address or -id, not both")),
-        (None, None) => return Err(Failure::usage("an address or id is required for the peer to remove")),
+        (None, None) => {
+            return Err(Failure::usage(
+                "an address or id is required for the peer to remove",
+            ));
+        }
     };
     let target = Target::new("/v1/operator/raft/peer").parameter(name, &value);
-    flags.client.api()?.delete("Error removing peer", target).await?;
+    flags
+        .client
+        .api()?
+        .delete("Error removing peer", target)
+        .await?;
     print_line(format!("Removed peer with {name} {value:?}"))?;
     Ok(0)
 }
 
 async fn transfer(flags: TransferLeader) -> CommandResult {
     let target = Target::new("/v1/operator/raft/transfer-leader").maybe("id", flags.id.as_deref());
-    flags.client.api()?.send("Error transferring leadership", Method::POST, target, "").await?;
+    flags
+        .client
+        .api()?
+        .send("Error transferring leadership", Method::POST, target, "")
+        .await?;
     print_line("Success")?;
     Ok(0)
 }
@@ -269,7 +367,8 @@ fn lines(object: &Value, depth: usize) -> Result<(), Failure> {
                 for item in list {
                     print_line(format!(
                         "{indent}   {}",
-                        item.as_str().map_or_else(|| item.to_string(), str::to_owned)
+                        item.as_str()
+                            .map_or_else(|| item.to_string(), str::to_owned)
                     ))?;
                 }
             }
@@ -284,16 +383,39 @@ fn lines(object: &Value, depth: usize) -> Result<(), Failure> {
 async fn set_config(flags: SetConfig) -> CommandResult {
     let api = flags.client.api()?;
     let path = "/v1/operator/autopilot/configuration";
-    let mut config: Value = api.json("Error querying Autopilot configuration", Target::new(path)).await?;
+    let mut config: Value = api
+        .json("Error querying Autopilot configuration", Target::new(path))
+        .await?;
     let changes = [
-        ("CleanupDeadServers", flags.cleanup_dead_servers.map(|on| json!(on))),
-        ("LastContactThreshold", flags.last_contact_threshold.map(|time| json!(time))),
-        ("MaxTrailingLogs", flags.max_trailing_logs.map(|max| json!(max))),
+        (
+            "CleanupDeadServers",
+            flags.cleanup_dead_servers.map(|on| json!(on)),
+        ),
+        (
+            "LastContactThreshold",
+            flags.last_contact_threshold.map(|time| json!(time)),
+        ),
+        (
+            "MaxTrailingLogs",
+            flags.max_trailing_logs.map(|max| json!(max)),
+        ),
         ("MinQuorum", flags.min_quorum.map(|min| json!(min))),
-        ("ServerStabilizationTime", flags.server_stabilization_time.map(|time| json!(time))),
-        ("RedundancyZoneTag", flags.redundancy_zone_tag.map(|tag| json!(tag))),
-        ("DisableUpgradeMigration", flags.disable_upgrade_migration.map(|on| json!(on))),
-        ("UpgradeVersionTag", flags.upgrade_version_tag.map(|tag| json!(tag))),
+        (
+            "ServerStabilizationTime",
+            flags.server_stabilization_time.map(|time| json!(time)),
+        ),
+        (
+            "RedundancyZoneTag",
+            flags.redundancy_zone_tag.map(|tag| json!(tag)),
+        ),
+        (
+            "DisableUpgradeMigration",
+            flags.disable_upgrade_migration.map(|on| json!(on)),
+        ),
+        (
+            "UpgradeVersionTag",
+            flags.upgrade_version_tag.map(|tag| json!(tag)),
+        ),
     ];
     let index = text(&config, "ModifyIndex");
     for (member, value) in changes {
@@ -308,25 +430,49 @@ async fn set_config(flags: SetConfig) -> CommandResult {
 
 async fn write_config(api: &Api, path: &str, index: &str, config: &Value) -> Result<(), Failure> {
     let doing = "Error updating Autopilot configuration";
-    let answer =
-        api.ask(Method::PUT, Target::new(path).maybe("cas", Some(index)), config.to_string(), PATIENCE).await?;
+    let answer = api
+        .ask(
+            Method::PUT,
+            Target::new(path).maybe("cas", Some(index)),
+            config.to_string(),
+            PATIENCE,
+        )
+        .await?;
     match decode(doing, &success(doing, answer)?)? {
         Value::Bool(true) => Ok(()),
-        _ => Err(Failure::new(Kind::Conflict, "Configuration could not be atomically updated, please try again")),
+        _ => Err(Failure::new(
+            Kind::Conflict,
+            "Configuration could not be atomically updated, please try again",
+        )),
     }
 }
 
 async fn usage(flags: Listed) -> CommandResult {
     let doing = "Error fetching usage";
-    let found: Value = flags.client.api()?.json(doing, Target::new("/v1/operator/usage")).await?;
+    let found: Value = flags
+        .client
+        .api()?
+        .json(doing, Target::new("/v1/operator/usage"))
+        .await?;
     if flags.shape.is_data() {
         flags.shape.print(&found)?;
         return Ok(0);
     }
-    let mut lines = vec![cells(["Datacenter", "Nodes", "Services", "Service Instances", "Billable Service Instances"])];
+    let mut lines = vec![cells([
+        "Datacenter",
+        "Nodes",
+        "Services",
+        "Service Instances",
+        "Billable Service Instances",
+    ])];
     for (datacenter, counts) in found["Usage"].as_object().into_iter().flatten() {
-        let counts =
-            ["Nodes", "Services", "ServiceInstances", "BillableServiceInstances"].map(|name| text(counts, name));
+        let counts = [
+            "Nodes",
+            "Services",
+            "ServiceInstances",
+            "BillableServiceInstances",
+        ]
+        .map(|name| text(counts, name));
         lines.push([vec![datacenter.clone()], counts.to_vec()].concat());
     }
     write(table(&lines).as_bytes())?;

@@ -1,7 +1,8 @@
 //! The output of commands: data on standard output, everything else on standard error.
 //!
-//! Control characters in texts are escaped, except for line breaks and tabs; values of keys are escaped only on a
-//! terminal. If the reader closes the pipe (`| head`), the command stops without an error.
+//! Control characters in texts are escaped, except for line breaks and tabs; values of keys are
+//! escaped only on a terminal. If the reader closes the pipe (`| head`), the command stops without
+//! an error.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -32,7 +33,11 @@ pub(crate) fn write_if_read(bytes: &[u8]) -> Result<bool, Failure> {
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Failure::caused_by(Kind::Failed, "writing to standard output", &error)),
+        Err(error) => Err(Failure::caused_by(
+            Kind::Failed,
+            "writing to standard output",
+            &error,
+        )),
     }
 }
 
@@ -67,7 +72,9 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
 pub(crate) fn pretty(value: &impl Serialize) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
-    let written = value.serialize(&mut serde_json::Serializer::with_formatter(&mut bytes, formatter));
+    let written = value.serialize(&mut serde_json::Serializer::with_formatter(
+        &mut bytes, formatter,
+    ));
     written.map_err(|error| Failure::caused_by(Kind::Failed, "writing JSON", &error))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -81,7 +88,10 @@ pub fn print_note(text: impl AsRef<str>) {
 /// Writes an error to standard error, without secrets.
 pub(crate) fn print_error(failure: &Failure) {
     // Consul's error messages, which scripts may match, already begin with "Error".
-    let begins = failure.text.get(..5).is_some_and(|begin| begin.eq_ignore_ascii_case("error"));
+    let begins = failure
+        .text
+        .get(..5)
+        .is_some_and(|begin| begin.eq_ignore_ascii_case("error"));
     let prefix = if begins { "" } else { "error: " };
     print_note(format!("{prefix}{}", mask(&failure.text)));
     for cause in &failure.causes {
@@ -99,11 +109,20 @@ pub(crate) fn printable_cell(text: &str) -> String {
 
 /// Formats rows in columns, separated by two spaces.
 pub(crate) fn table<R: AsRef<[String]>>(rows: &[R]) -> String {
-    let printable = |row: &R| row.as_ref().iter().map(|cell| printable::one_line(cell).into_owned()).collect();
+    let printable = |row: &R| {
+        row.as_ref()
+            .iter()
+            .map(|cell| printable::one_line(cell).into_owned())
+            .collect()
+    };
     let rows: Vec<Vec<String>> = rows.iter().map(printable).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
     let width = |column: usize| {
-        rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or_default()
+        rows.iter()
+            .filter_map(|row| row.get(column))
+            .map(|cell| cell.chars().count())
+            .max()
+            .unwrap_or_default()
     };
     let widths: Vec<usize> = (0..columns).map(width).collect();
     let mut text = String::new();
@@ -135,9 +154,13 @@ pub(crate) fn text(object: &Value, member: &str) -> String {
 
 /// A map as `key=value`, sorted by key.
 pub(crate) fn pairs(map: &Value) -> String {
-    let Some(map) = map.as_object() else { return String::new() };
-    let mut pairs: Vec<String> =
-        map.keys().map(|key| format!("{key}={}", text(&Value::Object(map.clone()), key))).collect();
+    let Some(map) = map.as_object() else {
+        return String::new();
+    };
+    let mut pairs: Vec<String> = map
+        .keys()
+        .map(|key| format!("{key}={}", text(&Value::Object(map.clone()), key)))
+        .collect();
     pairs.sort();
     pairs.join(",")
 }
@@ -148,16 +171,32 @@ mod tests {
 
     #[test]
     fn columns_are_two_spaces_apart() {
-        let rows = [cells(["Node", "Address", ""]), cells(["n1", "127.0.0.1:8301", "x"]), cells(["longer"])];
-        assert_eq!(table(&rows), "Node    Address\nn1      127.0.0.1:8301  x\nlonger\n");
-        assert_eq!(table(&[cells(["a\u{1b}[2J\nb", "c"])]), "a\\u001b[2J\\nb  c\n");
+        let rows = [
+            cells(["Node", "Address", ""]),
+            cells(["n1", "127.0.0.1:8301", "x"]),
+            cells(["longer"]),
+        ];
+        assert_eq!(
+            table(&rows),
+            "Node    Address\nn1      127.0.0.1:8301  x\nlonger\n"
+        );
+        assert_eq!(
+            table(&[cells(["a\u{1b}[2J\nb", "c"])]),
+            "a\\u001b[2J\\nb  c\n"
+        );
     }
 
     #[test]
     fn fields_of_any_type_are_shown() {
         let value = serde_json::json!({"a": "x", "b": 1, "c": null, "m": {"k2": "v", "k1": 2}});
-        assert_eq!((text(&value, "a"), text(&value, "b"), text(&value, "c")), ("x".into(), "1".into(), String::new()));
+        assert_eq!(
+            (text(&value, "a"), text(&value, "b"), text(&value, "c")),
+            ("x".into(), "1".into(), String::new())
+        );
         assert_eq!(pairs(&value["m"]), "k1=2,k2=v");
-        assert_eq!(pretty(&serde_json::json!({"a": [1]})).unwrap(), "{\n    \"a\": [\n        1\n    ]\n}");
+        assert_eq!(
+            pretty(&serde_json::json!({"a": [1]})).unwrap(),
+            "{\n    \"a\": [\n        1\n    ]\n}"
+        );
     }
 }

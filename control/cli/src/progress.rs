@@ -31,7 +31,11 @@ impl Progress {
     /// Starts the display; the total may be unknown.
     pub(crate) fn new(what: &'static str, total: Option<u64>, unit: Unit) -> Self {
         let terminal = std::io::stderr().is_terminal();
-        let target = if terminal { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+        let target = if terminal {
+            ProgressDrawTarget::stderr()
+        } else {
+            ProgressDrawTarget::hidden()
+        };
         let bar = ProgressBar::with_draw_target(total, target).with_message(what);
         let template = match (total, unit) {
             (Some(_), Unit::Bytes) => "{msg} [{bar:40}] {bytes}/{total_bytes} {eta}",
@@ -43,7 +47,13 @@ impl Progress {
             bar.set_style(style);
         }
         bar.enable_steady_tick(Duration::from_millis(200));
-        Self { bar, what, total, done: 0, printed: (!terminal).then_some(0) }
+        Self {
+            bar,
+            what,
+            total,
+            done: 0,
+            printed: (!terminal).then_some(0),
+        }
     }
 
     /// Adds progress.

@@ -1,4 +1,5 @@
-//! `services`: registers and deregisters services, and exports them to peers. Its other commands are in `inventory`.
+//! `services`: registers and deregisters services, and exports them to peers. Its other commands
+//! are in `inventory`.
 
 use callboard_proto::api::loose;
 use clap::{Args, Subcommand};
@@ -103,8 +104,14 @@ fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
     for path in files {
         let mut value = definition_file::read(path, &format!("reading {path}"))?;
         let before = found.len();
-        let is_service = |key: &str| key.eq_ignore_ascii_case("service") || key.eq_ignore_ascii_case("services");
-        for (_, given) in value.as_object_mut().into_iter().flatten().filter(|(key, _)| is_service(key)) {
+        let is_service =
+            |key: &str| key.eq_ignore_ascii_case("service") || key.eq_ignore_ascii_case("services");
+        for (_, given) in value
+            .as_object_mut()
+            .into_iter()
+            .flatten()
+            .filter(|(key, _)| is_service(key))
+        {
             match given.take() {
                 Value::Array(list) => found.extend(list),
                 one @ Value::Object(_) => found.push(one),
@@ -112,7 +119,9 @@ fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
             }
         }
         if found.len() == before {
-            return Err(Failure::usage(format!("{path} defines no service; expected the key `service` or `services`")));
+            return Err(Failure::usage(format!(
+                "{path} defines no service; expected the key `service` or `services`"
+            )));
         }
     }
     Ok(found.into_iter().map(loose::service).collect())
@@ -122,11 +131,15 @@ fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
 fn member(definition: &Value, name: &str) -> Option<String> {
     let map = definition.as_object()?;
     let (_, value) = map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
-    value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+    value
+        .as_str()
+        .filter(|text| !text.is_empty())
+        .map(str::to_owned)
 }
 
 fn pair<'a>(flag: &str, text: &'a str) -> Result<(&'a str, &'a str), Failure> {
-    text.split_once('=').ok_or_else(|| Failure::usage(format!("{flag} {text:?} is invalid; accepted: KEY=VALUE")))
+    text.split_once('=')
+        .ok_or_else(|| Failure::usage(format!("{flag} {text:?} is invalid; accepted: KEY=VALUE")))
 }
 
 /// Builds a definition from flags.
@@ -161,7 +174,9 @@ fn from_flags(flags: &Register) -> Result<Value, Failure> {
     let mut addresses = Map::new();
     for text in &flags.tagged_address {
         let (name, address) = pair("-tagged-address", text)?;
-        let parsed = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+        let parsed = address
+            .rsplit_once(':')
+            .and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
         let (host, port) = parsed.unwrap_or((address, flags.port.unwrap_or_default()));
         addresses.insert(name.to_owned(), json!({"Address": host, "Port": port}));
     }
@@ -175,7 +190,11 @@ async fn register(flags: Register) -> CommandResult {
     let api = flags.client.api()?;
     api.require_own_datacenter("services register").await?;
     let definitions = match (flags.files.is_empty(), &flags.name) {
-        (true, None) => return Err(Failure::usage("Service registration requires at least one argument or flags.")),
+        (true, None) => {
+            return Err(Failure::usage(
+                "Service registration requires at least one argument or flags.",
+            ));
+        }
         (false, Some(_)) => return Err(Failure::usage("set either files or -name, not both")),
         (true, Some(_)) => vec![from_flags(&flags)?],
         (false, None) => defined(&flags.files)?,
@@ -183,7 +202,12 @@ async fn register(flags: Register) -> CommandResult {
     for definition in &definitions {
         let name = member(definition, "name").unwrap_or_default();
         let doing = format!("Error registering service {name:?}");
-        api.put_json(&doing, Target::new("/v1/agent/service/register"), definition).await?;
+        api.put_json(
+            &doing,
+            Target::new("/v1/agent/service/register"),
+            definition,
+        )
+        .await?;
         print_line(format!("Registered service: {name}"))?;
     }
     Ok(0)
@@ -195,56 +219,90 @@ async fn deregister(flags: Deregister) -> CommandResult {
     let ids: Vec<String> = match (&flags.id, flags.files.is_empty()) {
         (Some(id), true) => vec![id.clone()],
         (None, false) => {
-            let id = |definition: &Value| member(definition, "id").or_else(|| member(definition, "name"));
+            let id = |definition: &Value| {
+                member(definition, "id").or_else(|| member(definition, "name"))
+            };
             defined(&flags.files)?.iter().filter_map(id).collect()
         }
         (Some(_), false) => return Err(Failure::usage("set either files or -id, not both")),
-        (None, true) => return Err(Failure::usage("Service deregistration requires at least one argument or flags.")),
+        (None, true) => {
+            return Err(Failure::usage(
+                "Service deregistration requires at least one argument or flags.",
+            ));
+        }
     };
     for id in &ids {
         let doing = format!("Error deregistering service {id:?}");
-        api.put(&doing, Target::of("/v1/agent/service/deregister/", id), "").await?;
+        api.put(&doing, Target::of("/v1/agent/service/deregister/", id), "")
+            .await?;
         print_line(format!("Deregistered service: {id}"))?;
     }
     Ok(0)
 }
 
-/// Adds the service to the config entry `exported-services`, unless the entry was changed in the meantime.
+/// Adds the service to the config entry `exported-services`, unless the entry was changed in the
+/// meantime.
 async fn export(flags: Export) -> CommandResult {
     if flags.consumer_peers.is_empty() {
         return Err(Failure::usage("Missing the required -consumer-peers flag"));
     }
     let api = flags.client.api()?;
     let path = "/v1/config/exported-services/default";
-    let found: Option<Value> =
-        api.json_if("Error reading config entry exported-services/default", Target::new(path)).await?;
-    let index = found.as_ref().map(|entry| text(entry, "ModifyIndex")).unwrap_or_else(|| "0".to_owned());
-    let mut services = found.map(|entry| rows(entry["Services"].clone())).unwrap_or_default();
-    let place = services.iter().position(|service| text(service, "Name") == flags.name);
+    let found: Option<Value> = api
+        .json_if(
+            "Error reading config entry exported-services/default",
+            Target::new(path),
+        )
+        .await?;
+    let index = found
+        .as_ref()
+        .map(|entry| text(entry, "ModifyIndex"))
+        .unwrap_or_else(|| "0".to_owned());
+    let mut services = found
+        .map(|entry| rows(entry["Services"].clone()))
+        .unwrap_or_default();
+    let place = services
+        .iter()
+        .position(|service| text(service, "Name") == flags.name);
     let place = place.unwrap_or_else(|| {
         services.push(json!({"Name": flags.name, "Consumers": []}));
         services.len() - 1
     });
     let mut consumers = rows(services[place]["Consumers"].clone());
     for peer in &flags.consumer_peers {
-        if !consumers.iter().any(|consumer| text(consumer, "Peer") == *peer) {
+        if !consumers
+            .iter()
+            .any(|consumer| text(consumer, "Peer") == *peer)
+        {
             consumers.push(json!({"Peer": peer}));
         }
     }
     services[place]["Consumers"] = Value::Array(consumers);
     write_exported(&api, &services, &index).await?;
     let peers = flags.consumer_peers.join(",");
-    print_line(format!("Successfully exported service {:?} to cluster peers {peers:?}", flags.name))?;
+    print_line(format!(
+        "Successfully exported service {:?} to cluster peers {peers:?}",
+        flags.name
+    ))?;
     Ok(0)
 }
 
 async fn write_exported(api: &Api, services: &[Value], index: &str) -> Result<(), Failure> {
     let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services});
     let doing = "Error writing config entry exported-services/default";
-    let answer = api.put_json(doing, Target::new("/v1/config").parameter("cas", index), &entry).await?;
+    let answer = api
+        .put_json(
+            doing,
+            Target::new("/v1/config").parameter("cas", index),
+            &entry,
+        )
+        .await?;
     match serde_json::from_slice(&answer.body) {
         Ok(true) => Ok(()),
-        _ => Err(Failure::new(Kind::Conflict, "Error! the entry was changed by another client; try again")),
+        _ => Err(Failure::new(
+            Kind::Conflict,
+            "Error! the entry was changed by another client; try again",
+        )),
     }
 }
 

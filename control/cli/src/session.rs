@@ -82,7 +82,14 @@ pub(crate) async fn run(sessions: Sessions) -> CommandResult {
         SessionCommand::Create(create) => open(*create).await,
         SessionCommand::Renew(one) => renew(one).await,
         SessionCommand::Destroy(one) => {
-            one.client.api()?.put("Error ending session", Target::of("/v1/session/destroy/", &one.id), "").await?;
+            one.client
+                .api()?
+                .put(
+                    "Error ending session",
+                    Target::of("/v1/session/destroy/", &one.id),
+                    "",
+                )
+                .await?;
             print_line(format!("Destroyed session: {}", one.id))?;
             Ok(0)
         }
@@ -94,13 +101,23 @@ async fn show(list: List) -> CommandResult {
         Some(node) => Target::of("/v1/session/node/", node),
         None => Target::new("/v1/session/list"),
     };
-    let found = rows(list.client.api()?.json("Error listing sessions", target).await?);
+    let found = rows(
+        list.client
+            .api()?
+            .json("Error listing sessions", target)
+            .await?,
+    );
     if list.shape.is_data() {
-        list.shape.print(&found, found.iter().map(|row| text(row, "ID")))?;
+        list.shape
+            .print(&found, found.iter().map(|row| text(row, "ID")))?;
         return Ok(0);
     }
     let mut lines = vec![cells(["ID", "Name", "Node", "TTL", "Behavior"])];
-    lines.extend(found.iter().map(|row| cells(["ID", "Name", "Node", "TTL", "Behavior"].map(|key| text(row, key)))));
+    lines.extend(
+        found
+            .iter()
+            .map(|row| cells(["ID", "Name", "Node", "TTL", "Behavior"].map(|key| text(row, key)))),
+    );
     write(table(&lines).as_bytes())?;
     Ok(0)
 }
@@ -123,7 +140,11 @@ async fn open(create: Create) -> CommandResult {
         body["NodeChecks"] = json!(create.check);
     }
     let doing = "Error opening session";
-    let answer = create.client.api()?.put_json(doing, Target::new("/v1/session/create"), &body).await?;
+    let answer = create
+        .client
+        .api()?
+        .put_json(doing, Target::new("/v1/session/create"), &body)
+        .await?;
     let session: SessionCreated = decode(doing, &answer)?;
     print_line(session.id)?;
     Ok(0)
@@ -131,13 +152,23 @@ async fn open(create: Create) -> CommandResult {
 
 async fn renew(one: One) -> CommandResult {
     let target = Target::of("/v1/session/renew/", &one.id);
-    let answer = one.client.api()?.ask(http::Method::PUT, target, "", PATIENCE).await?;
+    let answer = one
+        .client
+        .api()?
+        .ask(http::Method::PUT, target, "", PATIENCE)
+        .await?;
     if answer.status == StatusCode::NOT_FOUND {
-        return Err(Failure::new(Kind::NotFound, format!("Error! No session exists with id: {}", one.id)));
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!("Error! No session exists with id: {}", one.id),
+        ));
     }
     let doing = "Error renewing session";
     let sessions: Vec<Session> = decode(doing, &success(doing, answer)?)?;
-    let ttl = sessions.first().map(|session| session.ttl.as_str()).unwrap_or_default();
+    let ttl = sessions
+        .first()
+        .map(|session| session.ttl.as_str())
+        .unwrap_or_default();
     print_line(format!("Renewed session: {} for {ttl}", one.id))?;
     Ok(0)
 }

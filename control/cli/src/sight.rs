@@ -16,7 +16,15 @@ impl Source for Api {
     type Error = Failure;
 
     async fn fetch(&self, target: Target) -> Result<Result<Response<Bytes>, String>, Failure> {
-        let answer = self.client.request_within(Method::GET, &self.full(target, false), Bytes::new(), PATIENCE).await;
+        let answer = self
+            .client
+            .request_within(
+                Method::GET,
+                &self.full(target, false),
+                Bytes::new(),
+                PATIENCE,
+            )
+            .await;
         match answer.map_err(Failure::from) {
             Ok(answer) => {
                 let mut response = Response::new(answer.body);

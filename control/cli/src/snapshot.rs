@@ -1,7 +1,7 @@
 //! `snapshot`: saves, inspects and restores the registry.
 //!
-//! A snapshot is saved under a temporary name until its checksums are verified. Only a verified file is sent to a
-//! server. It contains every secret, so only its owner can read it.
+//! A snapshot is saved under a temporary name until its checksums are verified. Only a verified
+//! file is sent to a server. It contains every secret, so only its owner can read it.
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, Write as _};
@@ -98,7 +98,11 @@ fn verified(path: &Path) -> Result<Verified, Failure> {
         file = copied.map_err(failed("making a temporary copy of", path))?;
     }
     let meta = verify(&mut file).map_err(|error| {
-        Failure::caused_by(Kind::Failed, format!("Error verifying snapshot file {}", path.display()), &error)
+        Failure::caused_by(
+            Kind::Failed,
+            format!("Error verifying snapshot file {}", path.display()),
+            &error,
+        )
     })?;
     let length = file.stream_position().map_err(failed("reading", path))?;
     file.rewind().map_err(failed("reading", path))?;
@@ -109,12 +113,22 @@ async fn save(flags: Saved) -> CommandResult {
     let api = flags.client.api()?;
     let target = api.full(Target::new("/v1/snapshot"), true);
     let doing = "Error saving snapshot";
-    let mut answer = api.client.request_streamed(Method::GET, &target, Bytes::new(), PATIENCE).await?;
+    let mut answer = api
+        .client
+        .request_streamed(Method::GET, &target, Bytes::new(), PATIENCE)
+        .await?;
     if !answer.status.is_success() {
         return Err(Failure::from_response(doing, &answer.whole().await?));
     }
-    let index = answer.headers.get(INDEX).and_then(|value| value.to_str().ok()).map(str::to_owned);
-    let total = answer.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    let index = answer
+        .headers
+        .get(INDEX)
+        .and_then(|value| value.to_str().ok())
+        .map(str::to_owned);
+    let total = answer
+        .headers
+        .get(CONTENT_LENGTH)
+        .and_then(|value| value.to_str().ok()?.parse().ok());
     let mut name = flags.file.clone().into_os_string();
     name.push(".unverified");
     let unverified = PathBuf::from(name);
@@ -122,7 +136,8 @@ async fn save(flags: Saved) -> CommandResult {
     let mut progress = Progress::new("saving", total, Unit::Bytes);
     let fetched = async {
         while let Some(piece) = answer.piece().await? {
-            file.write_all(&piece).map_err(failed("writing", &unverified))?;
+            file.write_all(&piece)
+                .map_err(failed("writing", &unverified))?;
             progress.add(piece.len() as u64);
         }
         file.sync_all().map_err(failed("writing", &unverified))?;
@@ -147,7 +162,8 @@ struct Restore {
     /// Only show what linked datacenters would lose
     #[arg(long)]
     dry_run: bool,
-    /// With linked datacenters, also bring back the tokens, policies and roles that were deleted since, and lift later denials
+    /// With linked datacenters, also bring back the tokens, policies and roles that were deleted
+    /// since, and lift later denials
     #[arg(long)]
     revive: bool,
     #[command(flatten)]
@@ -156,11 +172,20 @@ struct Restore {
     saved: Saved,
 }
 
-async fn restore(Restore { dry_run, revive, consent, saved }: Restore) -> CommandResult {
+async fn restore(
+    Restore {
+        dry_run,
+        revive,
+        consent,
+        saved,
+    }: Restore,
+) -> CommandResult {
     const DOING: &str = "Error restoring snapshot";
     let Verified { file, .. } = verified(&saved.file)?;
     let api = saved.client.api()?;
-    let datacenters: Vec<String> = api.json(DOING, Target::new("/v1/catalog/datacenters")).await?;
+    let datacenters: Vec<String> = api
+        .json(DOING, Target::new("/v1/catalog/datacenters"))
+        .await?;
     if dry_run || datacenters.len() > 1 {
         let answer = upload(&api, &file, Target::new("/v1/snapshot/check"), "checking").await?;
         // Release 0.3.1 cannot check.
@@ -171,38 +196,83 @@ async fn restore(Restore { dry_run, revive, consent, saved }: Restore) -> Comman
     if dry_run {
         return print_line("Nothing was restored").map(|()| 0);
     }
-    consent.on_terminal(&format!("Replace all services, keys and tokens by those of {}?", saved.file.display()))?;
-    success(DOING, upload(&api, &file, Target::new("/v1/snapshot").flag("revive", revive), "restoring").await?)?;
+    consent.on_terminal(&format!(
+        "Replace all services, keys and tokens by those of {}?",
+        saved.file.display()
+    ))?;
+    success(
+        DOING,
+        upload(
+            &api,
+            &file,
+            Target::new("/v1/snapshot").flag("revive", revive),
+            "restoring",
+        )
+        .await?,
+    )?;
     print_line("Restored snapshot").map(|()| 0)
 }
 
 fn print_effect(effect: &RestoreEffect, revives: bool) -> Result<(), Failure> {
-    effect.lost.iter().try_for_each(|entry| print_line(format!("Lost in this datacenter: {entry}")))?;
-    let fate = if revives { "Undone" } else { "Stays in effect without -revive" };
-    effect.still_revoked.iter().try_for_each(|change| print_line(format!("{fate}: {change}")))?;
+    effect
+        .lost
+        .iter()
+        .try_for_each(|entry| print_line(format!("Lost in this datacenter: {entry}")))?;
+    let fate = if revives {
+        "Undone"
+    } else {
+        "Stays in effect without -revive"
+    };
+    effect
+        .still_revoked
+        .iter()
+        .try_for_each(|change| print_line(format!("{fate}: {change}")))?;
     for name in effect.kept_in.iter().filter(|_| !effect.lost.is_empty()) {
-        print_line(format!("{name} keeps what is lost, and stops replicating until you choose; see callboard status"))?;
+        print_line(format!(
+            "{name} keeps what is lost, and stops replicating until you choose; see callboard \
+             status"
+        ))?;
     }
     Ok(())
 }
 
-async fn upload(api: &Api, mut file: &File, target: Target, doing: &'static str) -> Result<ApiResponse, Failure> {
+async fn upload(
+    api: &Api,
+    mut file: &File,
+    target: Target,
+    doing: &'static str,
+) -> Result<ApiResponse, Failure> {
     let file = file.rewind().and_then(|()| file.try_clone());
-    let file = file.map_err(|error| Failure::caused_by(Kind::Failed, "Error reading snapshot file", &error))?;
-    let pieces = stream::try_unfold((file, Progress::new(doing, None, Unit::Bytes)), |(file, mut progress)| {
-        let mut piece = Vec::with_capacity(PIECE_MAX);
-        std::future::ready((&file).take(PIECE_MAX as u64).read_to_end(&mut piece).map(|length| {
-            progress.add(length as u64);
-            (length > 0).then(|| (Frame::data(Bytes::from(piece)), (file, progress)))
-        }))
-    });
-    Ok(api.client.upload(&api.full(target, false), StreamBody::new(pieces), RESTORE_PATIENCE).await?)
+    let file = file
+        .map_err(|error| Failure::caused_by(Kind::Failed, "Error reading snapshot file", &error))?;
+    let pieces = stream::try_unfold(
+        (file, Progress::new(doing, None, Unit::Bytes)),
+        |(file, mut progress)| {
+            let mut piece = Vec::with_capacity(PIECE_MAX);
+            std::future::ready((&file).take(PIECE_MAX as u64).read_to_end(&mut piece).map(
+                |length| {
+                    progress.add(length as u64);
+                    (length > 0).then(|| (Frame::data(Bytes::from(piece)), (file, progress)))
+                },
+            ))
+        },
+    );
+    Ok(api
+        .client
+        .upload(
+            &api.full(target, false),
+            StreamBody::new(pieces),
+            RESTORE_PATIENCE,
+        )
+        .await?)
 }
 
 fn inspect(flags: &Inspect) -> CommandResult {
     let Verified { meta, length, .. } = verified(&flags.file)?;
     if flags.shape.is_data() {
-        flags.shape.print(&serde_json::json!({"Meta": meta, "Size": length}))?;
+        flags
+            .shape
+            .print(&serde_json::json!({"Meta": meta, "Size": length}))?;
         return Ok(0);
     }
     let rows = [

@@ -1,6 +1,7 @@
 //! The terminal that a report is written to: its width, and whether it shows colour.
 //!
-//! Only a terminal gets colour, and lines that are cut to its width; a pipe gets whole lines of plain text.
+//! Only a terminal gets colour, and lines that are cut to its width; a pipe gets whole lines of
+//! plain text.
 
 use std::io::{self, IsTerminal as _};
 
@@ -36,7 +37,10 @@ pub(crate) struct Cell {
 impl Cell {
     /// A text with an emphasis.
     pub(crate) fn new(tone: Tone, text: impl Into<String>) -> Self {
-        Self { tone, text: text.into() }
+        Self {
+            tone,
+            text: text.into(),
+        }
     }
 }
 
@@ -59,13 +63,20 @@ impl Terminal {
     pub(crate) fn of_stdout() -> Self {
         let out = io::stdout();
         if !out.is_terminal() {
-            return Self { width: None, colour: false };
+            return Self {
+                width: None,
+                colour: false,
+            };
         }
         let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_dumb = std::env::var_os("TERM").is_none_or(|name| name == "dumb");
         // A terminal that does not know its size reports 0.
-        let columns = rustix::termios::tcgetwinsize(&out).map_or(0, |size| usize::from(size.ws_col));
-        Self { width: (columns > 0).then_some(columns), colour: !is_set("NO_COLOR") && !is_dumb }
+        let columns =
+            rustix::termios::tcgetwinsize(&out).map_or(0, |size| usize::from(size.ws_col));
+        Self {
+            width: (columns > 0).then_some(columns),
+            colour: !is_set("NO_COLOR") && !is_dumb,
+        }
     }
 
     /// Whether standard output is a screen that can be erased.
@@ -89,20 +100,34 @@ impl Terminal {
             Tone::Faint => "2",
             Tone::Plain => return text.to_owned(),
         };
-        if self.colour && !text.is_empty() { format!("\u{1b}[{code}m{text}\u{1b}[0m") } else { text.to_owned() }
+        if self.colour && !text.is_empty() {
+            format!("\u{1b}[{code}m{text}\u{1b}[0m")
+        } else {
+            text.to_owned()
+        }
     }
 
-    /// Formats rows in columns, separated by two spaces. The widest columns become narrower until the rows fit: the last
-    /// one is broken into lines, because reasons are there and end with the cause, and the others are cut.
+    /// Formats rows in columns, separated by two spaces. The widest columns become narrower until
+    /// the rows fit: the last one is broken into lines, because reasons are there and end with
+    /// the cause, and the others are cut.
     pub(crate) fn table(&self, indent: usize, rows: &[Vec<Cell>]) -> String {
-        let texts: Vec<Vec<String>> =
-            rows.iter().map(|row| row.iter().map(|cell| printable_cell(&cell.text)).collect()).collect();
+        let texts: Vec<Vec<String>> = rows
+            .iter()
+            .map(|row| row.iter().map(|cell| printable_cell(&cell.text)).collect())
+            .collect();
         let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
         let width = |column: usize| {
-            texts.iter().filter_map(|row| row.get(column)).map(|text| text.chars().count()).max().unwrap_or_default()
+            texts
+                .iter()
+                .filter_map(|row| row.get(column))
+                .map(|text| text.chars().count())
+                .max()
+                .unwrap_or_default()
         };
         let mut widths: Vec<usize> = (0..columns).map(width).collect();
-        let room = self.width.map_or(usize::MAX, |width| width.saturating_sub(indent + 2 * columns.saturating_sub(1)));
+        let room = self.width.map_or(usize::MAX, |width| {
+            width.saturating_sub(indent + 2 * columns.saturating_sub(1))
+        });
         while widths.iter().sum::<usize>() > room {
             match widths.iter_mut().filter(|width| **width > COLUMN_MIN).max() {
                 Some(widest) => *widest -= 1,
@@ -114,8 +139,16 @@ impl Terminal {
             let mut line = " ".repeat(indent);
             let (mut gap, mut start) = (0, indent);
             for (column, ((cell, text), width)) in row.iter().zip(texts).zip(&widths).enumerate() {
-                let lines = if column + 1 == columns { broken(text, *width) } else { vec![cut(text, *width)] };
-                for (nth, text) in lines.iter().enumerate().filter(|(_, text)| !text.is_empty()) {
+                let lines = if column + 1 == columns {
+                    broken(text, *width)
+                } else {
+                    vec![cut(text, *width)]
+                };
+                for (nth, text) in lines
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, text)| !text.is_empty())
+                {
                     // The gap before a cell is written with it, so that no line ends with spaces.
                     match nth {
                         0 => line.extend(std::iter::repeat_n(' ', gap)),
@@ -135,7 +168,9 @@ impl Terminal {
 
     /// Breaks a text between words into lines that fit behind the indentation.
     pub(crate) fn wrap(&self, indent: usize, text: &str) -> String {
-        let room = self.width.map_or(usize::MAX, |width| width.saturating_sub(indent).max(COLUMN_MIN));
+        let room = self.width.map_or(usize::MAX, |width| {
+            width.saturating_sub(indent).max(COLUMN_MIN)
+        });
         broken(&printable_cell(text), room).join(&format!("\n{}", " ".repeat(indent)))
     }
 }
@@ -166,7 +201,10 @@ fn cut(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
     }
-    text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
+    text.chars()
+        .take(width.saturating_sub(1))
+        .chain(['…'])
+        .collect()
 }
 
 #[cfg(test)]
@@ -175,26 +213,60 @@ mod tests {
 
     #[test]
     fn a_pipe_gets_whole_lines_without_colour() {
-        let pipe = Terminal { width: None, colour: false };
-        let rows = [vec!["NAME".into(), "STATUS".into()], vec!["a".repeat(90).into(), Cell::new(Tone::Bad, "failed")]];
+        let pipe = Terminal {
+            width: None,
+            colour: false,
+        };
+        let rows = [
+            vec!["NAME".into(), "STATUS".into()],
+            vec!["a".repeat(90).into(), Cell::new(Tone::Bad, "failed")],
+        ];
         let out = pipe.table(0, &rows);
-        assert!(out.contains(&"a".repeat(90)) && out.ends_with("  failed\n") && !out.contains('\u{1b}'), "{out}");
+        assert!(
+            out.contains(&"a".repeat(90)) && out.ends_with("  failed\n") && !out.contains('\u{1b}'),
+            "{out}"
+        );
         assert_eq!(pipe.wrap(2, "a b"), "a b");
     }
 
     #[test]
     fn a_terminal_gets_lines_of_its_width() {
-        let narrow = Terminal { width: Some(20), colour: true };
-        let rows = [vec!["n1".into(), "x".repeat(40).into(), Cell::new(Tone::Good, "ok")]];
-        assert_eq!(narrow.table(2, &rows), format!("  n1  {}…  \u{1b}[32mok\u{1b}[0m\n", "x".repeat(9)));
-        let rows = [vec!["n1".into(), "no route to host".into()], vec!["n2".into(), "x".repeat(20).into()]];
-        assert_eq!(narrow.table(0, &rows), format!("n1  no route to host\nn2  {}\n    xxxx\n", "x".repeat(16)));
-        assert_eq!(narrow.wrap(4, "one two three four five"), "one two three\n    four five");
+        let narrow = Terminal {
+            width: Some(20),
+            colour: true,
+        };
+        let rows = [vec![
+            "n1".into(),
+            "x".repeat(40).into(),
+            Cell::new(Tone::Good, "ok"),
+        ]];
+        assert_eq!(
+            narrow.table(2, &rows),
+            format!("  n1  {}…  \u{1b}[32mok\u{1b}[0m\n", "x".repeat(9))
+        );
+        let rows = [
+            vec!["n1".into(), "no route to host".into()],
+            vec!["n2".into(), "x".repeat(20).into()],
+        ];
+        assert_eq!(
+            narrow.table(0, &rows),
+            format!("n1  no route to host\nn2  {}\n    xxxx\n", "x".repeat(16))
+        );
+        assert_eq!(
+            narrow.wrap(4, "one two three four five"),
+            "one two three\n    four five"
+        );
     }
 
     #[test]
     fn cells_of_users_cannot_control_the_terminal() {
-        let pipe = Terminal { width: None, colour: false };
-        assert_eq!(pipe.table(0, &[vec!["a\u{1b}[2J".into(), "".into()]]), "a\\u001b[2J\n");
+        let pipe = Terminal {
+            width: None,
+            colour: false,
+        };
+        assert_eq!(
+            pipe.table(0, &[vec!["a\u{1b}[2J".into(), "".into()]]),
+            "a\\u001b[2J\n"
+        );
     }
 }

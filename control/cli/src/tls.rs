@@ -1,4 +1,5 @@
-//! `callboard tls`: creates a CA and certificates for agents, in files with the names that Consul uses.
+//! `callboard tls`: creates a CA and certificates for agents, in files with the names that Consul
+//! uses.
 //!
 //! Existing files are never overwritten. Private keys are readable by their owner only.
 
@@ -8,7 +9,9 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use callboard_cluster::tls::issue::{AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate};
+use callboard_cluster::tls::issue::{
+    AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate,
+};
 use clap::{Args, Subcommand};
 use time::OffsetDateTime;
 
@@ -122,7 +125,9 @@ enum Error {
     },
     #[error("signing the certificate")]
     Sign(#[from] rcgen::Error),
-    #[error("this directory already has {NUMBER_MAX} certificates of this kind; use another directory")]
+    #[error(
+        "this directory already has {NUMBER_MAX} certificates of this kind; use another directory"
+    )]
     Full,
 }
 
@@ -133,7 +138,8 @@ pub(crate) fn run(command: &Tls) -> CommandResult {
         Tls::Ca(Ca::Create(options)) => create_ca(folder, options, now),
         Tls::Cert(Cert::Create(options)) => create_cert(folder, options, now),
     };
-    let lines = made.map_err(|error| Failure::caused_by(Kind::Failed, "no certificate was created", &error))?;
+    let lines = made
+        .map_err(|error| Failure::caused_by(Kind::Failed, "no certificate was created", &error))?;
     for line in lines {
         print_line(line)?;
     }
@@ -143,19 +149,40 @@ pub(crate) fn run(command: &Tls) -> CommandResult {
 fn create_ca(folder: &Path, options: &CaCreate, now: OffsetDateTime) -> Result<Vec<String>, Error> {
     let constrained = options.name_constraint || !options.additional_name_constraint.is_empty();
     let own = constrained.then(|| [options.domain.clone(), "localhost".to_owned()]);
-    let names = own.into_iter().flatten().chain(options.additional_name_constraint.iter().cloned()).collect();
-    let issued =
-        authority(&AuthorityOptions { common_name: options.common_name.clone(), days: options.days, names }, now)?;
+    let names = own
+        .into_iter()
+        .flatten()
+        .chain(options.additional_name_constraint.iter().cloned())
+        .collect();
+    let issued = authority(
+        &AuthorityOptions {
+            common_name: options.common_name.clone(),
+            days: options.days,
+            names,
+        },
+        now,
+    )?;
     write(folder, &format!("{}-agent-ca", options.domain), &issued)
 }
 
-fn create_cert(folder: &Path, options: &CertCreate, now: OffsetDateTime) -> Result<Vec<String>, Error> {
+fn create_cert(
+    folder: &Path,
+    options: &CertCreate,
+    now: OffsetDateTime,
+) -> Result<Vec<String>, Error> {
     let default = |end: &str| folder.join(format!("{}-agent-ca{end}.pem", options.domain));
     let ca = options.ca.clone().unwrap_or_else(|| default(""));
     let key = options.key.clone().unwrap_or_else(|| default("-key"));
-    let read =
-        |path: &PathBuf| std::fs::read_to_string(path).map_err(|source| Error::Read { path: path.clone(), source });
-    let by = Issued { certificate: read(&ca)?, key: read(&key)? };
+    let read = |path: &PathBuf| {
+        std::fs::read_to_string(path).map_err(|source| Error::Read {
+            path: path.clone(),
+            source,
+        })
+    };
+    let by = Issued {
+        certificate: read(&ca)?,
+        key: read(&key)?,
+    };
     let role = match (options.server, options.client) {
         (true, _) => Role::Server,
         (_, true) => Role::Client,
@@ -177,8 +204,18 @@ fn create_cert(folder: &Path, options: &CertCreate, now: OffsetDateTime) -> Resu
     )?;
     let mut lines = vec![format!("==> Using {} and {}", ca.display(), key.display())];
     let stem = (0..NUMBER_MAX)
-        .map(|number| format!("{}-{}-{}-{number}", options.dc, role.as_str(), options.domain))
-        .find(|stem| !folder.join(format!("{stem}.pem")).exists() && !folder.join(format!("{stem}-key.pem")).exists())
+        .map(|number| {
+            format!(
+                "{}-{}-{}-{number}",
+                options.dc,
+                role.as_str(),
+                options.domain
+            )
+        })
+        .find(|stem| {
+            !folder.join(format!("{stem}.pem")).exists()
+                && !folder.join(format!("{stem}-key.pem")).exists()
+        })
         .ok_or(Error::Full)?;
     lines.extend(write(folder, &stem, &issued)?);
     Ok(lines)
@@ -188,19 +225,32 @@ fn create_cert(folder: &Path, options: &CertCreate, now: OffsetDateTime) -> Resu
 fn write(folder: &Path, stem: &str, issued: &Issued) -> Result<Vec<String>, Error> {
     let write = |name: String, content: &str, mode: u32| {
         let path = folder.join(&name);
-        let written = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path).and_then(|mut file| {
-            file.write_all(content.as_bytes())?;
-            file.sync_all()
-        });
-        written.map(|()| format!("==> Saved {name}")).map_err(|source| Error::Write { path, source })
+        let written = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(&path)
+            .and_then(|mut file| {
+                file.write_all(content.as_bytes())?;
+                file.sync_all()
+            });
+        written
+            .map(|()| format!("==> Saved {name}"))
+            .map_err(|source| Error::Write { path, source })
     };
     let certificate = folder.join(format!("{stem}.pem"));
     if certificate.exists() {
         let source = io::Error::from(io::ErrorKind::AlreadyExists);
-        return Err(Error::Write { path: certificate, source });
+        return Err(Error::Write {
+            path: certificate,
+            source,
+        });
     }
     let key = write(format!("{stem}-key.pem"), &issued.key, 0o600)?;
-    Ok(vec![write(format!("{stem}.pem"), &issued.certificate, 0o644)?, key])
+    Ok(vec![
+        write(format!("{stem}.pem"), &issued.certificate, 0o644)?,
+        key,
+    ])
 }
 
 #[cfg(test)]
@@ -221,7 +271,9 @@ mod tests {
         let parsed = Line::try_parse_from(std::iter::once("tls").chain(line.split(' '))).unwrap();
         match parsed.command {
             Tls::Ca(Ca::Create(options)) => create_ca(folder, &options, OffsetDateTime::now_utc()),
-            Tls::Cert(Cert::Create(options)) => create_cert(folder, &options, OffsetDateTime::now_utc()),
+            Tls::Cert(Cert::Create(options)) => {
+                create_cert(folder, &options, OffsetDateTime::now_utc())
+            }
         }
     }
 
@@ -229,15 +281,34 @@ mod tests {
     fn files_have_consuls_names_and_numbers() {
         let folder = tempfile::tempdir().unwrap();
         let lines = make(folder.path(), "ca create").unwrap();
-        assert_eq!(lines, ["==> Saved consul-agent-ca.pem", "==> Saved consul-agent-ca-key.pem"]);
+        assert_eq!(
+            lines,
+            [
+                "==> Saved consul-agent-ca.pem",
+                "==> Saved consul-agent-ca-key.pem"
+            ]
+        );
         let lines = make(folder.path(), "cert create --server").unwrap();
-        assert_eq!(lines[1..], ["==> Saved dc1-server-consul-0.pem", "==> Saved dc1-server-consul-0-key.pem"]);
-        let lines = make(folder.path(), "cert create --server --node n1 --additional-ipaddress 10.0.0.1").unwrap();
+        assert_eq!(
+            lines[1..],
+            [
+                "==> Saved dc1-server-consul-0.pem",
+                "==> Saved dc1-server-consul-0-key.pem"
+            ]
+        );
+        let lines = make(
+            folder.path(),
+            "cert create --server --node n1 --additional-ipaddress 10.0.0.1",
+        )
+        .unwrap();
         assert_eq!(lines[1], "==> Saved dc1-server-consul-1.pem");
         let lines = make(folder.path(), "cert create --cli --dc east").unwrap();
         assert_eq!(lines[1], "==> Saved east-cli-consul-0.pem");
         let key = folder.path().join("dc1-server-consul-0-key.pem");
-        assert_eq!(std::fs::metadata(key).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            std::fs::metadata(key).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
 
     #[test]
@@ -246,9 +317,18 @@ mod tests {
         make(folder.path(), "ca create --name-constraint").unwrap();
         let before = std::fs::read(folder.path().join("consul-agent-ca-key.pem")).unwrap();
         let error = make(folder.path(), "ca create").unwrap_err().to_string();
-        assert!(error.contains("existing files are never overwritten"), "{error}");
-        assert_eq!(std::fs::read(folder.path().join("consul-agent-ca-key.pem")).unwrap(), before);
-        assert!(make(folder.path(), "cert create --client --domain other").is_err(), "there is no such authority");
+        assert!(
+            error.contains("existing files are never overwritten"),
+            "{error}"
+        );
+        assert_eq!(
+            std::fs::read(folder.path().join("consul-agent-ca-key.pem")).unwrap(),
+            before
+        );
+        assert!(
+            make(folder.path(), "cert create --client --domain other").is_err(),
+            "there is no such authority"
+        );
     }
 
     #[test]

@@ -18,10 +18,19 @@ const COMPARED_MAX: usize = 2 << 20;
 pub(crate) type Compared = (Vec<u8>, Option<u64>);
 
 /// Prints a unified diff of two values with their labels. Returns whether they differ.
-pub(crate) fn print(old: (&str, Option<&Compared>), new: (&str, Option<&Compared>)) -> Result<bool, Failure> {
-    let Some(body) = difference(old.1, new.1) else { return Ok(false) };
-    let [old, new] = [old, new].map(|(label, value)| if value.is_some() { label } else { "/dev/null" });
-    let (text, terminal) = (format!("--- {old}\n+++ {new}\n{body}"), Terminal::of_stdout());
+pub(crate) fn print(
+    old: (&str, Option<&Compared>),
+    new: (&str, Option<&Compared>),
+) -> Result<bool, Failure> {
+    let Some(body) = difference(old.1, new.1) else {
+        return Ok(false);
+    };
+    let [old, new] =
+        [old, new].map(|(label, value)| if value.is_some() { label } else { "/dev/null" });
+    let (text, terminal) = (
+        format!("--- {old}\n+++ {new}\n{body}"),
+        Terminal::of_stdout(),
+    );
     for line in printable::lines(&text).lines() {
         let tone = match line.chars().next() {
             Some('+') => Tone::Good,
@@ -38,14 +47,29 @@ fn difference(old: Option<&Compared>, new: Option<&Compared>) -> Option<String> 
     let [before, after] = [old, new].map(|side| side.map_or(&[][..], |(value, _)| value));
     let mut text = match (std::str::from_utf8(before), std::str::from_utf8(after)) {
         _ if before == after => String::new(),
-        _ if after.len() > COMPARED_MAX => format!("Values differ: {} and {} bytes\n", before.len(), after.len()),
+        _ if after.len() > COMPARED_MAX => format!(
+            "Values differ: {} and {} bytes\n",
+            before.len(),
+            after.len()
+        ),
         (Ok(before), Ok(after)) => {
-            // Most values have no final line break: note its absence only if the two values differ in that.
-            let is_noted = old.is_some() && new.is_some() && before.ends_with('\n') != after.ends_with('\n');
-            let lines = TextDiff::configure().timeout(SEARCH_MAX).diff_lines(before, after);
-            lines.unified_diff().missing_newline_hint(is_noted).to_string()
+            // Most values have no final line break: note its absence only if the two values differ
+            // in that.
+            let is_noted =
+                old.is_some() && new.is_some() && before.ends_with('\n') != after.ends_with('\n');
+            let lines = TextDiff::configure()
+                .timeout(SEARCH_MAX)
+                .diff_lines(before, after);
+            lines
+                .unified_diff()
+                .missing_newline_hint(is_noted)
+                .to_string()
         }
-        _ => format!("Binary values differ: {} and {} bytes\n", before.len(), after.len()),
+        _ => format!(
+            "Binary values differ: {} and {} bytes\n",
+            before.len(),
+            after.len()
+        ),
     };
     if let (Some((_, Some(before))), Some((_, Some(after)))) = (old, new)
         && before != after

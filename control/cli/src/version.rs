@@ -19,7 +19,9 @@ pub(crate) struct Version {
 pub(crate) fn run(version: &Version, exit_codes: ExitCodes) -> CommandResult {
     let own = env!("CARGO_PKG_VERSION");
     match exit_codes {
-        _ if version.shape.is_data() => version.shape.print(&json!({"Version": VERSION, "Callboard": own}))?,
+        _ if version.shape.is_data() => version
+            .shape
+            .print(&json!({"Version": VERSION, "Callboard": own}))?,
         ExitCodes::Consul => print_line(format!("Consul v{VERSION}\nCallboard v{own}"))?,
         ExitCodes::Own => print_line(format!("Callboard v{own}\nConsul v{VERSION} interface"))?,
     }

@@ -19,7 +19,8 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ShellFlag, listen};
 use crate::output::{print_error, print_json, print_note};
 
-/// The timeout of a blocking query without a wait time: five minutes and a sixteenth, plus some time for the response.
+/// The timeout of a blocking query without a wait time: five minutes and a sixteenth, plus some
+/// time for the response.
 const PATIENCE: Duration = Duration::from_secs(330);
 
 /// Watch for changes, and print them or run a command
@@ -31,14 +32,19 @@ pub(crate) struct Watch {
     shell: ShellFlag,
     #[command(flatten)]
     client: ClientFlags,
-    /// Command to run at each change. It receives JSON on standard input, and the index as CONSUL_INDEX
+    /// Command to run at each change. It receives JSON on standard input, and the index as
+    /// CONSUL_INDEX
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     program: Vec<String>,
 }
 
-/// Runs `watch` until it has its result, or until a signal ends it, which is a success as with Consul.
+/// Runs `watch` until it has its result, or until a signal ends it, which is a success as with
+/// Consul.
 pub(crate) async fn run(watch: Watch) -> CommandResult {
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let (mut terminate, mut interrupt) = (
+        listen(SignalKind::terminate())?,
+        listen(SignalKind::interrupt())?,
+    );
     tokio::select! {
         ended = follow(watch) => ended,
         _ = terminate.recv() => Ok(0),
@@ -88,7 +94,9 @@ fn is_final(failure: &Failure) -> bool {
 }
 
 async fn poll(api: &Api, kind: Type, target: &Target, index: u64) -> Result<Found, Failure> {
-    let target = target.clone().parameter_if("index", &index.to_string(), index > 0);
+    let target = target
+        .clone()
+        .parameter_if("index", &index.to_string(), index > 0);
     let answer = api.ask(Method::GET, target, Bytes::new(), PATIENCE).await?;
     let doing = "Error watching";
     if answer.status == StatusCode::BAD_REQUEST {
@@ -100,15 +108,25 @@ async fn poll(api: &Api, kind: Type, target: &Target, index: u64) -> Result<Foun
         return Err(Failure::from_response(doing, &answer));
     }
     let found = kind.decode(answer.status, &answer.headers, &answer.body);
-    found.map_err(|error| Failure::caused_by(Kind::Failed, format!("{doing}: unexpected response"), &error))
+    found.map_err(|error| {
+        Failure::caused_by(
+            Kind::Failed,
+            format!("{doing}: unexpected response"),
+            &error,
+        )
+    })
 }
 
-/// Runs the command with the result. A failure ends the watch. A running command is not interrupted when the watch
-/// stops.
+/// Runs the command with the result. A failure ends the watch. A running command is not interrupted
+/// when the watch stops.
 async fn run_handler(program: &[String], by_shell: bool, found: &Found) -> Result<(), Failure> {
-    let failed = |error: &dyn std::error::Error| Failure::caused_by(Kind::Failed, "Error executing handler", error);
+    let failed = |error: &dyn std::error::Error| {
+        Failure::caused_by(Kind::Failed, "Error executing handler", error)
+    };
     let mut command = child_process::command(program, by_shell)?;
-    command.env("CONSUL_INDEX", found.index.to_string()).stdin(Stdio::piped());
+    command
+        .env("CONSUL_INDEX", found.index.to_string())
+        .stdin(Stdio::piped());
     let mut child = command.spawn().map_err(|error| failed(&error))?;
     if let Some(mut input) = child.stdin.take() {
         // A command that does not read its input is no error.
@@ -117,6 +135,9 @@ async fn run_handler(program: &[String], by_shell: bool, found: &Found) -> Resul
     let status = child.wait().await.map_err(|error| failed(&error))?;
     match status.success() {
         true => Ok(()),
-        false => Err(Failure::new(Kind::Failed, format!("Error executing handler: {status}"))),
+        false => Err(Failure::new(
+            Kind::Failed,
+            format!("Error executing handler: {status}"),
+        )),
     }
 }

@@ -1,7 +1,7 @@
 //! Gets the certificate of a client agent from the servers, and renews it (`auto_encrypt.tls`).
 //!
-//! The agent finds the servers by gossip, which needs no certificate. It stores the certificate, so that it serves
-//! HTTPS after a restart without servers.
+//! The agent finds the servers by gossip, which needs no certificate. It stores the certificate, so
+//! that it serves HTTPS after a restart without servers.
 
 use std::io;
 use std::net::IpAddr;
@@ -59,13 +59,18 @@ impl AutoEncrypt {
             read => self.present(&serde_json::from_slice(&read?)?),
         };
         if let Err(error) = restore() {
-            warn!(path = %path.display(), %error, "the stored certificate is unusable; asking the servers for a new one");
+            warn!(
+                path = %path.display(),
+                %error,
+                "the stored certificate is unusable; asking the servers for a new one"
+            );
         }
     }
 
     /// Keeps a valid certificate until `stop` is cancelled.
     pub async fn run(self, cluster: Cluster, stop: CancellationToken) {
-        stop.run_until_cancelled(Box::pin(self.keep(&cluster))).await;
+        stop.run_until_cancelled(Box::pin(self.keep(&cluster)))
+            .await;
     }
 
     async fn keep(&self, cluster: &Cluster) {
@@ -74,23 +79,39 @@ impl AutoEncrypt {
         let mut logged = Vec::new();
         let mut attempt = 1_u32;
         loop {
-            let longest = if held.is_some() { POLL_INTERVAL } else { RETRY_INTERVAL };
+            let longest = if held.is_some() {
+                POLL_INTERVAL
+            } else {
+                RETRY_INTERVAL
+            };
             tokio::time::sleep(backoff::doubling(FIRST_PAUSE, longest, attempt)).await;
             let members = cluster.members();
-            let servers = members.iter().filter(|member| member.is_up() && member.info.is_server());
+            let servers = members
+                .iter()
+                .filter(|member| member.is_up() && member.info.is_server());
             let servers: Vec<_> = servers.map(|member| member.info.rpc).collect();
-            let Some(server) = fastrand::choice(servers) else { continue };
+            let Some(server) = fastrand::choice(servers) else {
+                continue;
+            };
             held = held.filter(|(_, renew_at)| SystemTime::now() < *renew_at);
-            match self.ask(cluster, server, held.as_ref().map(|(root, _)| root.clone())).await {
+            match self
+                .ask(cluster, server, held.as_ref().map(|(root, _)| root.clone()))
+                .await
+            {
                 Ok(None) => logged.clear(),
-                Ok(Some(AgentCertificate { root, renew_after, .. })) => {
+                Ok(Some(AgentCertificate {
+                    root, renew_after, ..
+                })) => {
                     info!(%server, ?renew_after, "received a certificate from the servers");
-                    held = SystemTime::now().checked_add(renew_after).map(|renew_at| (root, renew_at));
+                    held = SystemTime::now()
+                        .checked_add(renew_after)
+                        .map(|renew_at| (root, renew_at));
                     logged.clear();
                 }
                 Err(error) if logged.contains(&error.to_string()) => {}
                 Err(error) => {
-                    let needs = "auto_encrypt.allow_tls on the servers, and an agent token with node:write";
+                    let needs =
+                        "auto_encrypt.allow_tls on the servers, and an agent token with node:write";
                     warn!(%error, needs, "requesting a certificate failed; retrying");
                     logged.push(error.to_string());
                 }
@@ -107,23 +128,43 @@ impl AutoEncrypt {
     ) -> Result<Option<AgentCertificate>, Failure> {
         let key = KeyPair::generate()?;
         let (names, addresses) = (self.names.clone(), self.addresses.clone());
-        let request = CertificateRequest { public_key: key.public_key_pem(), names, addresses, unless_root };
+        let request = CertificateRequest {
+            public_key: key.public_key_pem(),
+            names,
+            addresses,
+            unless_root,
+        };
         let body = cluster.gossip().keyring().encrypt_secret(&encode(&request));
-        let client = RpcClient::new(Arc::new(TcpDialer), Some(self.rpc.of_applicant())).of_agent(&self.node);
-        let response = client.call_for(cluster.own_token().as_ref(), server, PATH, body, TIMEOUT).await?;
-        let Some(certificate) = decode::<Option<AgentCertificate>>(&response)? else { return Ok(None) };
-        let issued = Issued { certificate: certificate.chain.clone(), key: key.serialize_pem() };
+        let client =
+            RpcClient::new(Arc::new(TcpDialer), Some(self.rpc.of_applicant())).of_agent(&self.node);
+        let response = client
+            .call_for(cluster.own_token().as_ref(), server, PATH, body, TIMEOUT)
+            .await?;
+        let Some(certificate) = decode::<Option<AgentCertificate>>(&response)? else {
+            return Ok(None);
+        };
+        let issued = Issued {
+            certificate: certificate.chain.clone(),
+            key: key.serialize_pem(),
+        };
         self.present(&issued)?;
         let stored = serde_json::to_vec(&issued)?;
         if let Some(path) = &self.file
             && let Err(error) = private_files::replace_aside(path, stored).await
         {
-            warn!(path = %path.display(), %error, "could not store the certificate; the next start needs a server");
+            warn!(
+                path = %path.display(),
+                %error,
+                "could not store the certificate; the next start needs a server"
+            );
         }
         Ok(Some(certificate))
     }
 
     fn present(&self, issued: &Issued) -> Result<(), Failure> {
-        Ok(self.interfaces.iter().try_for_each(|tls| tls.present(issued))?)
+        Ok(self
+            .interfaces
+            .iter()
+            .try_for_each(|tls| tls.present(issued))?)
     }
 }

@@ -19,8 +19,8 @@ struct Counts {
     apart: usize,
 }
 
-/// Marks a response that occupies its connection indefinitely. It does not count against the client's ordinary
-/// connections.
+/// Marks a response that occupies its connection indefinitely. It does not count against the
+/// client's ordinary connections.
 #[derive(Clone, Copy)]
 pub struct CountedApart;
 
@@ -41,12 +41,17 @@ impl ClientConnections {
             return None;
         }
         counts.ordinary += 1;
-        Some(ConnectionPermit { clients: self.clone(), address, is_apart: AtomicBool::new(false) })
+        Some(ConnectionPermit {
+            clients: self.clone(),
+            address,
+            is_apart: AtomicBool::new(false),
+        })
     }
 }
 
 impl ConnectionPermit {
-    /// Counts the connection apart from the ordinary ones, unless the address already has `max` of that kind.
+    /// Counts the connection apart from the ordinary ones, unless the address already has `max` of
+    /// that kind.
     pub fn count_apart(&self, max: usize) {
         if let Some(counts) = self.clients.0.lock().get_mut(&self.address)
             && counts.apart < max
@@ -61,7 +66,9 @@ impl ConnectionPermit {
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut all = self.clients.0.lock();
-        let Some(counts) = all.get_mut(&self.address) else { return };
+        let Some(counts) = all.get_mut(&self.address) else {
+            return;
+        };
         match self.is_apart.get_mut() {
             true => counts.apart -= 1,
             false => counts.ordinary -= 1,
@@ -79,7 +86,11 @@ mod tests {
     #[test]
     fn connections_that_count_apart_have_a_limit_of_their_own() {
         let clients = ClientConnections::default();
-        let enter = || clients.enter([127, 0, 0, 1].into(), 1).inspect(|permit| permit.count_apart(1));
+        let enter = || {
+            clients
+                .enter([127, 0, 0, 1].into(), 1)
+                .inspect(|permit| permit.count_apart(1))
+        };
         let permits = [enter(), enter(), enter()];
         assert_eq!(permits.map(|permit| permit.is_some()), [true, true, false]);
         assert!(clients.0.lock().is_empty());

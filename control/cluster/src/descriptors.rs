@@ -1,7 +1,9 @@
-//! Shares out the file descriptors of the process, so that connections never take those of the log and of checks.
+//! Shares out the file descriptors of the process, so that connections never take those of the log
+//! and of checks.
 //!
-//! Every connection of a port, and every one to another node, holds a [`Descriptor`]. As they run out, the least
-//! important [`Purpose`] is refused first. The count is global, because the limit belongs to the process.
+//! Every connection of a port, and every one to another node, holds a [`Descriptor`]. As they run
+//! out, the least important [`Purpose`] is refused first. The count is global, because the limit
+//! belongs to the process.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -46,7 +48,11 @@ impl Purpose {
 /// States the limit on open files of this process. Until then, nothing is refused.
 pub fn set_limit(limit: u64) {
     LIMIT.store(limit, Relaxed);
-    info!(limit, client_connections = Purpose::Client.bound(limit), "limit on open files");
+    info!(
+        limit,
+        client_connections = Purpose::Client.bound(limit),
+        "limit on open files"
+    );
 }
 
 /// Counts as one open descriptor until it is dropped.
@@ -57,7 +63,8 @@ impl Descriptor {
     /// Counts a descriptor.
     ///
     /// # Errors
-    /// If the remaining ones are reserved for more important purposes. This is logged once a minute.
+    /// If the remaining ones are reserved for more important purposes. This is logged once a
+    /// minute.
     pub fn take(purpose: Purpose) -> io::Result<Descriptor> {
         let limit = LIMIT.load(Relaxed);
         let (connections, descriptor) = (TAKEN.fetch_add(1, Relaxed), Descriptor(()));
@@ -67,9 +74,14 @@ impl Descriptor {
         let mut warned = WARNED.lock();
         if warned.is_none_or(|at| at.elapsed() >= QUIET) {
             *warned = Some(Instant::now());
-            warn!(connections, limit, "too many connections for the limit on open files; refusing new ones");
+            warn!(
+                connections,
+                limit, "too many connections for the limit on open files; refusing new ones"
+            );
         }
-        Err(io::Error::other(format!("this node has too many connections for its limit of {limit} open files")))
+        Err(io::Error::other(format!(
+            "this node has too many connections for its limit of {limit} open files"
+        )))
     }
 }
 

@@ -16,10 +16,12 @@ pub enum Error {
     /// The Raft log refused the write, or its result is unknown.
     #[error("write failed: {0}")]
     Propose(Arc<callboard_consensus::Error>),
-    /// The request was forwarded to the leader and failed there or on the way. It may have taken effect.
+    /// The request was forwarded to the leader and failed there or on the way. It may have taken
+    /// effect.
     #[error("write failed: {0}")]
     Forwarded(Arc<str>),
-    /// The write took effect, but this node did not apply it in time: reads on this node may not show it yet.
+    /// The write took effect, but this node did not apply it in time: reads on this node may not
+    /// show it yet.
     #[error("written, but this node lags behind the leader")]
     Behind,
     /// The command does not fit the state. Nothing was written.
@@ -29,14 +31,21 @@ pub enum Error {
     #[error("the control node is stopping")]
     Stopping,
     /// The registry of this node differs from the leader's. Nothing was written.
-    #[error("the registry of this server differs from the leader's and is being replaced; use another server")]
+    #[error(
+        "the registry of this server differs from the leader's and is being replaced; use another \
+         server"
+    )]
     Diverged,
 }
 
 impl Error {
     /// The error for the text with which the leader refused a request.
     pub(crate) fn from_leader(reason: String) -> Error {
-        if reason.starts_with(QUOTA_REACHED) { Refusal::Quota(reason).into() } else { Error::Forwarded(reason.into()) }
+        if reason.starts_with(QUOTA_REACHED) {
+            Refusal::Quota(reason).into()
+        } else {
+            Error::Forwarded(reason.into())
+        }
     }
 
     /// The leader's response is of another type than the request requires.

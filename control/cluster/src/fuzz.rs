@@ -1,4 +1,5 @@
-//! The fuzz targets for the private message formats of this crate. `tests/fuzz` calls them; a panic is a finding.
+//! The fuzz targets for the private message formats of this crate. `tests/fuzz` calls them; a panic
+//! is a finding.
 
 use std::fmt::Debug;
 
@@ -9,13 +10,17 @@ use serde::de::DeserializeOwned;
 use crate::agent::observer::{ExcerptRequest, ExcerptResponse};
 pub use crate::gossip::fuzz::gossip;
 use crate::rpc::{
-    CommittedWrite, InitialVoter, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError, decode, encode,
+    CommittedWrite, InitialVoter, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError,
+    decode, encode,
 };
 use crate::write::log_entry;
 
-/// Reads any bytes as a log entry: they are refused, or the commands decode again and can be applied.
+/// Reads any bytes as a log entry: they are refused, or the commands decode again and can be
+/// applied.
 pub fn log_entry(entry: &[u8]) {
-    let Ok(batch) = log_entry::decode(entry) else { return };
+    let Ok(batch) = log_entry::decode(entry) else {
+        return;
+    };
     let encoded = log_entry::encode(&batch).expect("decoded commands encode");
     assert!(log_entry::decode(&encoded).is_ok());
     let mut registry = Registry::default();
@@ -35,7 +40,10 @@ pub fn rpc_message(bytes: &[u8]) {
     round_trip::<ExcerptResponse>(bytes);
     if let Some(excerpt) = round_trip::<Excerpt>(bytes) {
         let registry = Registry::from(excerpt);
-        let found: usize = registry.services().map(|service| registry.members(service).count()).sum();
+        let found: usize = registry
+            .services()
+            .map(|service| registry.members(service).count())
+            .sum();
         std::hint::black_box(found);
     }
 }

@@ -1,4 +1,5 @@
-//! The handle of the cluster: writes, reads with a consistency, and the state of leadership and membership.
+//! The handle of the cluster: writes, reads with a consistency, and the state of leadership and
+//! membership.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -74,8 +75,8 @@ pub struct View {
 }
 
 impl Cluster {
-    /// Writes a command. When this returns, the write is on disk at a quorum, and every later read on this node shows
-    /// it.
+    /// Writes a command. When this returns, the write is on disk at a quorum, and every later read
+    /// on this node shows it.
     ///
     /// # Errors
     /// See [`Error`] for whether the write took effect.
@@ -83,32 +84,54 @@ impl Cluster {
         self.propose_with(self.own_token(), command).await
     }
 
-    /// As [`Self::propose`], for a caller: if this node is a client agent, the leader checks the caller's token.
+    /// As [`Self::propose`], for a caller: if this node is a client agent, the leader checks the
+    /// caller's token.
     ///
     /// # Errors
     /// See [`Error`] for whether the write took effect.
     pub async fn propose_for(&self, caller: Secret, command: Command) -> Result<Outcome, Error> {
-        self.propose_with(Some(caller).filter(|_| !self.is_server()), command).await
+        self.propose_with(Some(caller).filter(|_| !self.is_server()), command)
+            .await
     }
 
-    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never
-    /// forwarded: another leader may have renewed the TTL in the meantime.
+    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands
+    /// are never forwarded: another leader may have renewed the TTL in the meantime.
     pub async fn propose_as_leader(&self, commands: &[Command]) -> Result<(), Error> {
-        let Leader::Local(term) = self.forwarder.leader() else { return Err(Error::NoLeader) };
+        let Leader::Local(term) = self.forwarder.leader() else {
+            return Err(Error::NoLeader);
+        };
         let entry = log_entry::encode(commands).expect("commands are plain data and always encode");
-        self.forwarder.propose(entry, term).await.map(|_| ()).map_err(|error| Error::Propose(Arc::new(error)))
+        self.forwarder
+            .propose(entry, term)
+            .await
+            .map(|_| ())
+            .map_err(|error| Error::Propose(Arc::new(error)))
     }
 
-    async fn propose_with(&self, token: Option<Secret>, command: Command) -> Result<Outcome, Error> {
+    async fn propose_with(
+        &self,
+        token: Option<Secret>,
+        command: Command,
+    ) -> Result<Outcome, Error> {
         if self.is_diverged() {
             return Err(Error::Diverged);
         }
         self.check_quota(std::slice::from_ref(&command))?;
-        let command =
-            if command.may_move_address() && self.keeps_addresses() { command.keeping_addresses() } else { command };
+        let command = if command.may_move_address() && self.keeps_addresses() {
+            command.keeping_addresses()
+        } else {
+            command
+        };
         let (answer, outcome) = oneshot::channel();
         let begun = Instant::now();
-        self.proposals.send(Proposal { command, token, answer }).await.map_err(|_| Error::Stopping)?;
+        self.proposals
+            .send(Proposal {
+                command,
+                token,
+                answer,
+            })
+            .await
+            .map_err(|_| Error::Stopping)?;
         let outcome = outcome.await.map_err(|_| Error::Stopping)??;
         if self.is_leader() {
             self.shared.commit_timings.record(begun);
@@ -119,16 +142,23 @@ impl Cluster {
         }
     }
 
-    /// Whether this node may write [`Command::KeepAddresses`]. A client agent, or a server that has not joined yet, does
-    /// not know which nodes receive the log; the leader converts their commands.
+    /// Whether this node may write [`Command::KeepAddresses`]. A client agent, or a server that has
+    /// not joined yet, does not know which nodes receive the log; the leader converts their
+    /// commands.
     pub(crate) fn keeps_addresses(&self) -> bool {
         let has_joined = !self.status.borrow().voters.is_empty();
         self.is_server() && has_joined && self.all_read_now(ADDRESS_COMMANDS)
     }
 
-    /// Whether every node that receives the log has stated that it reads the commands with this number.
+    /// Whether every node that receives the log has stated that it reads the commands with this
+    /// number.
     pub(crate) fn all_read_now(&self, commands: u32) -> bool {
-        let reads = |peer: &Peer| self.gossip.statement(peer.id).map_or(0, |statement| statement.reads) >= commands;
+        let reads = |peer: &Peer| {
+            self.gossip
+                .statement(peer.id)
+                .map_or(0, |statement| statement.reads)
+                >= commands
+        };
         let status = self.status();
         status.voters.iter().chain(&status.learners).all(reads)
     }
@@ -147,19 +177,27 @@ impl Cluster {
         self.query_within(consistency, None).await
     }
 
-    /// Returns a state for a read. A stale read becomes a default one when the last contact with the leader is longer ago
-    /// than `stale_max`.
+    /// Returns a state for a read. A stale read becomes a default one when the last contact with
+    /// the leader is longer ago than `stale_max`.
     ///
     /// # Errors
     /// [`Error::NoLeader`], except for a stale read.
-    pub async fn query_within(&self, consistency: Consistency, stale_max: Option<Duration>) -> Result<View, Error> {
+    pub async fn query_within(
+        &self,
+        consistency: Consistency,
+        stale_max: Option<Duration>,
+    ) -> Result<View, Error> {
         if self.is_diverged() {
             return Err(Error::Diverged);
         }
         let (known_leader, last_contact) = self.forwarder.last_contact();
         let stale = consistency == Consistency::Stale;
         if stale && stale_max.is_none_or(|max| last_contact <= max) {
-            return Ok(View { registry: self.registry(), known_leader, last_contact });
+            return Ok(View {
+                registry: self.registry(),
+                known_leader,
+                last_contact,
+            });
         }
         let guarantee = match consistency {
             Consistency::Consistent => Some(ReadGuarantee::Quorum),
@@ -170,10 +208,15 @@ impl Cluster {
             // Boxed, because it would be most of the state of every read.
             Box::pin(self.read_barriers.wait(guarantee)).await?;
         }
-        Ok(View { registry: self.registry(), known_leader: true, last_contact: Duration::ZERO })
+        Ok(View {
+            registry: self.registry(),
+            known_leader: true,
+            last_contact: Duration::ZERO,
+        })
     }
 
-    /// No other node can replace the only voter as leader, so its state is always current once it is ready.
+    /// No other node can replace the only voter as leader, so its state is always current once it
+    /// is ready.
     pub(crate) fn is_sole_leader(&self) -> bool {
         let status = self.status.borrow();
         status.ready && status.is_only_voter()
@@ -194,7 +237,9 @@ impl Cluster {
     /// On the leader, refuses commands of which one would add to a full registry.
     pub(crate) fn check_quota(&self, commands: &[Command]) -> Result<(), Error> {
         if self.is_leader() {
-            self.shared.quota.admit(&self.registry.load(), || self.members(), commands)?;
+            self.shared
+                .quota
+                .admit(&self.registry.load(), || self.members(), commands)?;
         }
         Ok(())
     }
@@ -211,21 +256,30 @@ impl Cluster {
         self.status.borrow().ready
     }
 
-    /// Waits until [`Cluster::is_leader`] differs from `leads` and returns the new value; `None` when the consensus engine
-    /// has stopped.
+    /// Waits until [`Cluster::is_leader`] differs from `leads` and returns the new value; `None`
+    /// when the consensus engine has stopped.
     pub async fn leadership_change(&self, leads: bool) -> Option<bool> {
         let mut status = self.status.clone();
-        status.wait_for(|status| status.ready != leads).await.ok().map(|status| status.ready)
+        status
+            .wait_for(|status| status.ready != leads)
+            .await
+            .ok()
+            .map(|status| status.ready)
     }
 
-    /// Why this node had to stop its part in the cluster: a running member has the same identity, or its data is outdated.
+    /// Why this node had to stop its part in the cluster: a running member has the same identity,
+    /// or its data is outdated.
     #[must_use]
     pub fn stop_reason(&self) -> Option<String> {
         self.shared.stop_reason.get().cloned()
     }
 
     /// Runs `work` anew in each term of this node as the leader, until `stop` is cancelled.
-    pub async fn while_leader<F: Future<Output = ()>>(&self, stop: CancellationToken, work: impl Fn() -> F) {
+    pub async fn while_leader<F: Future<Output = ()>>(
+        &self,
+        stop: CancellationToken,
+        work: impl Fn() -> F,
+    ) {
         let terms = async {
             while self.leadership_change(false).await.is_some() {
                 tokio::select! {
@@ -261,7 +315,8 @@ impl Cluster {
         self.status.borrow().clone()
     }
 
-    /// Follows the state of the consensus engine. Its log indexes are current, but their changes wake no receiver.
+    /// Follows the state of the consensus engine. Its log indexes are current, but their changes
+    /// wake no receiver.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Status> {
         self.status.clone()
@@ -276,7 +331,9 @@ impl Cluster {
     /// The name of a peer, if gossip knows it.
     #[must_use]
     pub fn name_of(&self, peer: &Peer) -> Option<NodeName> {
-        self.members().by_raft_id(peer.id).map(|member| member.name.clone())
+        self.members()
+            .by_raft_id(peer.id)
+            .map(|member| member.name.clone())
     }
 
     /// The identity of this node in the Raft log: a random number, generated once and never reused.
@@ -288,7 +345,10 @@ impl Cluster {
     /// The id of the cluster; empty until this node has contact with a leader.
     #[must_use]
     pub fn id(&self) -> String {
-        self.gossip.statement(self.node_id()).map(|statement| statement.cluster).unwrap_or_default()
+        self.gossip
+            .statement(self.node_id())
+            .map(|statement| statement.cluster)
+            .unwrap_or_default()
     }
 
     /// This node's description of itself, as other members see it.
@@ -312,25 +372,39 @@ impl Cluster {
     /// The leader's address as `host:port`; empty while no leader is known.
     #[must_use]
     pub fn leader_address(&self) -> String {
-        // Responses of a quorum may be late on a busy machine: a leader that lost its quorum has no `leader` in its
-        // status.
+        // Responses of a quorum may be late on a busy machine: a leader that lost its quorum has no
+        // `leader` in its status.
         let (known, _) = self.forwarder.last_contact();
         let status = self.status.borrow();
-        let leader = status.leader.as_ref().filter(|_| known || status.role == Role::Leader);
-        leader.map(|leader| self.address_of(leader)).unwrap_or_default()
+        let leader = status
+            .leader
+            .as_ref()
+            .filter(|_| known || status.role == Role::Leader);
+        leader
+            .map(|leader| self.address_of(leader))
+            .unwrap_or_default()
     }
 
     /// The addresses of the voters.
     #[must_use]
     pub fn voter_addresses(&self) -> Vec<String> {
-        self.status.borrow().voters.iter().map(|voter| self.address_of(voter)).collect()
+        self.status
+            .borrow()
+            .voters
+            .iter()
+            .map(|voter| self.address_of(voter))
+            .collect()
     }
 
     pub(crate) fn address_of(&self, peer: &Peer) -> String {
         if peer.id == self.node_id() {
             return self.shared.local.rpc.to_string();
         }
-        self.forwarder.client.addresses.of(peer).map_or_else(|| peer.address.clone(), |address| address.to_string())
+        self.forwarder
+            .client
+            .addresses
+            .of(peer)
+            .map_or_else(|| peer.address.clone(), |address| address.to_string())
     }
 
     /// The gossip address of this node.

@@ -26,7 +26,9 @@ pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// A body of these bytes.
 pub fn whole_body(bytes: impl Into<Bytes>) -> Body {
-    Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
+    Full::new(bytes.into())
+        .map_err(|never| match never {})
+        .boxed_unsync()
 }
 
 pub(crate) struct Settings {
@@ -59,13 +61,20 @@ impl<F: Future<Output: Send> + Send + 'static> Executor<F> for Until {
 }
 
 impl Sender {
-    pub(crate) async fn open(stream: Box<dyn Stream>, address: SocketAddr, settings: &Settings) -> Result<Self, Cause> {
+    pub(crate) async fn open(
+        stream: Box<dyn Stream>,
+        address: SocketAddr,
+        settings: &Settings,
+    ) -> Result<Self, Cause> {
         let tasks = Until::default();
         let mut builder = Builder::new(tasks.clone());
         builder.initial_stream_window_size(settings.stream_window);
         builder.initial_connection_window_size(settings.connection_window);
         if let Some(ping) = settings.ping {
-            builder.timer(TokioTimer::new()).keep_alive_interval(ping).keep_alive_timeout(ping);
+            builder
+                .timer(TokioTimer::new())
+                .keep_alive_interval(ping)
+                .keep_alive_timeout(ping);
             builder.keep_alive_while_idle(true);
         }
         let (requests, driver) = builder.handshake(TokioIo::new(stream)).await?;
@@ -73,7 +82,12 @@ impl Sender {
         let ended = closed.clone().drop_guard();
         // The requests report its error.
         tasks.execute(driver.map(move |_| drop(ended)));
-        Ok(Self { address, closed, requests, tasks })
+        Ok(Self {
+            address,
+            closed,
+            requests,
+            tasks,
+        })
     }
 
     /// Closes the connection at once. All its requests and bodies fail.
@@ -81,21 +95,43 @@ impl Sender {
         self.tasks.0.cancel();
     }
 
-    pub(crate) async fn send(&self, mut request: Request<Body>) -> Result<Response<Incoming>, Cause> {
-        let target = request.uri().path_and_query().ok_or("the request has no path")?.clone();
-        *request.uri_mut() = Uri::builder().scheme("http").authority("node").path_and_query(target).build()?;
+    pub(crate) async fn send(
+        &self,
+        mut request: Request<Body>,
+    ) -> Result<Response<Incoming>, Cause> {
+        let target = request
+            .uri()
+            .path_and_query()
+            .ok_or("the request has no path")?
+            .clone();
+        *request.uri_mut() = Uri::builder()
+            .scheme("http")
+            .authority("node")
+            .path_and_query(target)
+            .build()?;
         *request.version_mut() = Version::HTTP_2;
         request.headers_mut().remove(HOST);
-        self.requests.clone().send_request(request).await.map_err(|error| match self.tasks.0.is_cancelled() {
-            true => "the server does not respond".into(),
-            false => error.into(),
-        })
+        self.requests
+            .clone()
+            .send_request(request)
+            .await
+            .map_err(|error| match self.tasks.0.is_cancelled() {
+                true => "the server does not respond".into(),
+                false => error.into(),
+            })
     }
 
     /// Sends a request, and reads a response of at most `max` bytes.
-    pub(crate) async fn fetch(&self, request: Request<Body>, max: usize) -> Result<Response<Bytes>, Cause> {
+    pub(crate) async fn fetch(
+        &self,
+        request: Request<Body>,
+        max: usize,
+    ) -> Result<Response<Bytes>, Cause> {
         let (head, body) = self.send(request).await?.into_parts();
-        Ok(Response::from_parts(head, Limited::new(body, max).collect().await?.to_bytes()))
+        Ok(Response::from_parts(
+            head,
+            Limited::new(body, max).collect().await?.to_bytes(),
+        ))
     }
 }
 
@@ -120,8 +156,17 @@ mod tests {
         });
         let server = hyper::server::conn::http2::Builder::new(Until::default());
         let server = tokio::spawn(server.serve_connection(TokioIo::new(theirs), service));
-        let settings = Settings { stream_window: 1 << 16, connection_window: 1 << 16, ping: None };
-        (Sender::open(Box::new(ours), ([127, 0, 0, 1], 0).into(), &settings).await.unwrap(), server)
+        let settings = Settings {
+            stream_window: 1 << 16,
+            connection_window: 1 << 16,
+            ping: None,
+        };
+        (
+            Sender::open(Box::new(ours), ([127, 0, 0, 1], 0).into(), &settings)
+                .await
+                .unwrap(),
+            server,
+        )
     }
 
     #[tokio::test(start_paused = true)]
@@ -129,9 +174,22 @@ mod tests {
         let (sender, server) = connected().await;
         let mut response = sender.send(Request::default()).await.unwrap();
         drop(sender);
-        assert_eq!(response.frame().await.unwrap().unwrap().into_data().unwrap(), "piece");
+        assert_eq!(
+            response
+                .frame()
+                .await
+                .unwrap()
+                .unwrap()
+                .into_data()
+                .unwrap(),
+            "piece"
+        );
         drop(response);
-        assert!(tokio::time::timeout(Duration::from_secs(60), server).await.is_ok());
+        assert!(
+            tokio::time::timeout(Duration::from_secs(60), server)
+                .await
+                .is_ok()
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -141,6 +199,13 @@ mod tests {
         sender.abort();
         assert!(sender.closed.is_cancelled());
         assert!(response.frame().await.unwrap().is_err());
-        assert_eq!(sender.send(Request::default()).await.unwrap_err().to_string(), "the server does not respond");
+        assert_eq!(
+            sender
+                .send(Request::default())
+                .await
+                .unwrap_err()
+                .to_string(),
+            "the server does not respond"
+        );
     }
 }

@@ -6,7 +6,9 @@ use arc_swap::ArcSwap;
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::text::{Meta, Tags, Text};
-use callboard_proto::{Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{
+    Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
+};
 use callboard_registry::{NodeUpdate, Registration};
 
 /// The Consul API version that clients see.
@@ -90,24 +92,34 @@ impl Identity {
 pub fn node_uuid(raft_id: u64) -> String {
     let word = |seed| twox_hash::XxHash3_64::oneshot_with_seed(seed, &raft_id.to_be_bytes());
     let bytes = uuid::Uuid::from_u64_pair(word(0), word(1)).into_bytes();
-    uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
+    uuid::Builder::from_random_bytes(bytes)
+        .into_uuid()
+        .to_string()
 }
 
 /// The catalog row of a cluster member.
 #[must_use]
 pub fn node_row(name: &NodeName, id: &str, address: IpAddr, address_wan: IpAddr) -> Node {
-    let networks = [("lan", address), ("wan", address_wan)].into_iter().flat_map(|(network, ip)| {
-        let family = if ip.is_ipv4() { "ipv4" } else { "ipv6" };
-        let address = Text::from(ip.to_string());
-        [(network.to_owned(), address.clone()), (format!("{network}_{family}"), address)]
-    });
+    let networks = [("lan", address), ("wan", address_wan)]
+        .into_iter()
+        .flat_map(|(network, ip)| {
+            let family = if ip.is_ipv4() { "ipv4" } else { "ipv6" };
+            let address = Text::from(ip.to_string());
+            [
+                (network.to_owned(), address.clone()),
+                (format!("{network}_{family}"), address),
+            ]
+        });
     let own = [("consul-network-segment", ""), ("consul-version", VERSION)];
     Node {
         id: id.into(),
         name: name.clone(),
         address: address.to_string().into(),
         tagged_addresses: networks.collect(),
-        meta: own.into_iter().map(|(key, value)| (Text::from(key), Text::from(value))).collect(),
+        meta: own
+            .into_iter()
+            .map(|(key, value)| (Text::from(key), Text::from(value)))
+            .collect(),
         created: Index::ZERO,
         modified: Index::ZERO,
     }
@@ -116,7 +128,11 @@ pub fn node_row(name: &NodeName, id: &str, address: IpAddr, address_wan: IpAddr)
 /// Adds the configured metadata to the row of a member, whose own keys win.
 #[must_use]
 pub fn with_meta(row: Node, configured: &Meta) -> Node {
-    let meta = configured.iter().chain(row.meta.iter()).map(|(key, value)| (key.clone(), value.clone())).collect();
+    let meta = configured
+        .iter()
+        .chain(row.meta.iter())
+        .map(|(key, value)| (key.clone(), value.clone()))
+        .collect();
     Node { meta, ..row }
 }
 
@@ -127,10 +143,14 @@ pub fn server_instance(port: u16) -> Instance {
         id: InstanceId::parse(CONSUL_SERVICE).unwrap_or_default(),
         service: ServiceName::parse(CONSUL_SERVICE).unwrap_or_default(),
         port,
-        meta: [("raft_version", "3"), ("serf_protocol_current", "2"), ("version", VERSION)]
-            .into_iter()
-            .map(|(key, value)| (key, Text::from(value)))
-            .collect(),
+        meta: [
+            ("raft_version", "3"),
+            ("serf_protocol_current", "2"),
+            ("version", VERSION),
+        ]
+        .into_iter()
+        .map(|(key, value)| (key, Text::from(value)))
+        .collect(),
         ..Instance::default()
     }
 }
@@ -155,7 +175,10 @@ pub fn alive_check(node: &NodeName) -> NewCheck {
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    NewCheck { check, status_given: true }
+    NewCheck {
+        check,
+        status_given: true,
+    }
 }
 
 /// The id of the check that shows whether a member responds.

@@ -1,10 +1,11 @@
-//! The replicated registry as the rest of the control node sees it: writes, reads, waiting for changes, leadership and
-//! membership.
+//! The replicated registry as the rest of the control node sees it: writes, reads, waiting for
+//! changes, leadership and membership.
 //!
-//! [`Cluster`] is the only handle; no type of the consensus engine or of the gossip library is visible outside. A write
-//! returns when it is on disk at a quorum and visible on this node.
+//! [`Cluster`] is the only handle; no type of the consensus engine or of the gossip library is
+//! visible outside. A write returns when it is on disk at a quorum and visible on this node.
 //!
-//! [`acl`] decides what a token may do, [`tls`] holds the certificates of a node, and [`watch`] wakes blocked readers.
+//! [`acl`] decides what a token may do, [`tls`] holds the certificates of a node, and [`watch`]
+//! wakes blocked readers.
 
 pub mod acl;
 mod agent;
@@ -38,13 +39,16 @@ pub mod watch;
 mod write;
 
 pub use agent::access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
-pub use agent::certificate_issuer::{AgentCertificate, CertificateIssuer, CertificateRequest, Issuing};
+pub use agent::certificate_issuer::{
+    AgentCertificate, CertificateIssuer, CertificateRequest, Issuing,
+};
 pub use callboard_consensus::long_work;
 pub use error::Error;
 pub use gossip::allowed_networks::only_from;
 pub use gossip::{
-    BROADCAST_MAX, Broadcast, Gossip, GossipOptions, GossipSockets, JoinError, KeyError, KeyOperation, KeyReport,
-    Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole, MemberStatus, Statement, TimedBroadcast,
+    BROADCAST_MAX, Broadcast, Gossip, GossipOptions, GossipSockets, JoinError, KeyError,
+    KeyOperation, KeyReport, Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole,
+    MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::{Cluster, View};
 pub use membership::join::retry_join;
@@ -56,6 +60,8 @@ pub use rpc::{RpcHandlers, RpcServer, RpcTls};
 pub use upkeep::certificate_expiry::state_expiry;
 pub use upkeep::decision_expiry::expire_decisions;
 pub use upkeep::history_trim::trim_history;
-pub use write::leader_memory::{CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers};
+pub use write::leader_memory::{
+    CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers,
+};
 pub use write::quota::{QUOTA_DEFAULT, Quota};
 pub use write::restore::Restore;

@@ -17,7 +17,8 @@ use crate::sockets::Listener;
 pub enum BootstrapMode {
     /// The node starts a cluster alone; others may join later.
     Alone,
-    /// The node starts a cluster with this number of servers, itself included, as soon as they know each other.
+    /// The node starts a cluster with this number of servers, itself included, as soon as they know
+    /// each other.
     Expect(u32),
     /// The node joins an existing cluster.
     Join,
@@ -47,7 +48,8 @@ pub struct Network {
     pub wan_port: u16,
     /// Whether the node becomes a voter.
     pub server: bool,
-    /// Whether the node keeps no copy of the registry and forwards reads to servers. Not for servers.
+    /// Whether the node keeps no copy of the registry and forwards reads to servers. Not for
+    /// servers.
     pub observer: bool,
     /// The settings of gossip.
     pub gossip_options: GossipOptions,
@@ -100,7 +102,10 @@ impl ClusterOptions {
             wan_port: 8302,
             server: true,
             observer: false,
-            gossip_options: GossipOptions { failed_retention: Duration::from_secs(72 * 3600), coordinates: true },
+            gossip_options: GossipOptions {
+                failed_retention: Duration::from_secs(72 * 3600),
+                coordinates: true,
+            },
         };
         let leader_wait = Duration::from_secs(7);
         let autopilot = AutopilotSettings::default();

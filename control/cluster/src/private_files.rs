@@ -27,12 +27,20 @@ const LOG_ENDINGS: [&str; 3] = [".wal", ".meta", ".wal.damaged"];
 /// The directory for a log that was set aside, as `callboard-consensus` names it.
 const OUTDATED: &str = "outdated";
 
-/// Creates or empties a file that only its owner can read. An existing file with wider permissions loses them first.
+/// Creates or empties a file that only its owner can read. An existing file with wider permissions
+/// loses them first.
 pub fn create(path: &Path) -> io::Result<File> {
-    let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(path)?;
     // Not for a terminal or a pipe, such as /dev/stdout.
     if file.metadata()?.is_file() {
-        restrict(&file.metadata()?.permissions(), |own| file.set_permissions(own))?;
+        restrict(&file.metadata()?.permissions(), |own| {
+            file.set_permissions(own)
+        })?;
         file.set_len(0)?;
     }
     Ok(file)
@@ -44,7 +52,10 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// As [`replace`], with the content that `write` produces.
-pub fn replace_with<T>(path: &Path, write: impl FnOnce(&mut dyn Write) -> io::Result<T>) -> io::Result<T> {
+pub fn replace_with<T>(
+    path: &Path,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
+) -> io::Result<T> {
     let fresh = path.with_extension("new");
     let mut file = io::BufWriter::new(create(&fresh)?);
     let written = write(&mut file)?;
@@ -56,19 +67,25 @@ pub fn replace_with<T>(path: &Path, write: impl FnOnce(&mut dyn Write) -> io::Re
 /// As [`replace`], on a thread of its own: a busy disk may take seconds.
 pub(crate) async fn replace_aside(path: &Path, bytes: Vec<u8>) -> io::Result<()> {
     let path = path.to_owned();
-    tokio::task::spawn_blocking(move || replace(&path, &bytes)).await.map_err(io::Error::other)?
+    tokio::task::spawn_blocking(move || replace(&path, &bytes))
+        .await
+        .map_err(io::Error::other)?
 }
 
-/// Renames a file that is on disk. The new name is on disk when this returns: otherwise a power failure could bring the old
-/// file back.
+/// Renames a file that is on disk. The new name is on disk when this returns: otherwise a power
+/// failure could bring the old file back.
 pub fn rename(from: &Path, path: &Path) -> io::Result<()> {
     fs::rename(from, path)?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder = path
+        .parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     File::open(folder)?.sync_all()
 }
 
-/// Creates a data directory, or takes the permissions of others from the files of an existing one. The directory itself
-/// is restricted as well, unless it contains something else, for example a socket or the log, which others may use.
+/// Creates a data directory, or takes the permissions of others from the files of an existing one.
+/// The directory itself is restricted as well, unless it contains something else, for example a
+/// socket or the log, which others may use.
 pub fn secure_data_folder(folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let mut shared = false;
@@ -77,12 +94,19 @@ pub fn secure_data_folder(folder: &Path) -> io::Result<()> {
         let name = entry.file_name();
         // A file is replaced by writing `name.new` first.
         let is_own = |name: &str| {
-            let is_log = name.starts_with("log-") && LOG_ENDINGS.iter().any(|ending| name.ends_with(ending));
-            is_log || OWN.contains(&name) || name.starts_with(OWN_PREFIX) || name.ends_with(".new") || name == OUTDATED
+            let is_log =
+                name.starts_with("log-") && LOG_ENDINGS.iter().any(|ending| name.ends_with(ending));
+            is_log
+                || OWN.contains(&name)
+                || name.starts_with(OWN_PREFIX)
+                || name.ends_with(".new")
+                || name == OUTDATED
         };
         let own = name.to_str().is_some_and(is_own);
         if own && entry.file_type()?.is_file() {
-            restrict(&entry.metadata()?.permissions(), |own| fs::set_permissions(entry.path(), own))?;
+            restrict(&entry.metadata()?.permissions(), |own| {
+                fs::set_permissions(entry.path(), own)
+            })?;
         }
         shared |= !own;
     }
@@ -95,7 +119,10 @@ pub fn secure_data_folder(folder: &Path) -> io::Result<()> {
 }
 
 /// Removes the permissions of group and others, if there are any.
-fn restrict(found: &Permissions, set: impl FnOnce(Permissions) -> io::Result<()>) -> io::Result<()> {
+fn restrict(
+    found: &Permissions,
+    set: impl FnOnce(Permissions) -> io::Result<()>,
+) -> io::Result<()> {
     match found.mode() & 0o777 {
         mode if mode & 0o077 == 0 => Ok(()),
         mode => set(Permissions::from_mode(mode & 0o700)),
@@ -127,11 +154,17 @@ mod tests {
         write_public(&old);
         for path in [&new, &old] {
             create(path).unwrap().write_all(b"x").unwrap();
-            assert_eq!((mode(path), fs::read(path).unwrap()), (0o600, b"x".to_vec()));
+            assert_eq!(
+                (mode(path), fs::read(path).unwrap()),
+                (0o600, b"x".to_vec())
+            );
         }
         write_public(&old);
         replace(&old, b"y").unwrap();
-        assert_eq!((mode(&old), fs::read(&old).unwrap()), (0o600, b"y".to_vec()));
+        assert_eq!(
+            (mode(&old), fs::read(&old).unwrap()),
+            (0o600, b"y".to_vec())
+        );
     }
 
     #[test]
@@ -141,11 +174,18 @@ mod tests {
         secure_data_folder(&folder).unwrap();
         assert_eq!(mode(&folder), 0o700);
         fs::set_permissions(&folder, Permissions::from_mode(0o755)).unwrap();
-        let (log, state, pid) = (folder.join("log.redb"), folder.join("state-1.ckpt"), folder.join("node.pid"));
+        let (log, state, pid) = (
+            folder.join("log.redb"),
+            folder.join("state-1.ckpt"),
+            folder.join("node.pid"),
+        );
         write_public(&log);
         write_public(&state);
         secure_data_folder(&folder).unwrap();
-        assert_eq!((mode(&folder), mode(&log), mode(&state)), (0o700, 0o600, 0o600));
+        assert_eq!(
+            (mode(&folder), mode(&log), mode(&state)),
+            (0o700, 0o600, 0o600)
+        );
         fs::set_permissions(&folder, Permissions::from_mode(0o755)).unwrap();
         write_public(&pid);
         secure_data_folder(&folder).unwrap();

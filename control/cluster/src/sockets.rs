@@ -34,9 +34,16 @@ pub trait Listener: Send + Sync {
 /// Sends and receives datagrams.
 pub trait Datagrams: Send + Sync {
     /// Sends a datagram, and returns its length.
-    fn send_to<'a>(&'a self, datagram: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>>;
+    fn send_to<'a>(
+        &'a self,
+        datagram: &'a [u8],
+        to: SocketAddr,
+    ) -> BoxFuture<'a, io::Result<usize>>;
     /// The length and the origin of the next datagram. Dropping the future loses none.
-    fn recv_from<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>>;
+    fn recv_from<'a>(
+        &'a self,
+        into: &'a mut [u8],
+    ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>>;
 }
 
 /// Connects over TCP.
@@ -47,7 +54,10 @@ impl Dialer for TcpDialer {
         Box::pin(async move {
             let descriptor = Descriptor::take(Purpose::ToNode)?;
             let stream = without_delay(TcpStream::connect(to).await?);
-            Ok(Box::new(Counted { stream, _descriptor: descriptor }) as Box<dyn Stream>)
+            Ok(Box::new(Counted {
+                stream,
+                _descriptor: descriptor,
+            }) as Box<dyn Stream>)
         })
     }
 }
@@ -58,16 +68,27 @@ impl Listener for TcpListener {
     }
 
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
-        Box::pin(async { TcpListener::accept(self).await.map(|(stream, from)| (without_delay(stream), from)) })
+        Box::pin(async {
+            TcpListener::accept(self)
+                .await
+                .map(|(stream, from)| (without_delay(stream), from))
+        })
     }
 }
 
 impl Datagrams for UdpSocket {
-    fn send_to<'a>(&'a self, datagram: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>> {
+    fn send_to<'a>(
+        &'a self,
+        datagram: &'a [u8],
+        to: SocketAddr,
+    ) -> BoxFuture<'a, io::Result<usize>> {
         Box::pin(UdpSocket::send_to(self, datagram, to))
     }
 
-    fn recv_from<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>> {
+    fn recv_from<'a>(
+        &'a self,
+        into: &'a mut [u8],
+    ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>> {
         Box::pin(UdpSocket::recv_from(self, into))
     }
 }
@@ -79,13 +100,21 @@ struct Counted {
 }
 
 impl AsyncRead for Counted {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
 impl AsyncWrite for Counted {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -112,7 +141,10 @@ impl AsyncWrite for Counted {
 
 fn without_delay(stream: TcpStream) -> Box<dyn Stream> {
     if let Err(error) = stream.set_nodelay(true) {
-        debug!(error = &error as &dyn std::error::Error, "setting TCP_NODELAY failed");
+        debug!(
+            error = &error as &dyn std::error::Error,
+            "setting TCP_NODELAY failed"
+        );
     }
     Box::new(stream)
 }

@@ -1,4 +1,5 @@
-//! Starting a node: opens the Raft log and the registry, then starts gossip and the background tasks.
+//! Starting a node: opens the Raft log and the registry, then starts gossip and the background
+//! tasks.
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
@@ -40,8 +41,8 @@ use crate::write::quota::Quota;
 use crate::write::spool::FileSpool;
 
 impl Cluster {
-    /// Opens the registry and starts to take part in the cluster. The caller builds the handlers from the cluster, and
-    /// passes them to [`RpcServer::serve`].
+    /// Opens the registry and starts to take part in the cluster. The caller builds the handlers
+    /// from the cluster, and passes them to [`RpcServer::serve`].
     ///
     /// # Errors
     /// When the data directory is in use, unreadable or unwritable; its content is unchanged.
@@ -64,38 +65,68 @@ impl Cluster {
             let registry = Arc::new(ArcSwap::from_pointee(Registry::default()));
             let lock_delays = LockDelays::default();
             let outcomes = WriteOutcomes::default();
-            let machine = RegistryMachine::new(registry.clone(), hub.clone(), lock_delays.clone(), outcomes.clone());
+            let machine = RegistryMachine::new(
+                registry.clone(),
+                hub.clone(),
+                lock_delays.clone(),
+                outcomes.clone(),
+            );
             let hashes = machine.hashes.clone();
             let machine = machine.with_spool(FileSpool::new(data_dir.clone()));
             let rpc = SocketAddr::new(network.advertise, network.rpc.port());
             let folder = data_dir.clone();
             // A client agent without a copy of the registry has nothing that binds it to a cluster.
-            let id_file = data_dir.as_deref().filter(|_| !network.observer).map(cluster_id::path);
+            let id_file = data_dir
+                .as_deref()
+                .filter(|_| !network.observer)
+                .map(cluster_id::path);
             let stored = data_dir.as_deref().and_then(Stored::read);
-            let feed = network.observer.then(|| Arc::new(Feed::new(data_dir.clone(), stored.as_ref())));
+            let feed = network
+                .observer
+                .then(|| Arc::new(Feed::new(data_dir.clone(), stored.as_ref())));
             let options = Options {
                 // If a log exists, its node id takes precedence.
-                node_id: stored.as_ref().map(|stored| stored.id).filter(|_| !Raft::has_log(data_dir.as_deref())),
+                node_id: stored
+                    .as_ref()
+                    .map(|stored| stored.id)
+                    .filter(|_| !Raft::has_log(data_dir.as_deref())),
                 data_dir,
                 address: rpc.to_string(),
-                bootstrap: if bootstrap == BootstrapMode::Alone { Bootstrap::Alone } else { Bootstrap::Wait },
+                bootstrap: if bootstrap == BootstrapMode::Alone {
+                    Bootstrap::Alone
+                } else {
+                    Bootstrap::Wait
+                },
                 ..consensus.with_timeouts_times(raft_multiplier)
             };
             let client = RpcClient::new(network.gossip.dialer.clone(), network.tls.clone());
-            let client = if network.server { client } else { client.of_agent(&network.name) };
-            let recovering =
-                RegistryMachine::new(Arc::default(), hub.clone(), LockDelays::default(), WriteOutcomes::default());
+            let client = if network.server {
+                client
+            } else {
+                client.of_agent(&network.name)
+            };
+            let recovering = RegistryMachine::new(
+                Arc::default(),
+                hub.clone(),
+                LockDelays::default(),
+                WriteOutcomes::default(),
+            );
             let raft = if feed.is_some() {
                 let raft = Box::pin(Raft::observe(options, machine)).await?;
                 if let Some(stored) = stored.filter(|_| raft.status().voters.is_empty()) {
-                    raft.observed(Status { voters: stored.peers(), ..raft.status() });
+                    raft.observed(Status {
+                        voters: stored.peers(),
+                        ..raft.status()
+                    });
                 }
                 raft
             } else {
                 recovery::recover(&options, recovering).await?;
                 Raft::start(options, machine, Some(Arc::new(client.clone()))).await?
             };
-            let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let since_1970 = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
             let local = MemberInfo {
                 name: network.name.to_string(),
                 node_id: network.node_id.unwrap_or_else(|| node_uuid(raft.node_id())),
@@ -106,16 +137,31 @@ impl Cluster {
                 raft_id: raft.node_id(),
                 role: match (network.server, bootstrap) {
                     (false, _) => MemberRole::Client,
-                    (true, BootstrapMode::Expect(expect)) => MemberRole::Server { bootstrap: false, expect },
-                    (true, mode) => MemberRole::Server { bootstrap: mode == BootstrapMode::Alone, expect: 0 },
+                    (true, BootstrapMode::Expect(expect)) => MemberRole::Server {
+                        bootstrap: false,
+                        expect,
+                    },
+                    (true, mode) => MemberRole::Server {
+                        bootstrap: mode == BootstrapMode::Alone,
+                        expect: 0,
+                    },
                 },
                 incarnation: u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX),
             };
             let stop = CancellationToken::new();
             let keyring = Arc::new(network.keyring);
-            let (gossip, events) =
-                Gossip::start(local.clone(), network.gossip, keyring, network.gossip_options, stop.clone());
-            if let Some(id) = id_file.as_deref().map(cluster_id::stored).filter(|id| !id.is_empty()) {
+            let (gossip, events) = Gossip::start(
+                local.clone(),
+                network.gossip,
+                keyring,
+                network.gossip_options,
+                stop.clone(),
+            );
+            if let Some(id) = id_file
+                .as_deref()
+                .map(cluster_id::stored)
+                .filter(|id| !id.is_empty())
+            {
                 gossip.set_cluster(&id).await;
             }
             client.state_identity(raft.subscribe(), gossip.clone());
@@ -142,8 +188,17 @@ impl Cluster {
                 stop: stop.clone(),
             });
             let read_barriers = ReadBarriers::start(&forwarder);
-            let cluster =
-                Cluster { forwarder, read_barriers, registry, hub, proposals, status, lock_delays, gossip, shared };
+            let cluster = Cluster {
+                forwarder,
+                read_barriers,
+                registry,
+                hub,
+                proposals,
+                status,
+                lock_delays,
+                gossip,
+                shared,
+            };
             tokio::spawn(cluster_id::run(cluster.clone(), id_file, stop.clone()));
             if !cluster.is_client_agent() {
                 tokio::spawn(crate::read::cut_off::run(cluster.clone(), stop.clone()));
@@ -161,11 +216,19 @@ impl Cluster {
                 tokio::spawn(coordinates::run(cluster.clone(), stop.clone()));
             }
             let known = known_members::stored(folder.as_deref());
-            tokio::spawn(join::rejoin_known_peers(cluster.clone(), known, stop.clone()));
+            tokio::spawn(join::rejoin_known_peers(
+                cluster.clone(),
+                known,
+                stop.clone(),
+            ));
             if let Some(folder) = folder {
                 tokio::spawn(known_members::run(cluster.clone(), folder, stop.clone()));
             }
-            let expect = if let BootstrapMode::Expect(expect) = bootstrap { Some(expect) } else { None };
+            let expect = if let BootstrapMode::Expect(expect) = bootstrap {
+                Some(expect)
+            } else {
+                None
+            };
             tokio::spawn(operator_log::run(cluster.clone(), expect, stop.clone()));
             if let Some(expect) = expect {
                 tokio::spawn(bootstrap::run(cluster.clone(), expect, stop));

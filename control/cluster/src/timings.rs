@@ -1,6 +1,7 @@
 //! How long operations of one kind take: per interval of ten seconds, and since the start.
 //!
-//! Consul shows the last complete interval. Recorded wherever an operation ends, read by `telemetry`.
+//! Consul shows the last complete interval. Recorded wherever an operation ends, read by
+//! `telemetry`.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -26,20 +27,34 @@ impl Timings {
     /// Records an operation that has just ended.
     pub fn record_between(&self, begun: Instant, ended: Instant) {
         let millis = ended.duration_since(begun).as_secs_f64() * 1000.0;
-        self.0.lock().observe(ended.duration_since(*START).as_secs() / SLICE_SECONDS, millis);
+        self.0.lock().observe(
+            ended.duration_since(*START).as_secs() / SLICE_SECONDS,
+            millis,
+        );
     }
 
     /// Records a duration in milliseconds.
     pub fn record_millis(&self, millis: f64) {
-        self.0.lock().observe(START.elapsed().as_secs() / SLICE_SECONDS, millis);
+        self.0
+            .lock()
+            .observe(START.elapsed().as_secs() / SLICE_SECONDS, millis);
     }
 
     /// Returns the present values.
     pub fn read(&self) -> Reading {
         let mut window = self.0.lock();
         let last = window.last(START.elapsed().as_secs() / SLICE_SECONDS);
-        let values = if window.slice == 0 { &window.current_values } else { &window.last_values };
-        Reading { last, total: window.total(), quantiles: window.quantiles(), values: values.kept.clone() }
+        let values = if window.slice == 0 {
+            &window.current_values
+        } else {
+            &window.last_values
+        };
+        Reading {
+            last,
+            total: window.total(),
+            quantiles: window.quantiles(),
+            values: values.kept.clone(),
+        }
     }
 }
 
@@ -65,7 +80,8 @@ pub fn until_next_interval() -> Duration {
 /// The quantiles that are shown.
 pub const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
-/// Counts values by magnitude, with four buckets for each doubling. The first bucket is for a microsecond and less.
+/// Counts values by magnitude, with four buckets for each doubling. The first bucket is for a
+/// microsecond and less.
 #[derive(Debug, Default)]
 struct Spread(Vec<u32>);
 
@@ -109,10 +125,15 @@ impl Chosen {
         if self.seen.is_multiple_of(1 << self.doublings) {
             if self.kept.len() == Self::MAX {
                 let mut places = 0..;
-                self.kept.retain(|_| places.next().is_some_and(|place: usize| place.is_multiple_of(2)));
+                self.kept.retain(|_| {
+                    places
+                        .next()
+                        .is_some_and(|place: usize| place.is_multiple_of(2))
+                });
                 self.doublings += 1;
             }
-            // The place after an even number of kept values is a multiple of the doubled step as well.
+            // The place after an even number of kept values is a multiple of the doubled step as
+            // well.
             self.kept.push(value as f32);
         }
         self.seen += 1;
@@ -136,12 +157,30 @@ pub struct Sample {
 impl Sample {
     /// Statistics that were computed elsewhere.
     pub fn of(count: u64, sum: f64, min: f64, max: f64) -> Sample {
-        Sample { count, sum, squares: if count == 0 { 0.0 } else { sum * sum / count as f64 }, min, max }
+        Sample {
+            count,
+            sum,
+            squares: if count == 0 {
+                0.0
+            } else {
+                sum * sum / count as f64
+            },
+            min,
+            max,
+        }
     }
 
     fn add(&mut self, value: f64) {
-        self.min = if self.count == 0 { value } else { self.min.min(value) };
-        self.max = if self.count == 0 { value } else { self.max.max(value) };
+        self.min = if self.count == 0 {
+            value
+        } else {
+            self.min.min(value)
+        };
+        self.max = if self.count == 0 {
+            value
+        } else {
+            self.max.max(value)
+        };
         self.count += 1;
         self.sum += value;
         self.squares += value * value;
@@ -149,7 +188,11 @@ impl Sample {
 
     /// The mean duration.
     pub fn mean(&self) -> f64 {
-        if self.count == 0 { 0.0 } else { self.sum / self.count as f64 }
+        if self.count == 0 {
+            0.0
+        } else {
+            self.sum / self.count as f64
+        }
     }
 
     /// The sample standard deviation.
@@ -159,7 +202,9 @@ impl Sample {
         }
         let count = self.count as f64;
         // Rounding may give a slightly negative variance.
-        ((self.squares - self.sum * self.sum / count) / (count - 1.0)).max(0.0).sqrt()
+        ((self.squares - self.sum * self.sum / count) / (count - 1.0))
+            .max(0.0)
+            .sqrt()
     }
 }
 
@@ -188,12 +233,20 @@ impl Window {
     /// The last complete interval, or the first one while it is still running.
     pub(crate) fn last(&mut self, slice: u64) -> Sample {
         self.advance(slice);
-        if self.slice == 0 { self.current } else { self.last }
+        if self.slice == 0 {
+            self.current
+        } else {
+            self.last
+        }
     }
 
     /// The quantiles of what [`Window::last`] returns.
     fn quantiles(&self) -> [f64; QUANTILES.len()] {
-        let spread = if self.slice == 0 { &self.current_spread } else { &self.last_spread };
+        let spread = if self.slice == 0 {
+            &self.current_spread
+        } else {
+            &self.last_spread
+        };
         QUANTILES.map(|share| spread.quantile(share))
     }
 
@@ -209,8 +262,11 @@ impl Window {
                 std::mem::take(&mut self.current_spread),
                 std::mem::take(&mut self.current_values),
             );
-            (self.last, self.last_spread, self.last_values) =
-                if slice == self.slice + 1 { current } else { Default::default() };
+            (self.last, self.last_spread, self.last_values) = if slice == self.slice + 1 {
+                current
+            } else {
+                Default::default()
+            };
             self.slice = slice;
         }
     }
@@ -226,7 +282,10 @@ mod tests {
         assert!(window.quantiles().iter().all(|quantile| quantile.is_nan()));
         (1..=1000).for_each(|millis| window.observe(0, f64::from(millis)));
         for (quantile, exact) in window.quantiles().into_iter().zip([500.0, 900.0, 990.0]) {
-            assert!((exact..=exact * 1.2).contains(&quantile), "{quantile} for {exact}");
+            assert!(
+                (exact..=exact * 1.2).contains(&quantile),
+                "{quantile} for {exact}"
+            );
         }
         window.observe(1, 0.0);
         assert!(window.quantiles()[0] > 1.0, "the complete interval");
@@ -241,8 +300,19 @@ mod tests {
             (0..count).for_each(|value| window.observe(0, value as f64));
             window.last(1);
             let chosen = &window.last_values;
-            assert_eq!((chosen.kept.len(), 1_u64 << chosen.doublings), (kept, step), "{count} values");
-            assert!(chosen.kept.iter().zip(0..).all(|(value, place)| *value == (place * step) as f32), "{chosen:?}");
+            assert_eq!(
+                (chosen.kept.len(), 1_u64 << chosen.doublings),
+                (kept, step),
+                "{count} values"
+            );
+            assert!(
+                chosen
+                    .kept
+                    .iter()
+                    .zip(0..)
+                    .all(|(value, place)| *value == (place * step) as f32),
+                "{chosen:?}"
+            );
         };
         check(0, 0, 1);
         check(32, 32, 1);
@@ -259,7 +329,10 @@ mod tests {
         window.observe(0, 3.0);
         window.observe(1, 7.0);
         let last = window.last(1);
-        assert_eq!((last.count, last.sum, last.min, last.max, last.mean()), (2, 4.0, 1.0, 3.0, 2.0));
+        assert_eq!(
+            (last.count, last.sum, last.min, last.max, last.mean()),
+            (2, 4.0, 1.0, 3.0, 2.0)
+        );
         assert!((last.deviation() - 2.0_f64.sqrt()).abs() < 1e-9);
         assert_eq!(window.last(2).sum, 7.0);
         assert_eq!(window.last(9), Sample::default());

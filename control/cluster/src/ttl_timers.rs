@@ -1,7 +1,8 @@
-//! Timers for everything that expires without renewal: TTL checks, sessions, lock delays. Time is an argument.
+//! Timers for everything that expires without renewal: TTL checks, sessions, lock delays. Time is
+//! an argument.
 //!
-//! They exist only in the leader's memory. A renewal that changes nothing never reaches the log, and a new leader
-//! restarts every timer.
+//! They exist only in the leader's memory. A renewal that changes nothing never reaches the log,
+//! and a new leader restarts every timer.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
@@ -24,7 +25,10 @@ struct Timer {
 
 impl<K> Default for TtlTimers<K> {
     fn default() -> TtlTimers<K> {
-        TtlTimers { by_key: HashMap::new(), queue: BTreeSet::new() }
+        TtlTimers {
+            by_key: HashMap::new(),
+            queue: BTreeSet::new(),
+        }
     }
 }
 
@@ -42,7 +46,14 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
     pub fn start(&mut self, key: K, ttl: Duration, now: Instant) -> bool {
         let at = now + ttl;
         let is_sooner = self.next().is_none_or(|next| at < next);
-        if let Some(earlier) = self.by_key.insert(key.clone(), Timer { at, ttl, expired: false }) {
+        if let Some(earlier) = self.by_key.insert(
+            key.clone(),
+            Timer {
+                at,
+                ttl,
+                expired: false,
+            },
+        ) {
             self.queue.remove(&(earlier.at, key.clone()));
         }
         self.queue.insert((at, key));
@@ -80,7 +91,9 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
     pub fn due(&mut self, now: Instant) -> Vec<K> {
         let mut due = Vec::new();
         while self.queue.first().is_some_and(|(at, _)| *at <= now) {
-            let Some((_, key)) = self.queue.pop_first() else { break };
+            let Some((_, key)) = self.queue.pop_first() else {
+                break;
+            };
             if let Some(deadline) = self.by_key.get_mut(&key) {
                 deadline.expired = true;
             }
@@ -96,7 +109,9 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
 
     /// Whether the timer has fired and was not renewed since.
     pub fn has_fired(&self, key: &K) -> bool {
-        self.by_key.get(key).is_some_and(|deadline| deadline.expired)
+        self.by_key
+            .get(key)
+            .is_some_and(|deadline| deadline.expired)
     }
 
     /// Whether there is a timer for the key, running or fired.
@@ -145,7 +160,8 @@ mod tests {
     fn a_start_reports_whether_the_next_timer_is_earlier() {
         let (now, mut timers) = (Instant::now(), TtlTimers::<u8>::default());
         let starts = [(1, 5), (2, 7), (1, 5), (2, 3), (2, 9), (3, 4)];
-        let sooner = starts.map(|(key, seconds)| timers.start(key, Duration::from_secs(seconds), now));
+        let sooner =
+            starts.map(|(key, seconds)| timers.start(key, Duration::from_secs(seconds), now));
         assert_eq!(sooner, [true, false, false, true, false, true]);
         assert_eq!(timers.due(now + Duration::from_secs(9)), [3, 1, 2]);
     }

@@ -1,8 +1,8 @@
 //! Wakes blocked readers by topic.
 //!
-//! A reader subscribes first, then reads the registry, and waits if the response has not changed: no change in between
-//! is lost. A topic has a slot only while it has readers. Publishing only notes which slots to wake; a separate task
-//! wakes them, so that many readers never delay the log.
+//! A reader subscribes first, then reads the registry, and waits if the response has not changed:
+//! no change in between is lost. A topic has a slot only while it has readers. Publishing only
+//! notes which slots to wake; a separate task wakes them, so that many readers never delay the log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -43,21 +43,25 @@ struct Slot {
 }
 
 impl Hub {
-    /// Creates a hub and the task that wakes its readers. The task runs until the hub and all subscriptions are
-    /// dropped.
+    /// Creates a hub and the task that wakes its readers. The task runs until the hub and all
+    /// subscriptions are dropped.
     pub fn new() -> (Hub, impl Future<Output = ()> + Send + 'static) {
         let hub = Hub::default();
         let shared = Arc::downgrade(&hub.shared);
         let waker = async move {
             loop {
-                let Some(strong) = shared.upgrade() else { return };
+                let Some(strong) = shared.upgrade() else {
+                    return;
+                };
                 let due = std::mem::take(&mut *strong.due.lock());
                 if due.is_empty() {
                     strong.dirty.notified().await;
                     continue;
                 }
                 for slot in due {
-                    strong.wakeups.fetch_add(slot.wake.receiver_count() as u64, Ordering::Relaxed);
+                    strong
+                        .wakeups
+                        .fetch_add(slot.wake.receiver_count() as u64, Ordering::Relaxed);
                     slot.wake.send_modify(|count| *count += 1);
                 }
             }
@@ -76,7 +80,10 @@ impl Hub {
                 (topic.clone(), slot.wake.subscribe())
             })
             .collect();
-        Subscription { receivers, hub: self.shared.clone() }
+        Subscription {
+            receivers,
+            hub: self.shared.clone(),
+        }
     }
 
     /// Wakes the readers of the topics that a batch changed. Publish the new state first.
@@ -103,12 +110,18 @@ impl Hub {
         self.shared.any.notify_one();
         let all = {
             let slots = self.shared.slots.lock();
-            slots.by_topic.values().chain(slots.prefixes.values()).cloned().collect()
+            slots
+                .by_topic
+                .values()
+                .chain(slots.prefixes.values())
+                .cloned()
+                .collect()
         };
         self.shared.wake(all);
     }
 
-    /// Waits until anything has changed since the last return. Only one task may wait: a second one would miss changes.
+    /// Waits until anything has changed since the last return. Only one task may wait: a second one
+    /// would miss changes.
     pub async fn any_change(&self) {
         self.shared.any.notified().await;
     }
@@ -122,23 +135,38 @@ impl Hub {
 
 impl Slots {
     fn slot(&mut self, topic: &Topic) -> &Arc<Slot> {
-        let new = || Arc::new(Slot { wake: watch::Sender::new(0) });
+        let new = || {
+            Arc::new(Slot {
+                wake: watch::Sender::new(0),
+            })
+        };
         match topic {
             Topic::KeyPrefix(prefix) => self.prefixes.entry(prefix.clone()).or_insert_with(new),
             topic => self.by_topic.entry(topic.clone()).or_insert_with(new),
         }
     }
 
-    /// Finds the watched prefixes of a key: by looking up every prefix of the key or by testing every watched prefix,
-    /// whichever is less work.
+    /// Finds the watched prefixes of a key: by looking up every prefix of the key or by testing
+    /// every watched prefix, whichever is less work.
     fn watched_prefixes(&self, key: &str, due: &mut Vec<Arc<Slot>>) {
         if self.prefixes.len() <= key.len() {
             due.extend(
-                self.prefixes.iter().filter(|(prefix, _)| key.starts_with(&***prefix)).map(|(_, slot)| slot.clone()),
+                self.prefixes
+                    .iter()
+                    .filter(|(prefix, _)| key.starts_with(&***prefix))
+                    .map(|(_, slot)| slot.clone()),
             );
         } else {
-            let beginnings = key.char_indices().map(|(end, _)| end).chain([key.len()]).map(|end| &key[..end]);
-            due.extend(beginnings.filter_map(|beginning| self.prefixes.get(beginning)).cloned());
+            let beginnings = key
+                .char_indices()
+                .map(|(end, _)| end)
+                .chain([key.len()])
+                .map(|end| &key[..end]);
+            due.extend(
+                beginnings
+                    .filter_map(|beginning| self.prefixes.get(beginning))
+                    .cloned(),
+            );
         }
     }
 
@@ -175,7 +203,8 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Waits until a topic has changed since the subscription, or since the last return of this method.
+    /// Waits until a topic has changed since the subscription, or since the last return of this
+    /// method.
     pub async fn changed(&mut self) {
         // The slot outlives its receivers, so the sender cannot be dropped.
         match &mut self.receivers[..] {
@@ -184,7 +213,9 @@ impl Subscription {
                 let _ = one.changed().await;
             }
             several => {
-                let waits = several.iter_mut().map(|(_, receiver)| Box::pin(receiver.changed()));
+                let waits = several
+                    .iter_mut()
+                    .map(|(_, receiver)| Box::pin(receiver.changed()));
                 let _ = futures_util::future::select_all(waits).await;
             }
         }
@@ -244,8 +275,9 @@ mod tests {
     #[test]
     fn both_ways_to_find_watched_prefixes_agree() {
         let (hub, _waker) = Hub::new();
-        let few: Vec<_> =
-            ["", "a", "aé", "aéb/", "b"].map(|prefix| hub.subscribe(&[Topic::KeyPrefix(prefix.into())])).into();
+        let few: Vec<_> = ["", "a", "aé", "aéb/", "b"]
+            .map(|prefix| hub.subscribe(&[Topic::KeyPrefix(prefix.into())]))
+            .into();
         let found = |key: &str| {
             let mut due = Vec::new();
             hub.shared.slots.lock().watched_prefixes(key, &mut due);
@@ -253,7 +285,9 @@ mod tests {
         };
         let keys = ["", "a", "aé", "aéb/c/d/e/f", "b", "c"];
         let before = keys.map(found);
-        let many: Vec<_> = (0..100).map(|n| hub.subscribe(&[Topic::KeyPrefix(format!("x{n}").into())])).collect();
+        let many: Vec<_> = (0..100)
+            .map(|n| hub.subscribe(&[Topic::KeyPrefix(format!("x{n}").into())]))
+            .collect();
         assert_eq!(keys.map(found), before);
         assert_eq!(before, [1, 2, 3, 4, 2, 1]);
         drop((few, many));

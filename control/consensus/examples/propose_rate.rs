@@ -2,7 +2,11 @@
 //!
 //! `cargo run --release -p callboard-consensus --example propose_rate [folder] [seconds]`
 
-#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "a measuring program")]
+#![allow(
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "a measuring program"
+)]
 
 use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
@@ -35,11 +39,19 @@ impl Machine for Counter {
 async fn main() {
     let mut args = std::env::args().skip(1);
     let scratch = tempfile::tempdir().unwrap();
-    let folder = args.next().map_or_else(|| scratch.path().to_owned(), Into::into);
+    let folder = args
+        .next()
+        .map_or_else(|| scratch.path().to_owned(), Into::into);
     let seconds = args.next().map_or(3, |text| text.parse().unwrap());
-    let options = || Options { data_dir: Some(folder.clone()), ..Options::default() };
+    let options = || Options {
+        data_dir: Some(folder.clone()),
+        ..Options::default()
+    };
     let raft = Raft::start(options(), Counter(0), None).await.unwrap();
-    println!("{:>9} {:>12} {:>10} {:>10}", "proposers", "proposals/s", "p50 us", "p99 us");
+    println!(
+        "{:>9} {:>12} {:>10} {:>10}",
+        "proposers", "proposals/s", "p50 us", "p99 us"
+    );
     for proposers in [1, 16, 64, 256] {
         let end = Instant::now() + Duration::from_secs(seconds);
         let tasks: Vec<_> = (0..proposers)
@@ -62,7 +74,12 @@ async fn main() {
         }
         times.sort_unstable();
         let at = |share: usize| times[(times.len() - 1) * share / 100].as_micros();
-        println!("{proposers:>9} {:>12} {:>10} {:>10}", times.len() as u64 / seconds, at(50), at(99));
+        println!(
+            "{proposers:>9} {:>12} {:>10} {:>10}",
+            times.len() as u64 / seconds,
+            at(50),
+            at(99)
+        );
     }
     let from = Instant::now();
     for _ in 0..10_000 {

@@ -1,7 +1,8 @@
 //! Keeps a node out of elections while it may have forgotten a promise.
 //!
-//! A node that responds to a leader promises to elect no other during the lease; a restart forgets that. A node that
-//! acknowledges entries promises to elect no candidate without them; a damaged log forgets that.
+//! A node that responds to a leader promises to elect no other during the lease; a restart forgets
+//! that. A node that acknowledges entries promises to elect no candidate without them; a damaged
+//! log forgets that.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -19,7 +20,10 @@ pub(crate) struct Abstention {
 
 impl Abstention {
     pub(crate) fn new(lease_end: Instant, repairing: bool) -> Self {
-        Self { lease_end, repairing: AtomicBool::new(repairing) }
+        Self {
+            lease_end,
+            repairing: AtomicBool::new(repairing),
+        }
     }
 
     pub(crate) fn lease_end(&self) -> Instant {
@@ -38,13 +42,18 @@ impl Abstention {
 
     /// Whether the repair is complete once this node has accepted a request.
     ///
-    /// An append request starts after the last entry that the leader believes this node to have. If it also reaches a
-    /// committed entry of the leader's own term, the log has every entry that was committed with the help of this node.
-    /// Requests that were made before this node started prove nothing; their time limit is at most a lease.
+    /// An append request starts after the last entry that the leader believes this node to have. If
+    /// it also reaches a committed entry of the leader's own term, the log has every entry that
+    /// was committed with the help of this node. Requests that were made before this node
+    /// started prove nothing; their time limit is at most a lease.
     pub(crate) fn is_repaired_by(&self, request: &AppendEntriesRequest<Types>) -> bool {
         let end = request.prev_log_id.next_index() + request.entries.len() as u64;
-        let is_reached = |committed: LogId| committed.leader_id == request.vote.leader_id && committed.index < end;
-        self.is_repairing() && Instant::now() >= self.lease_end && request.leader_commit.is_some_and(is_reached)
+        let is_reached = |committed: LogId| {
+            committed.leader_id == request.vote.leader_id && committed.index < end
+        };
+        self.is_repairing()
+            && Instant::now() >= self.lease_end
+            && request.leader_commit.is_some_and(is_reached)
     }
 
     /// Ends the repair. Returns false if it had ended before.

@@ -1,5 +1,5 @@
-//! Classic bugs that the simulator must find. Compiled only with the feature `bugs`, and off until a program calls
-//! [`Bug::switch_on`], which only the simulator does.
+//! Classic bugs that the simulator must find. Compiled only with the feature `bugs`, and off until
+//! a program calls [`Bug::switch_on`], which only the simulator does.
 
 use std::sync::OnceLock;
 
@@ -16,7 +16,8 @@ pub enum Bug {
     LostWakeUp,
     /// A new leader keeps the timers of sessions that it had as a follower.
     EarlyExpiry,
-    /// A membership change counts as stored by servers that do not respond, so the next one begins too early.
+    /// A membership change counts as stored by servers that do not respond, so the next one begins
+    /// too early.
     OverlappingChanges,
     /// The vote is not stored.
     ForgottenVote,

@@ -1,5 +1,5 @@
-//! Frees the space of the log at a start, before the engine writes to it: when the disk is nearly full, or the log is far
-//! above its bound. One checkpoint remains instead of two.
+//! Frees the space of the log at a start, before the engine writes to it: when the disk is nearly
+//! full, or the log is far above its bound. One checkpoint remains instead of two.
 
 use std::io;
 use std::sync::Arc;
@@ -19,9 +19,16 @@ use crate::state::State;
 /// Compacts the log if that is needed. `state` has applied the committed entries.
 pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) -> Result<(), Error> {
     let checkpoints = &state.checkpoints;
-    let Some(folder) = checkpoints.folder() else { return Ok(()) };
-    let unusable = |source| Error::DataDir { path: folder.path().to_owned(), source };
-    let bound = options.log_bytes_max(checkpoints.newest_len()).saturating_mul(2);
+    let Some(folder) = checkpoints.folder() else {
+        return Ok(());
+    };
+    let unusable = |source| Error::DataDir {
+        path: folder.path().to_owned(),
+        source,
+    };
+    let bound = options
+        .log_bytes_max(checkpoints.newest_len())
+        .saturating_mul(2);
     let is_long = state.applied.bytes.load(Ordering::Relaxed) > bound;
     let is_full = folder.free_bytes().is_some_and(|free| free < bound);
     if !is_long && !is_full && checkpoints.spilled().is_none() {
@@ -36,7 +43,10 @@ pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) ->
         written => written.map(drop),
     };
     if let Err(error) = written {
-        warn!(error = &error as &dyn std::error::Error, "compacting the log failed; free some space on its disk");
+        warn!(
+            error = &error as &dyn std::error::Error,
+            "compacting the log failed; free some space on its disk"
+        );
         return Ok(());
     }
     trim(log, checkpoints).await.map_err(unusable)?;
@@ -47,13 +57,18 @@ pub(crate) async fn compact(log: &LogStore, state: &State, options: &Options) ->
 
 /// Deletes all that the newest checkpoint replaces.
 async fn trim(log: &LogStore, checkpoints: &Arc<CheckpointStore>) -> io::Result<()> {
-    let (Some(covered), Some(folder)) = (checkpoints.covered(), checkpoints.folder()) else { return Ok(()) };
+    let (Some(covered), Some(folder)) = (checkpoints.covered(), checkpoints.folder()) else {
+        return Ok(());
+    };
     // The last process may have been killed before the name of the checkpoint was durable.
     unblock(checkpoints.folder(), move || folder.sync()).await??;
     log.clone().purge(covered).await?;
     log.free_space().await?;
     let store = Arc::clone(checkpoints);
-    unblock(checkpoints.folder(), move || store.keep_newest(1).and_then(|()| store.move_back())).await?
+    unblock(checkpoints.folder(), move || {
+        store.keep_newest(1).and_then(|()| store.move_back())
+    })
+    .await?
 }
 
 /// Writes a checkpoint to the first other file system that has room for it.
@@ -61,19 +76,29 @@ async fn spill(log: &LogStore, state: &State) -> io::Result<()> {
     let mut failures = Vec::new();
     for directory in spill_directories() {
         let (meta, writer) = state.freeze().into_parts()?;
-        let (log, store, shown) = (log.clone(), Arc::clone(&state.checkpoints), directory.display().to_string());
+        let (log, store, shown) = (
+            log.clone(),
+            Arc::clone(&state.checkpoints),
+            directory.display().to_string(),
+        );
         let write = move || {
             let room = log.bytes_before(meta.last_log_id.next_index())? + store.newest_len();
             store.spill(meta, writer, &directory, room)
         };
         match unblock(state.checkpoints.folder(), write).await? {
             Ok(()) => {
-                warn!(directory = shown, "the disk is full; keeping a checkpoint elsewhere while the log is deleted");
+                warn!(
+                    directory = shown,
+                    "the disk is full; keeping a checkpoint elsewhere while the log is deleted"
+                );
                 return Ok(());
             }
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => return Err(error),
             Err(error) => failures.push(format!("{shown}: {error}")),
         }
     }
-    Err(io::Error::other(format!("no directory has room for a checkpoint: {}", failures.join("; "))))
+    Err(io::Error::other(format!(
+        "no directory has room for a checkpoint: {}",
+        failures.join("; ")
+    )))
 }

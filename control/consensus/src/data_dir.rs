@@ -1,6 +1,7 @@
 //! The data directory: its lock, and deleting its log or setting it aside.
 //!
-//! One process at a time may use a directory. The content of the files is not this module's concern.
+//! One process at a time may use a directory. The content of the files is not this module's
+//! concern.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -25,23 +26,40 @@ pub(crate) struct DataDir {
 impl DataDir {
     /// Creates the directory if needed and locks it.
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
-        let unusable = |source| Error::DataDir { path: path.to_owned(), source };
+        let unusable = |source| Error::DataDir {
+            path: path.to_owned(),
+            source,
+        };
         fs::create_dir_all(path).map_err(unusable)?;
-        let lock =
-            OpenOptions::new().write(true).create(true).truncate(false).open(path.join("lock")).map_err(unusable)?;
+        let lock = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path.join("lock"))
+            .map_err(unusable)?;
         match lock.try_lock() {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(Error::DataDirLocked { path: path.to_owned() }),
+            Err(TryLockError::WouldBlock) => {
+                return Err(Error::DataDirLocked {
+                    path: path.to_owned(),
+                });
+            }
             Err(TryLockError::Error(source)) => return Err(unusable(source)),
         }
         // An existing lock file does not prove that new files can be created.
         sync_dir(path).map_err(unusable)?;
-        Ok(Self { path: path.to_owned(), _lock: lock })
+        Ok(Self {
+            path: path.to_owned(),
+            _lock: lock,
+        })
     }
 
     /// Locks a directory in which a node has run.
     pub(crate) fn open_existing(path: &Path) -> Result<Self, Error> {
-        fs::metadata(path.join("lock")).map_err(|source| Error::DataDir { path: path.to_owned(), source })?;
+        fs::metadata(path.join("lock")).map_err(|source| Error::DataDir {
+            path: path.to_owned(),
+            source,
+        })?;
         Self::open(path)
     }
 
@@ -61,8 +79,8 @@ impl DataDir {
         sync_dir(&self.path)
     }
 
-    /// Moves the log and the checkpoints into a subdirectory, replacing earlier ones, and returns its path. The node
-    /// that starts next is a new one.
+    /// Moves the log and the checkpoints into a subdirectory, replacing earlier ones, and returns
+    /// its path. The node that starts next is a new one.
     pub(crate) fn set_aside(&self) -> io::Result<PathBuf> {
         let aside = self.path.join(OUTDATED);
         fs::create_dir_all(&aside)?;
@@ -88,14 +106,21 @@ impl DataDir {
 
 /// The names of the log's files and the checkpoints in a directory.
 fn own_files(path: &Path) -> io::Result<Vec<String>> {
-    Ok(SystemFolder(path.to_owned()).list()?.into_iter().filter(|name| is_log_or_checkpoint(name)).collect())
+    Ok(SystemFolder(path.to_owned())
+        .list()?
+        .into_iter()
+        .filter(|name| is_log_or_checkpoint(name))
+        .collect())
 }
 
 fn delete_own_files(path: &Path) -> io::Result<()> {
-    own_files(path)?.iter().try_for_each(|name| fs::remove_file(path.join(name)))
+    own_files(path)?
+        .iter()
+        .try_for_each(|name| fs::remove_file(path.join(name)))
 }
 
-/// Makes the file names in a directory durable: without it a renamed file may be missing after a power failure.
+/// Makes the file names in a directory durable: without it a renamed file may be missing after a
+/// power failure.
 fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
@@ -109,7 +134,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("new/folder");
         let held = DataDir::open(&path).unwrap();
-        let Err(Error::DataDirLocked { path: named }) = DataDir::open(&path) else { panic!("taken twice") };
+        let Err(Error::DataDirLocked { path: named }) = DataDir::open(&path) else {
+            panic!("taken twice")
+        };
         assert_eq!(named, path);
         drop(held);
         DataDir::open(&path).unwrap();
@@ -120,7 +147,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, b"").unwrap();
-        assert!(matches!(DataDir::open(&path), Err(Error::DataDir { path: named, .. }) if named == path));
+        assert!(
+            matches!(DataDir::open(&path), Err(Error::DataDir { path: named, .. }) if named == path)
+        );
     }
 
     #[test]
@@ -141,8 +170,14 @@ mod tests {
             "state-copy.ckpt",
             "state-export.tmp",
         ];
-        let write = |path: &Path| own.iter().chain(&others).for_each(|name| fs::write(path.join(name), "").unwrap());
-        let count = |path: &Path, names: &[&str]| names.iter().filter(|name| path.join(name).exists()).count();
+        let write = |path: &Path| {
+            own.iter()
+                .chain(&others)
+                .for_each(|name| fs::write(path.join(name), "").unwrap())
+        };
+        let count = |path: &Path, names: &[&str]| {
+            names.iter().filter(|name| path.join(name).exists()).count()
+        };
         let counts = |path: &Path| (count(path, &own), count(path, &others));
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path()).unwrap();

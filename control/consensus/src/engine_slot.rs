@@ -1,7 +1,7 @@
 //! Holds the running engine, and replaces it with one that has an empty log.
 //!
-//! An engine never gives up committed entries, so a node that must discard its history needs a new one. `fork` asks for
-//! that, and `maintenance` does it.
+//! An engine never gives up committed entries, so a node that must discard its history needs a new
+//! one. `fork` asks for that, and `maintenance` does it.
 
 use std::io;
 use std::sync::Arc;
@@ -30,7 +30,14 @@ pub(crate) struct EngineSlot {
 impl EngineSlot {
     pub(crate) fn new(engine: Engine, config: Arc<Config>, network: Network) -> Self {
         let (changing, discarding, has_discarded) = Default::default();
-        Self { engine: RwLock::new(engine), config, network, changing, discarding, has_discarded }
+        Self {
+            engine: RwLock::new(engine),
+            config,
+            network,
+            changing,
+            discarding,
+            has_discarded,
+        }
     }
 
     pub(crate) fn get(&self) -> Engine {
@@ -43,21 +50,32 @@ impl EngineSlot {
         let _ = self.get().shutdown().await;
     }
 
-    /// Deletes the log and the checkpoints, and starts a new engine with the same identity and vote. After an error no
-    /// engine runs.
+    /// Deletes the log and the checkpoints, and starts a new engine with the same identity and
+    /// vote. After an error no engine runs.
     pub(crate) async fn discard_history(&self) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         self.has_discarded.store(true, Ordering::Release);
         let (old, log) = (self.get(), self.network.log.clone());
-        let state = old.with_state_machine(|state| Box::pin(std::future::ready(state.start_over()))).await;
+        let state = old
+            .with_state_machine(|state| Box::pin(std::future::ready(state.start_over())))
+            .await;
         // An error means that the engine has already stopped.
         let _ = old.shutdown().await;
-        let state = state.map_err(io::Error::other)?.ok_or_else(|| io::Error::other("the state is being restored"))?;
+        let state = state
+            .map_err(io::Error::other)?
+            .ok_or_else(|| io::Error::other("the state is being restored"))?;
         // After a crash in between, the node starts from a checkpoint and notices the fork again.
         log.clear().await?;
         let checkpoints = Arc::clone(&state.checkpoints);
         unblock(checkpoints.folder(), move || checkpoints.keep_newest(0)).await??;
-        let new = Engine::new(*old.node_id(), Arc::clone(&self.config), self.network.clone(), log, state).await;
+        let new = Engine::new(
+            *old.node_id(),
+            Arc::clone(&self.config),
+            self.network.clone(),
+            log,
+            state,
+        )
+        .await;
         *self.engine.write() = new.map_err(io::Error::other)?;
         self.discarding.send_replace(false);
         Ok(())

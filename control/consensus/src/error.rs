@@ -35,10 +35,12 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// Entries are damaged or missing, and there is no other voter that could send them again. None was removed.
+    /// Entries are damaged or missing, and there is no other voter that could send them again. None
+    /// was removed.
     #[error(
-        "log file {path} is damaged at byte {offset}, and no other server has the entries after {intact}; restore a \
-         snapshot into an empty data directory, or give those entries up with `callboard data-dir truncate`"
+        "log file {path} is damaged at byte {offset}, and no other server has the entries after \
+         {intact}; restore a snapshot into an empty data directory, or give those entries up with \
+         `callboard data-dir truncate`"
     )]
     LogDamaged {
         /// The file.
@@ -51,7 +53,8 @@ pub enum Error {
     /// This node cannot become leader until its damaged log has been repaired. Nothing changed.
     #[error("this node is repairing its log")]
     Repairing,
-    /// The sender's log contradicts the committed entries of this node. The message had no effect on the log.
+    /// The sender's log contradicts the committed entries of this node. The message had no effect
+    /// on the log.
     #[error("this node has another history than the sender")]
     OtherHistory,
     /// A checkpoint may not have reached another node.
@@ -60,7 +63,8 @@ pub enum Error {
         /// The reason.
         reason: String,
     },
-    /// The log is intact, but the state refuses an entry. Most likely a newer release wrote it. Nothing was changed.
+    /// The log is intact, but the state refuses an entry. Most likely a newer release wrote it.
+    /// Nothing was changed.
     #[error("the log in {path} is intact but cannot be applied")]
     ApplyLog {
         /// The directory.
@@ -69,7 +73,8 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// The directory belongs to another node. An identity must never continue on the history of another disk.
+    /// The directory belongs to another node. An identity must never continue on the history of
+    /// another disk.
     #[error("data directory {path} belongs to node {found:016x}, not {wanted:016x}")]
     NodeIdMismatch {
         /// The directory.
@@ -79,9 +84,9 @@ pub enum Error {
         /// The identity stored.
         found: u64,
     },
-    /// No readable checkpoint covers the purged part of the log, so the state cannot be rebuilt. Damaged files were
-    /// renamed to `*.bad`. Restore the directory from a backup, or empty it and let the node join the cluster under a
-    /// new identity.
+    /// No readable checkpoint covers the purged part of the log, so the state cannot be rebuilt.
+    /// Damaged files were renamed to `*.bad`. Restore the directory from a backup, or empty it
+    /// and let the node join the cluster under a new identity.
     #[error("no readable checkpoint in {path}, and the log begins only after entry {purged}")]
     CheckpointsLost {
         /// The directory.
@@ -153,14 +158,15 @@ pub enum Error {
         /// The decoding error.
         reason: String,
     },
-    /// A checkpoint could not be written. No data is lost: the older checkpoints and the log are kept.
+    /// A checkpoint could not be written. No data is lost: the older checkpoints and the log are
+    /// kept.
     #[error("writing a checkpoint")]
     WriteCheckpoint(#[source] io::Error),
     /// A checkpoint sent by the leader could not be stored. The old state is kept.
     #[error("receiving a checkpoint")]
     ReceiveCheckpoint(#[source] io::Error),
-    /// The node stopped: its disk failed, it hit a bug, or it was shut down. Acknowledged writes are durable; no
-    /// further write will be acknowledged. The process should exit.
+    /// The node stopped: its disk failed, it hit a bug, or it was shut down. Acknowledged writes
+    /// are durable; no further write will be acknowledged. The process should exit.
     #[error("consensus stopped: {reason}")]
     Fatal {
         /// The reason for the stop.
@@ -171,9 +177,13 @@ pub enum Error {
 impl Error {
     /// Returns whether the same call may succeed when repeated, on this node or on the leader.
     ///
-    /// False for [`Error::OutcomeUnknown`], because only writes that may safely happen twice can be repeated then.
+    /// False for [`Error::OutcomeUnknown`], because only writes that may safely happen twice can be
+    /// repeated then.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::NotLeader { .. } | Self::NoQuorum | Self::Busy { .. })
+        matches!(
+            self,
+            Self::NotLeader { .. } | Self::NoQuorum | Self::Busy { .. }
+        )
     }
 }

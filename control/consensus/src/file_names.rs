@@ -1,7 +1,7 @@
 //! The names of the files of the log and of checkpoints.
 //!
-//! A file counts as one of them only if it has exactly such a name. Operators keep their own files in the same directory,
-//! and those are never read, moved or deleted.
+//! A file counts as one of them only if it has exactly such a name. Operators keep their own files
+//! in the same directory, and those are never read, moved or deleted.
 
 /// The file that every directory with a log has.
 pub(crate) const LOG: &str = "log.redb";
@@ -24,7 +24,8 @@ pub(crate) fn segment_number(name: &str) -> Option<u64> {
     number(name, segment_name)
 }
 
-/// The name of the checkpoint that ends at an index. The width is fixed, so names sort in numeric order.
+/// The name of the checkpoint that ends at an index. The width is fixed, so names sort in numeric
+/// order.
 pub(crate) fn checkpoint_name(index: u64) -> String {
     format!("state-{index:020}.ckpt")
 }
@@ -56,11 +57,21 @@ pub(crate) fn is_log_file(name: &str) -> bool {
 
 /// Whether a file belongs to a log of any format, or is a checkpoint.
 pub(crate) fn is_log_or_checkpoint(name: &str) -> bool {
-    let is_damaged = number(name, |index| damaged_checkpoint_name(&checkpoint_name(index))).is_some();
-    name == LOG || is_log_file(name) || is_checkpoint(name) || is_unfinished_checkpoint(name) || is_damaged
+    let is_damaged = number(name, |index| {
+        damaged_checkpoint_name(&checkpoint_name(index))
+    })
+    .is_some();
+    name == LOG
+        || is_log_file(name)
+        || is_checkpoint(name)
+        || is_unfinished_checkpoint(name)
+        || is_damaged
 }
 
 /// The number for which `name_of` gives `name`.
 fn number(name: &str, name_of: fn(u64) -> String) -> Option<u64> {
-    name.trim_matches(|c: char| !c.is_ascii_digit()).parse().ok().filter(|number| name_of(*number) == name)
+    name.trim_matches(|c: char| !c.is_ascii_digit())
+        .parse()
+        .ok()
+        .filter(|number| name_of(*number) == name)
 }

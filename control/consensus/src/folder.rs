@@ -1,4 +1,5 @@
-//! Access to the files of the log and the checkpoints. A simulation supplies a [`Folder`] of its own.
+//! Access to the files of the log and the checkpoints. A simulation supplies a [`Folder`] of its
+//! own.
 
 use std::fmt::Debug;
 use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
@@ -7,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-/// A directory without subdirectories. Creating, renaming or removing a file may be lost in a power failure until
-/// [`Folder::sync`] returns.
+/// A directory without subdirectories. Creating, renaming or removing a file may be lost in a power
+/// failure until [`Folder::sync`] returns.
 pub trait Folder: Debug + Send + Sync + 'static {
     /// The directory's path, for messages.
     fn path(&self) -> &Path;
@@ -28,8 +29,8 @@ pub trait Folder: Debug + Send + Sync + 'static {
     fn free_bytes(&self) -> Option<u64> {
         None
     }
-    /// `None` if calls block, and therefore need a thread. Otherwise they return at once, and the caller waits for this
-    /// simulated latency before its next operation.
+    /// `None` if calls block, and therefore need a thread. Otherwise they return at once, and the
+    /// caller waits for this simulated latency before its next operation.
     fn latency(&self) -> Option<Duration> {
         None
     }
@@ -59,16 +60,31 @@ impl Folder for SystemFolder {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        fs::read_dir(&self.0)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        fs::read_dir(&self.0)?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(fs::File::options().read(true).write(true).open(self.0.join(name))?))
+        Ok(Arc::new(
+            fs::File::options()
+                .read(true)
+                .write(true)
+                .open(self.0.join(name))?,
+        ))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let path = self.0.join(name);
-        Ok(Arc::new(fs::File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?))
+        Ok(Arc::new(
+            fs::File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(0o600)
+                .open(path)?,
+        ))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -84,7 +100,9 @@ impl Folder for SystemFolder {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        rustix::fs::statvfs(&self.0).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+        rustix::fs::statvfs(&self.0)
+            .ok()
+            .map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 }
 
@@ -147,14 +165,19 @@ pub(crate) fn find(folder: &dyn Folder, name: &str) -> io::Result<Option<Arc<dyn
     }
 }
 
-/// Does work on the files of a directory without blocking the runtime; without a directory, at once.
+/// Does work on the files of a directory without blocking the runtime; without a directory, at
+/// once.
 pub(crate) async fn unblock<T: Send + 'static>(
     folder: Option<Arc<dyn Folder>>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
-    let Some(folder) = folder else { return Ok(work()) };
+    let Some(folder) = folder else {
+        return Ok(work());
+    };
     let Some(latency) = folder.latency() else {
-        return tokio::task::spawn_blocking(work).await.map_err(io::Error::other);
+        return tokio::task::spawn_blocking(work)
+            .await
+            .map_err(io::Error::other);
     };
     tokio::time::sleep(latency).await;
     Ok(work())

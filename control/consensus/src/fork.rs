@@ -1,7 +1,8 @@
 //! Notices that the committed entries of this node are not those of the leader.
 //!
-//! Raft rules that out, but a recovery commits the whole log of each survivor, and the logs may differ. The engine takes
-//! committed entries as equal without comparing them, so every message of a leader is checked here first.
+//! Raft rules that out, but a recovery commits the whole log of each survivor, and the logs may
+//! differ. The engine takes committed entries as equal without comparing them, so every message of
+//! a leader is checked here first.
 
 use std::sync::Arc;
 
@@ -24,9 +25,14 @@ pub(crate) struct ForkCheck {
 }
 
 impl ForkCheck {
-    /// Returns the engine for a message that names these entries of a leader, unless they contradict the history of this
-    /// node. That history is then discarded; the leader repeats its message.
-    pub(crate) fn admit(&self, leader: Vote, entries: impl IntoIterator<Item = LogId>) -> Result<Engine, Error> {
+    /// Returns the engine for a message that names these entries of a leader, unless they
+    /// contradict the history of this node. That history is then discarded; the leader repeats
+    /// its message.
+    pub(crate) fn admit(
+        &self,
+        leader: Vote,
+        entries: impl IntoIterator<Item = LogId>,
+    ) -> Result<Engine, Error> {
         let mut admitted = Err(Error::OtherHistory);
         // The channel's lock keeps a finding about the old history from discarding the new one.
         self.engine.discarding.send_if_modified(|discarding| {
@@ -34,10 +40,16 @@ impl ForkCheck {
                 return false;
             }
             let engine = self.engine.get();
-            let committed = self.log.committed().max(self.log.purged()).max(self.checkpoints.covered());
+            let committed = self
+                .log
+                .committed()
+                .max(self.log.purged())
+                .max(self.checkpoints.covered());
             // The engine refuses a deposed leader, whose entries prove nothing.
             let committed = committed.filter(|_| Some(leader) >= self.log.vote());
-            let Some(own) = committed.filter(|own| entries.into_iter().any(|entry| contradict(*own, entry))) else {
+            let Some(own) =
+                committed.filter(|own| entries.into_iter().any(|entry| contradict(*own, entry)))
+            else {
                 admitted = Ok(engine);
                 return false;
             };
@@ -46,7 +58,10 @@ impl ForkCheck {
             *discarding = era::next(own.leader_id.term) <= leader.leader_id.term
                 || members.voter_ids().any(|id| id == leader.leader_id.node_id);
             if *discarding {
-                warn!(last_index = own.index, "the log has entries that the leader lacks; discarding it");
+                warn!(
+                    last_index = own.index,
+                    "the log has entries that the leader lacks; discarding it"
+                );
             }
             *discarding
         });
@@ -68,8 +83,12 @@ mod tests {
 
     #[test]
     fn entries_contradict_if_terms_and_indexes_are_ordered_differently() {
-        let check = |(term, index)| contradict(log_id::<Types>(2, 1, 20), log_id::<Types>(term, 1, index));
-        assert_eq!([(2, 20), (2, 19), (2, 21), (1, 19), (3, 21)].map(check), [false; 5]);
+        let check =
+            |(term, index)| contradict(log_id::<Types>(2, 1, 20), log_id::<Types>(term, 1, index));
+        assert_eq!(
+            [(2, 20), (2, 19), (2, 21), (1, 19), (3, 21)].map(check),
+            [false; 5]
+        );
         assert_eq!([(1, 20), (3, 20), (3, 19), (1, 21)].map(check), [true; 4]);
     }
 }

@@ -1,8 +1,8 @@
 //! The fuzz target for Raft messages. `tests/fuzz` calls it; a panic is a finding.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,7 +10,8 @@ use serde::de::DeserializeOwned;
 use crate::codec;
 use crate::types::{Types, Vote};
 
-/// Reads any bytes as each kind of message: they are refused, or encode to a message that decodes again.
+/// Reads any bytes as each kind of message: they are refused, or encode to a message that decodes
+/// again.
 pub fn raft_message(body: &[u8]) {
     read::<AppendEntriesRequest<Types>>(body);
     read::<AppendEntriesResponse<Types>>(body);
@@ -23,7 +24,9 @@ pub fn raft_message(body: &[u8]) {
 }
 
 fn read<T: Serialize + DeserializeOwned>(body: &[u8]) {
-    let Ok(message) = codec::decode::<T>(body) else { return };
+    let Ok(message) = codec::decode::<T>(body) else {
+        return;
+    };
     let encoded = codec::encode(&message).expect("a decoded message encodes");
     let again: T = codec::decode(&encoded).expect("an encoded message decodes");
     assert_eq!(codec::encode(&again).expect("it encodes again"), encoded);

@@ -1,7 +1,8 @@
 //! The replicated log of a control node: the only place that names openraft and redb.
 //!
-//! This package knows bytes, not the registry. The caller supplies a [`Machine`]; [`Raft::propose`] makes bytes durable
-//! on a quorum, passes them to the machine in log order, and returns the machine's response.
+//! This package knows bytes, not the registry. The caller supplies a [`Machine`]; [`Raft::propose`]
+//! makes bytes durable on a quorum, passes them to the machine in log order, and returns the
+//! machine's response.
 //!
 //! | Module | Responsible for |
 //! | --- | --- |

@@ -2,8 +2,8 @@
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Does work that may take many milliseconds. Another thread takes over the tasks of this worker meanwhile, if the runtime
-/// has threads.
+/// Does work that may take many milliseconds. Another thread takes over the tasks of this worker
+/// meanwhile, if the runtime has threads.
 pub fn long_work<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

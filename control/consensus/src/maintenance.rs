@@ -1,8 +1,9 @@
-//! The background task beside the engine: publishes the status, takes checkpoints when due, purges the log.
+//! The background task beside the engine: publishes the status, takes checkpoints when due, purges
+//! the log.
 //!
-//! `checkpoint` and `log` do the work on their own threads, while entries are still being applied. A checkpoint that
-//! cannot be written is reported and retried later; no data is lost, because the log still holds every entry. The task
-//! ends when the engine stops, after publishing the reason.
+//! `checkpoint` and `log` do the work on their own threads, while entries are still being applied.
+//! A checkpoint that cannot be written is reported and retried later; no data is lost, because the
+//! log still holds every entry. The task ends when the engine stops, after publishing the reason.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,21 +35,31 @@ pub(crate) struct Checkpointer {
 
 impl Checkpointer {
     pub(crate) fn new(engine: Arc<EngineSlot>) -> Self {
-        Self { engine, one: Arc::default() }
+        Self {
+            engine,
+            one: Arc::default(),
+        }
     }
 
-    /// Writes a checkpoint of the current state and informs the engine, which may then purge the log.
+    /// Writes a checkpoint of the current state and informs the engine, which may then purge the
+    /// log.
     pub(crate) async fn take(&self) -> Result<(), Error> {
         let _one = self.one.lock().await;
         let engine = self.engine.get();
-        let stopped = |fatal: openraft::errors::Fatal<_>| Error::Fatal { reason: fatal.to_string() };
+        let stopped = |fatal: openraft::errors::Fatal<_>| Error::Fatal {
+            reason: fatal.to_string(),
+        };
         let builder = engine.with_state_machine(|state| {
             let builder = state.freeze();
             Box::pin(async move { builder })
         });
         let mut builder = builder.await.map_err(stopped)?;
-        let snapshot = builder.build_snapshot().await.map_err(Error::WriteCheckpoint)?;
-        // The engine stops permanently when its own attempt to build a checkpoint fails, so it is given a finished one.
+        let snapshot = builder
+            .build_snapshot()
+            .await
+            .map_err(Error::WriteCheckpoint)?;
+        // The engine stops permanently when its own attempt to build a checkpoint fails, so it is
+        // given a finished one.
         let announce = engine.with_state_machine(move |state| {
             state.announce(snapshot);
             Box::pin(async {})
@@ -77,10 +88,11 @@ pub(crate) struct Maintenance {
 struct Progress {
     /// The checkpoint being taken.
     running: Option<JoinHandle<Result<(), Error>>>,
-    /// The applied log bytes when the last checkpoint began. Entries replayed at a restart count, because a checkpoint
-    /// would save their replay.
+    /// The applied log bytes when the last checkpoint began. Entries replayed at a restart count,
+    /// because a checkpoint would save their replay.
     marked_bytes: u64,
-    /// After a failure, the next attempt waits until this many entries have been applied, or is due by bytes.
+    /// After a failure, the next attempt waits until this many entries have been applied, or is
+    /// due by bytes.
     not_before: u64,
     /// Why the last checkpoint failed, if it did.
     failure: Option<String>,
@@ -95,7 +107,12 @@ impl Maintenance {
         loop {
             let (abstention, applied) = (Arc::clone(&self.abstention), Arc::clone(&self.applied));
             let may_lead = move || !abstention.is_repairing() && !*applied.diverged.borrow();
-            let timers = timers::run(self.engine.get(), Arc::clone(&self.options), self.quiet.clone(), may_lead);
+            let timers = timers::run(
+                self.engine.get(),
+                Arc::clone(&self.options),
+                self.quiet.clone(),
+                may_lead,
+            );
             let timers = tokio::spawn(timers);
             let discards = tokio::select! {
                 () = self.follow_engine() => false,
@@ -109,7 +126,12 @@ impl Maintenance {
             let _no_checkpoint = self.checkpointer.one.lock().await;
             if let Err(error) = self.engine.discard_history().await {
                 let (last, fatal) = (self.published.status.borrow().clone(), Some(chain(&error)));
-                let status = Status { role: Role::Stopped, ready: false, fatal, ..last };
+                let status = Status {
+                    role: Role::Stopped,
+                    ready: false,
+                    fatal,
+                    ..last
+                };
                 self.report(&status);
                 self.published.publish(status);
                 return;
@@ -120,8 +142,9 @@ impl Maintenance {
     async fn follow_engine(&mut self) {
         let mut metrics = self.engine.get().metrics();
         let mut progress = Progress::default();
-        // The engine's lease is the longest election timeout. Responses that are late by less than one more lease are
-        // usual on a busy machine, and the lease already refuses writes and reads meanwhile.
+        // The engine's lease is the longest election timeout. Responses that are late by less than
+        // one more lease are usual on a busy machine, and the lease already refuses writes
+        // and reads meanwhile.
         let lease = self.options.election_max;
         let mut quorum = QuorumContact::new(lease, lease, Instant::now());
         loop {
@@ -165,7 +188,11 @@ impl Maintenance {
                         Err(failure) => Some(failure.to_string()),
                     };
                     if let Some(reason) = &progress.failure {
-                        error!(reason, "checkpoint failed; the log keeps growing until a later attempt succeeds");
+                        error!(
+                            reason,
+                            "checkpoint failed; the log keeps growing until a later attempt \
+                             succeeds"
+                        );
                         progress.not_before = applied.saturating_add(self.options.checkpoint_every);
                     }
                     false
@@ -192,12 +219,15 @@ impl Maintenance {
         let bytes = self.applied.bytes.load(Ordering::Relaxed);
         let since = bytes.saturating_sub(progress.marked_bytes);
         let last_bytes = self.checkpoints.newest_len();
-        let due = self.options.checkpoint_due(entries, since, last_bytes) && !*self.applied.diverged.borrow();
-        let may_try = applied >= progress.not_before || since >= self.options.log_bytes_max(last_bytes);
+        let due = self.options.checkpoint_due(entries, since, last_bytes)
+            && !*self.applied.diverged.borrow();
+        let may_try =
+            applied >= progress.not_before || since >= self.options.log_bytes_max(last_bytes);
         if due && may_try && progress.running.is_none() {
             debug!(applied, entries, bytes = since, "taking a checkpoint");
             progress.marked_bytes = bytes;
-            // Until the engine has recorded this checkpoint, `covered` lags behind and would trigger another.
+            // Until the engine has recorded this checkpoint, `covered` lags behind and would
+            // trigger another.
             progress.not_before = applied.saturating_add(1);
             let checkpointer = self.checkpointer.clone();
             progress.running = Some(tokio::spawn(async move { checkpointer.take().await }));
@@ -208,7 +238,12 @@ impl Maintenance {
     fn report(&self, new: &Status) {
         let old = self.published.status.borrow();
         if (old.role, &old.leader, old.term) != (new.role, &new.leader, new.term) {
-            debug!(role = ?new.role, term = new.term, leader = new.leader.as_ref().map(|peer| peer.id), "consensus role or leader changed");
+            debug!(
+                role = ?new.role,
+                term = new.term,
+                leader = new.leader.as_ref().map(|peer| peer.id),
+                "consensus role or leader changed"
+            );
         }
         if let (Some(reason), None) = (&new.fatal, &old.fatal) {
             error!(reason, "consensus stopped; restart this node");

@@ -1,6 +1,7 @@
 //! Changes of the members, one at a time. All are called on the leader.
 //!
-//! A change of the voters has two log entries; between them both the old and the new majority must agree.
+//! A change of the voters has two log entries; between them both the old and the new majority must
+//! agree.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,10 +22,12 @@ impl Raft {
     /// Adds a node: as a learner until it has caught up, then as a voter. Call on the leader.
     ///
     /// # Errors
-    /// When this node does not lead, or another change is under way. The node may then remain a learner.
+    /// When this node does not lead, or another change is under way. The node may then remain a
+    /// learner.
     pub async fn add_voter(&self, peer: Peer) -> Result<(), Error> {
         self.add_learner(peer.clone()).await?;
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([peer.id]))).await
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([peer.id])))
+            .await
     }
 
     /// Adds a node as a learner, and returns when it has nearly caught up. Call on the leader.
@@ -54,7 +57,8 @@ impl Raft {
     /// # Errors
     /// When this node does not lead, another change is under way, or the node was never admitted.
     pub async fn promote(&self, id: u64) -> Result<(), Error> {
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id])))
+            .await
     }
 
     /// Changes the address of a member. Call on the leader.
@@ -66,17 +70,22 @@ impl Raft {
         self.change(ChangeMembers::SetNodes(nodes)).await
     }
 
-    /// Removes a node, after a change that is under way. A leader may remove itself; it then steps down. Call on the
-    /// leader.
+    /// Removes a node, after a change that is under way. A leader may remove itself; it then steps
+    /// down. Call on the leader.
     ///
     /// # Errors
-    /// When this node does not lead, the other change takes longer than five seconds, or no voter would remain.
+    /// When this node does not lead, the other change takes longer than five seconds, or no voter
+    /// would remain.
     pub async fn remove(&self, id: u64) -> Result<(), Error> {
         let ids = BTreeSet::from([id]);
         let engine = self.engine();
         let (_turn, members) = self.turn().await?;
         let is_voter = members.voter_ids().any(|voter| voter == id);
-        let change = if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
+        let change = if is_voter {
+            ChangeMembers::RemoveVoters(ids)
+        } else {
+            ChangeMembers::RemoveNodes(ids)
+        };
         let give_up = Instant::now() + CHANGE_WAIT_MAX;
         loop {
             match engine.change_membership(change.clone(), false).await {
@@ -94,7 +103,8 @@ impl Raft {
         changed.map(|_| ()).map_err(|error| self.refused(error))
     }
 
-    /// Completes a change of the voters whose leader or caller ended after the first entry; no effect otherwise.
+    /// Completes a change of the voters whose leader or caller ended after the first entry; no
+    /// effect otherwise.
     ///
     /// # Errors
     /// When this node does not lead, or another change is under way.
@@ -103,19 +113,30 @@ impl Raft {
         if members.get_joint_config().len() == 1 {
             return Ok(());
         }
-        let changed = self.engine().change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), false).await;
+        let changed = self
+            .engine()
+            .change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), false)
+            .await;
         changed.map(|_| ()).map_err(|error| self.refused(error))
     }
 
-    /// Waits for the right to make a change, and returns it with the current members. A leader that has removed itself
-    /// leads for another moment, in which the engine must not get a further change.
-    async fn turn(&self) -> Result<(MutexGuard<'_, ()>, openraft::Membership<u64, BasicNode>), Error> {
+    /// Waits for the right to make a change, and returns it with the current members. A leader that
+    /// has removed itself leads for another moment, in which the engine must not get a further
+    /// change.
+    async fn turn(
+        &self,
+    ) -> Result<(MutexGuard<'_, ()>, openraft::Membership<u64, BasicNode>), Error> {
         let turn = tokio::time::timeout(CHANGE_WAIT_MAX, self.shared.changing.lock()).await;
-        let turn = turn.map_err(|_| Error::Membership { reason: "another change is under way".to_owned() })?;
+        let turn = turn.map_err(|_| Error::Membership {
+            reason: "another change is under way".to_owned(),
+        })?;
         let engine = self.engine();
-        let members = engine.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        let members =
+            engine.with_raft_state(|state| state.membership_state.effective().membership().clone());
         let members = members.await.map_err(|fatal| self.stopped(&fatal))?;
-        members.get_node(&self.node_id()).ok_or(Error::NotLeader { leader: None })?;
+        members
+            .get_node(&self.node_id())
+            .ok_or(Error::NotLeader { leader: None })?;
         Ok((turn, members))
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, LogIdOptionExt as _, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
@@ -26,8 +26,8 @@ use crate::types::{Types, Vote};
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) transport: Option<Arc<dyn Transport>>,
-    /// How long a follower may take to store entries. The engine's limit is less than a heartbeat interval, which a busy
-    /// disk exceeds.
+    /// How long a follower may take to store entries. The engine's limit is less than a heartbeat
+    /// interval, which a busy disk exceeds.
     pub(crate) append_max: Duration,
     pub(crate) log: LogStore,
 }
@@ -35,7 +35,10 @@ pub(crate) struct Network {
 impl Network {
     fn client(&self, id: u64, node: &BasicNode, append: Rpc) -> Client {
         Client {
-            to: Peer { id, address: node.addr.clone() },
+            to: Peer {
+                id,
+                address: node.addr.clone(),
+            },
             append,
             append_max: self.append_max,
             log: self.log.clone(),
@@ -68,7 +71,9 @@ pub(crate) struct Client {
 
 impl Client {
     fn transport(&self) -> Result<&dyn Transport, Unreachable> {
-        self.transport.as_deref().ok_or_else(|| Unreachable("this node has no transport".to_owned()))
+        self.transport
+            .as_deref()
+            .ok_or_else(|| Unreachable("this node has no transport".to_owned()))
     }
 
     async fn call<T: DeserializeOwned>(
@@ -80,7 +85,10 @@ impl Client {
         let failed = |error: &dyn std::fmt::Display| unreachable(error).into();
         let body = encode(message).map_err(|error| failed(&error))?;
         let transport = self.transport().map_err(|error| failed(&error))?;
-        let answer = transport.call(&self.to, rpc, body, within).await.map_err(|error| failed(&error))?;
+        let answer = transport
+            .call(&self.to, rpc, body, within)
+            .await
+            .map_err(|error| failed(&error))?;
         decode(&answer).map_err(|error| failed(&error))
     }
 }
@@ -99,17 +107,27 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let is_purged = || rpc.prev_log_id.next_index() < self.log.purged().next_index();
         if self.append == Rpc::Append && rpc.entries.is_empty() && is_purged() {
-            // The engine may purge entries that an abandoned replication stream is about to send. Only an error ends
-            // that stream.
+            // The engine may purge entries that an abandoned replication stream is about to send.
+            // Only an error ends that stream.
             return Err(unreachable(&"the next entries were purged").into());
         }
-        let within = if self.append == Rpc::Append { self.append_max } else { option.soft_ttl() };
+        let within = if self.append == Rpc::Append {
+            self.append_max
+        } else {
+            option.soft_ttl()
+        };
         #[cfg(feature = "bugs")]
         if crate::bugs::Bug::OverlappingChanges.is_on()
             && !rpc.entries.is_empty()
-            && rpc.entries.iter().all(|entry| matches!(entry.payload, openraft::EntryPayload::Membership(_)))
+            && rpc
+                .entries
+                .iter()
+                .all(|entry| matches!(entry.payload, openraft::EntryPayload::Membership(_)))
         {
-            return Ok(self.call(self.append, &rpc, option.soft_ttl()).await.unwrap_or(AppendEntriesResponse::Success));
+            return Ok(self
+                .call(self.append, &rpc, option.soft_ttl())
+                .await
+                .unwrap_or(AppendEntriesResponse::Success));
         }
         self.call(self.append, &rpc, within).await
     }
@@ -137,11 +155,14 @@ impl RaftNetworkV2<Types> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        // The engine's time limit is meant for one chunk; the transport limits the time without progress instead.
-        let failed = |error: &dyn std::fmt::Display| StreamingError::Unreachable(unreachable(error));
+        // The engine's time limit is meant for one chunk; the transport limits the time without
+        // progress instead.
+        let failed =
+            |error: &dyn std::fmt::Display| StreamingError::Unreachable(unreachable(error));
         let head = encode(&vote).map_err(|error| failed(&error))?;
         let transport = self.transport().map_err(|error| failed(&error))?;
-        let sent = transport.send_checkpoint(&self.to, head, CheckpointReader::new(snapshot.snapshot));
+        let sent =
+            transport.send_checkpoint(&self.to, head, CheckpointReader::new(snapshot.snapshot));
         let answer = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
             answer = sent => answer.map_err(|error| failed(&error))?,
@@ -154,7 +175,8 @@ impl RaftNetworkV2<Types> for Client {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.call(Rpc::TransferLeader, &req, option.soft_ttl()).await
+        self.call(Rpc::TransferLeader, &req, option.soft_ttl())
+            .await
     }
 }
 
@@ -172,7 +194,10 @@ mod tests {
         AppendEntriesRequest {
             vote: Vote::new_committed(1, 1),
             prev_log_id: Some(log_id::<Types>(1, 1, after)),
-            entries: indexes.iter().map(|index| blank_ent::<Types>(1, 1, *index)).collect(),
+            entries: indexes
+                .iter()
+                .map(|index| blank_ent::<Types>(1, 1, *index))
+                .collect(),
             leader_commit: None,
         }
     }
@@ -180,26 +205,56 @@ mod tests {
     #[tokio::test]
     async fn a_stream_whose_next_entries_are_purged_sends_no_later_ones_and_fails() {
         let mut log = LogStore::in_memory();
-        log.blocking_append((0..9).map(|index| blank_ent::<Types>(1, 1, index))).await.unwrap();
+        log.blocking_append((0..9).map(|index| blank_ent::<Types>(1, 1, index)))
+            .await
+            .unwrap();
         log.purge(log_id::<Types>(1, 1, 5)).await.unwrap();
         assert_eq!(log.limited_get_log_entries(5, 9).await.unwrap().len(), 0);
         assert_eq!(log.limited_get_log_entries(6, 9).await.unwrap().len(), 3);
-        let network = Network { transport: None, append_max: Duration::ZERO, log };
-        for (rpc, after, expected) in
-            [(Rpc::Append, 4, "purged"), (Rpc::Append, 5, "no transport"), (Rpc::Heartbeat, 4, "no transport")]
-        {
+        let network = Network {
+            transport: None,
+            append_max: Duration::ZERO,
+            log,
+        };
+        for (rpc, after, expected) in [
+            (Rpc::Append, 4, "purged"),
+            (Rpc::Append, 5, "no transport"),
+            (Rpc::Heartbeat, 4, "no transport"),
+        ] {
             let mut client = network.client(2, &BasicNode::default(), rpc);
-            let error = client.append_entries(append(after, &[]), RPCOption::new(Duration::ZERO)).await.unwrap_err();
-            assert!(error.to_string().contains(expected), "{rpc:?} after {after}: {error}");
+            let error = client
+                .append_entries(append(after, &[]), RPCOption::new(Duration::ZERO))
+                .await
+                .unwrap_err();
+            assert!(
+                error.to_string().contains(expected),
+                "{rpc:?} after {after}: {error}"
+            );
         }
     }
 
     #[tokio::test]
     async fn a_follower_refuses_entries_that_would_leave_a_gap() {
-        let raft =
-            Raft::start(Options { bootstrap: Bootstrap::Wait, ..Options::default() }, Nothing, None).await.unwrap();
-        let refused = raft.answer(Rpc::Append, &encode(&append(3, &[6, 7])).unwrap()).await.unwrap_err();
-        assert_eq!(refused.to_string(), "malformed message from another node: entry 6 in the place of entry 4");
-        raft.answer(Rpc::Append, &encode(&append(3, &[4, 5])).unwrap()).await.unwrap();
+        let raft = Raft::start(
+            Options {
+                bootstrap: Bootstrap::Wait,
+                ..Options::default()
+            },
+            Nothing,
+            None,
+        )
+        .await
+        .unwrap();
+        let refused = raft
+            .answer(Rpc::Append, &encode(&append(3, &[6, 7])).unwrap())
+            .await
+            .unwrap_err();
+        assert_eq!(
+            refused.to_string(),
+            "malformed message from another node: entry 6 in the place of entry 4"
+        );
+        raft.answer(Rpc::Append, &encode(&append(3, &[4, 5])).unwrap())
+            .await
+            .unwrap();
     }
 }

@@ -1,7 +1,8 @@
-//! A node that keeps no log. Members of the cluster tell it which node leads, and which entries they have applied.
+//! A node that keeps no log. Members of the cluster tell it which node leads, and which entries
+//! they have applied.
 //!
-//! It uses the same handle type as any other node: it reports that it does not lead, and its status is what it was
-//! told.
+//! It uses the same handle type as any other node: it reports that it does not lead, and its status
+//! is what it was told.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,24 +16,36 @@ use crate::start::{Part, config, open, open_memory, replay, run};
 use crate::status::{Peer, Role, Status};
 
 impl Raft {
-    /// Starts a node that keeps no log. A log that it has from earlier is read into `machine` and stays until
-    /// [`Self::delete_log`]; its members are the first status.
+    /// Starts a node that keeps no log. A log that it has from earlier is read into `machine` and
+    /// stays until [`Self::delete_log`]; its members are the first status.
     ///
     /// # Errors
     /// As [`Raft::start`].
     pub async fn observe(options: Options, machine: impl Machine) -> Result<Raft, Error> {
         let mut known = Vec::new();
-        let mut options = Options { bootstrap: Bootstrap::Wait, ..options };
+        let mut options = Options {
+            bootstrap: Bootstrap::Wait,
+            ..options
+        };
         let mut dir = None;
         if let Some(path) = options.data_dir.take() {
             if DataDir::has_log(&path) {
-                let earlier = Options { node_id: None, data_dir: Some(path), ..options.clone() };
+                let earlier = Options {
+                    node_id: None,
+                    data_dir: Some(path),
+                    ..options.clone()
+                };
                 let mut opened = open(Arc::new(earlier), Box::new(machine)).await?;
                 let replayed = replay(&opened.log, &mut opened.state, opened.dir.as_ref()).await;
                 opened.log.close().await;
                 replayed?;
                 let nodes = opened.state.membership().nodes();
-                known = nodes.map(|(id, node)| Peer { id: *id, address: node.addr.clone() }).collect();
+                known = nodes
+                    .map(|(id, node)| Peer {
+                        id: *id,
+                        address: node.addr.clone(),
+                    })
+                    .collect();
                 options.node_id = Some(opened.node_id);
                 dir = opened.dir;
             } else {
@@ -45,18 +58,24 @@ impl Raft {
         opened.dir = dir;
         let raft = run(opened, options, Arc::new(config), None, Part::Observer).await?;
         if !known.is_empty() {
-            raft.observed(Status { voters: known, ..raft.status() });
+            raft.observed(Status {
+                voters: known,
+                ..raft.status()
+            });
         }
         Ok(raft)
     }
 
-    /// On a node that keeps no log: replaces its status with a member's report. No effect on other nodes, or after a
-    /// stop.
+    /// On a node that keeps no log: replaces its status with a member's report. No effect on other
+    /// nodes, or after a stop.
     pub fn observed(&self, status: Status) {
         if let Some(observer) = &self.shared.observer
             && observer.status.borrow().role != Role::Stopped
         {
-            observer.publish(Status { node_id: self.node_id(), ..status });
+            observer.publish(Status {
+                node_id: self.node_id(),
+                ..status
+            });
         }
     }
 

@@ -15,20 +15,28 @@ use crate::types::Meta;
 /// Converts the log to the format of release 0.3.0. Returns false if there is nothing to convert.
 ///
 /// # Errors
-/// When the directory is missing, in use or unusable, or its log is damaged. This release can still open it.
+/// When the directory is missing, in use or unusable, or its log is damaged. This release can still
+/// open it.
 pub fn downgrade(path: &Path) -> Result<bool, Error> {
-    let Some((_lock, log, checkpoint)) = inspect(path)? else { return Ok(false) };
+    let Some((_lock, log, checkpoint)) = inspect(path)? else {
+        return Ok(false);
+    };
     let files = log.open(&checkpoint, Loss::Refused)?;
-    format1::downgrade(files).map_err(|source| Error::DataDir { path: path.to_owned(), source })?;
+    format1::downgrade(files).map_err(|source| Error::DataDir {
+        path: path.to_owned(),
+        source,
+    })?;
     Ok(true)
 }
 
-/// Truncates a damaged log before the damage, even if no other node has the rest. Returns false if there is no damage.
+/// Truncates a damaged log before the damage, even if no other node has the rest. Returns false if
+/// there is no damage.
 ///
 /// # Errors
 /// When the directory is missing, in use or unusable.
 pub fn truncate(path: &Path) -> Result<bool, Error> {
-    let Some((_lock, log, checkpoint)) = inspect(path)?.filter(|(_, log, _)| log.is_damaged()) else {
+    let Some((_lock, log, checkpoint)) = inspect(path)?.filter(|(_, log, _)| log.is_damaged())
+    else {
         return Ok(false);
     };
     log.open(&checkpoint, Loss::Accepted).map(|_| true)
@@ -36,13 +44,17 @@ pub fn truncate(path: &Path) -> Result<bool, Error> {
 
 /// Locks a directory and reads its log; `None` if it has none in the current format.
 fn inspect(path: &Path) -> Result<Option<(DataDir, Inspected, Meta)>, Error> {
-    let unreadable = |source: io::Error| Error::ReadLog { path: path.to_owned(), source };
+    let unreadable = |source: io::Error| Error::ReadLog {
+        path: path.to_owned(),
+        source,
+    };
     let dir = DataDir::open_existing(path)?;
     let folder = dir.folder();
     if format1::occupant(&*folder).map_err(unreadable)? != Occupant::Note {
         return Ok(None);
     }
-    let log = Inspected::read(folder.clone(), 0, Options::default().segment_bytes).map_err(unreadable)?;
+    let log =
+        Inspected::read(folder.clone(), 0, Options::default().segment_bytes).map_err(unreadable)?;
     let (_, checkpoint) = CheckpointStore::open(folder, log.purged().as_ref(), &mut Nothing)?;
     Ok(Some((dir, log, checkpoint)))
 }

@@ -14,8 +14,15 @@ pub(crate) struct PublishedStatus {
 
 impl PublishedStatus {
     pub(crate) fn new(first: Status) -> Self {
-        let (leadership, changes) = (watch::Sender::new(first.leadership()), watch::Sender::new(first.clone()));
-        Self { status: watch::Sender::new(first), changes, leadership }
+        let (leadership, changes) = (
+            watch::Sender::new(first.leadership()),
+            watch::Sender::new(first.clone()),
+        );
+        Self {
+            status: watch::Sender::new(first),
+            changes,
+            leadership,
+        }
     }
 
     /// Publishes what has changed.
@@ -28,7 +35,8 @@ impl PublishedStatus {
             changed
         });
         self.changes.send_if_modified(|known| {
-            (known.last_log, known.committed, known.applied) = (status.last_log, status.committed, status.applied);
+            (known.last_log, known.committed, known.applied) =
+                (status.last_log, status.committed, status.applied);
             known.matched.clone_from(&status.matched);
             let changed = *known != status;
             if changed {
@@ -46,6 +54,11 @@ impl PublishedStatus {
     /// Publishes that the node has stopped.
     pub(crate) fn stop(&self) {
         let last = self.status.borrow().clone();
-        self.publish(Status { role: Role::Stopped, leader: None, ready: false, ..last });
+        self.publish(Status {
+            role: Role::Stopped,
+            leader: None,
+            ready: false,
+            ..last
+        });
     }
 }

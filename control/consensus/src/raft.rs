@@ -1,7 +1,7 @@
 //! The handle to the replicated log on this node: propose, read barrier, messages from other nodes.
 //!
-//! It translates between bytes and the engine, and limits how many proposals may wait. Cheap to clone; used by the
-//! control node's cluster module.
+//! It translates between bytes and the engine, and limits how many proposals may wait. Cheap to
+//! clone; used by the control node's cluster module.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::errors::{
+    ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
+};
 use openraft::impls::ProgressResponder;
 use openraft::impls::leader_id_adv::LeaderId;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, ClientWriteResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, ClientWriteResponse, VoteRequest, VoteResponse,
+};
 use openraft::{BasicNode, LinearizerOption, LogIdOptionExt as _, ReadPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -50,8 +54,8 @@ pub(crate) const BYTES_UNIT: usize = 1024;
 /// How a read makes sure that this node still leads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Barrier {
-    /// A quorum responded within the lease. No round trip while the leader is in contact; relies on clocks that run at
-    /// about the same speed.
+    /// A quorum responded within the lease. No round trip while the leader is in contact; relies on
+    /// clocks that run at about the same speed.
     Lease,
     /// A quorum responds after the call. One round trip, shared by all waiting reads.
     Quorum,
@@ -62,11 +66,13 @@ pub enum Barrier {
 pub struct Proposed {
     /// The machine's response.
     pub answer: Vec<u8>,
-    /// The index of the entry in the log. The state of a node that has applied up to here includes its effect.
+    /// The index of the entry in the log. The state of a node that has applied up to here includes
+    /// its effect.
     pub log_index: u64,
 }
 
-/// The handle. Dropping the last one stops the node abruptly; [`Raft::shutdown`] is the orderly way.
+/// The handle. Dropping the last one stops the node abruptly; [`Raft::shutdown`] is the orderly
+/// way.
 #[derive(Clone)]
 pub struct Raft {
     pub(crate) shared: Arc<Shared>,
@@ -102,7 +108,9 @@ pub(crate) struct Shared {
 
 impl Raft {
     pub(crate) fn new(shared: Shared) -> Self {
-        Self { shared: Arc::new(shared) }
+        Self {
+            shared: Arc::new(shared),
+        }
     }
 
     /// This node's identity.
@@ -115,19 +123,21 @@ impl Raft {
         self.shared.engine.get()
     }
 
-    /// Makes bytes durable on a quorum, applies them, and returns the machine's response and the index of the entry.
+    /// Makes bytes durable on a quorum, applies them, and returns the machine's response and the
+    /// index of the entry.
     ///
     /// Dropping the future does not withdraw the proposal.
     ///
     /// # Errors
-    /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Busy`] and [`Error::TooLarge`]: nothing was accepted.
-    /// [`Error::OutcomeUnknown`] and [`Error::Fatal`]: the proposal may or may not take effect.
+    /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Busy`] and [`Error::TooLarge`]: nothing
+    /// was accepted. [`Error::OutcomeUnknown`] and [`Error::Fatal`]: the proposal may or may not
+    /// take effect.
     pub async fn propose(&self, data: Vec<u8>) -> Result<Proposed, Error> {
         self.propose_as(data, None).await
     }
 
-    /// As [`Self::propose`], but only as the leader of a term: a proposal that its caller has given up cannot take effect
-    /// when this node leads again later.
+    /// As [`Self::propose`], but only as the leader of a term: a proposal that its caller has given
+    /// up cannot take effect when this node leads again later.
     ///
     /// # Errors
     /// As [`Self::propose`]; [`Error::NotLeader`] too when this node leads in another term.
@@ -136,29 +146,50 @@ impl Raft {
     }
 
     async fn propose_as(&self, data: Vec<u8>, term: Option<u64>) -> Result<Proposed, Error> {
-        let Shared { options, proposals, proposal_bytes, .. } = &*self.shared;
+        let Shared {
+            options,
+            proposals,
+            proposal_bytes,
+            ..
+        } = &*self.shared;
         if data.len() > options.entry_max {
-            return Err(Error::TooLarge { len: data.len(), max: options.entry_max });
+            return Err(Error::TooLarge {
+                len: data.len(),
+                max: options.entry_max,
+            });
         }
         let Ok(_place) = proposals.try_acquire() else {
-            return Err(Error::Busy { what: "proposals", max: options.proposals_max });
+            return Err(Error::Busy {
+                what: "proposals",
+                max: options.proposals_max,
+            });
         };
         let units = data.len().div_ceil(BYTES_UNIT).max(1);
-        let Ok(_bytes) = proposal_bytes.try_acquire_many(u32::try_from(units).unwrap_or(u32::MAX)) else {
-            return Err(Error::Busy { what: "bytes of proposals", max: options.proposal_bytes_max });
+        let Ok(_bytes) = proposal_bytes.try_acquire_many(u32::try_from(units).unwrap_or(u32::MAX))
+        else {
+            return Err(Error::Busy {
+                what: "bytes of proposals",
+                max: options.proposal_bytes_max,
+            });
         };
         let data = Data(Bytes::from(data));
         let give_up = Instant::now() + options.settle_max;
         loop {
             let error = match self.write(data.clone(), term).await {
-                Ok(done) => return Ok(Proposed { answer: done.data, log_index: done.log_id.index }),
+                Ok(done) => {
+                    return Ok(Proposed {
+                        answer: done.data,
+                        log_index: done.log_id.index,
+                    });
+                }
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(ForwardToLeader {
                     reason: ForwardReason::LeaseExpired,
                     ..
                 }))) => Error::NoQuorum,
                 Err(error) => return Err(self.refused(error)),
             };
-            // A new leader refuses proposals until a quorum has acknowledged it, which takes milliseconds.
+            // A new leader refuses proposals until a quorum has acknowledged it, which takes
+            // milliseconds.
             if Instant::now() + SETTLE_STEP > give_up {
                 return Err(error);
             }
@@ -172,19 +203,32 @@ impl Raft {
         term: Option<u64>,
     ) -> Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>> {
         let engine = self.engine();
-        let Some(term) = term else { return engine.client_write(data).await };
+        let Some(term) = term else {
+            return engine.client_write(data).await;
+        };
         let (responder, written) = ProgressResponder::complete_only();
-        let leader = LeaderId { term, node_id: self.node_id() };
-        engine.write(data).responder(responder).with_leader(leader).await.map_err(RaftError::Fatal)?;
+        let leader = LeaderId {
+            term,
+            node_id: self.node_id(),
+        };
+        engine
+            .write(data)
+            .responder(responder)
+            .with_leader(leader)
+            .await
+            .map_err(RaftError::Fatal)?;
         // Without a response, the engine has stopped.
         written
             .await
-            .unwrap_or(Err(ClientWriteError::LogEntryDiscarded(ForwardToLeader::empty())))
+            .unwrap_or(Err(ClientWriteError::LogEntryDiscarded(
+                ForwardToLeader::empty(),
+            )))
             .map_err(RaftError::APIError)
     }
 
-    /// Waits until this node's state includes every write acknowledged before the call. Returns the log index from
-    /// which this holds: another node that has applied up to there includes them too.
+    /// Waits until this node's state includes every write acknowledged before the call. Returns the
+    /// log index from which this holds: another node that has applied up to there includes them
+    /// too.
     ///
     /// # Errors
     /// When this node does not lead, or cannot confirm it with a quorum within a lease.
@@ -196,20 +240,29 @@ impl Raft {
         };
         match self.engine().ensure_linearizable(option).await {
             Ok(read) => Ok(read.index()),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(not_leader(to)),
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(Error::NoQuorum),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
+                Err(not_leader(to))
+            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
+                Err(Error::NoQuorum)
+            }
             Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
         }
     }
 
-    /// The last entry that this node has both applied and stored, 0 without a data directory. The entry cannot be
-    /// truncated later: only a recovery removes applied entries, and during one this is 0.
+    /// The last entry that this node has both applied and stored, 0 without a data directory. The
+    /// entry cannot be truncated later: only a recovery removes applied entries, and during one
+    /// this is 0.
     #[must_use]
     pub fn kept_index(&self) -> u64 {
         if self.is_recovering() {
             return 0;
         }
-        self.shared.status.borrow().applied.min(self.shared.log.last_durable())
+        self.shared
+            .status
+            .borrow()
+            .applied
+            .min(self.shared.log.last_durable())
     }
 
     /// The last entry that this node has stored, 0 without a data directory.
@@ -218,15 +271,15 @@ impl Raft {
         self.shared.log.last_durable()
     }
 
-    /// How long the current write to the log file has been running; zero between writes and without a data directory.
-    /// On a disk that hangs, it grows without an error.
+    /// How long the current write to the log file has been running; zero between writes and without
+    /// a data directory. On a disk that hangs, it grows without an error.
     #[must_use]
     pub fn write_time(&self) -> Duration {
         self.shared.log.write_time()
     }
 
-    /// The last entry in the log of this node, 0 when it is empty. Unlike [`Status::last_log`], it includes every entry that
-    /// this node has acknowledged to a leader.
+    /// The last entry in the log of this node, 0 when it is empty. Unlike [`Status::last_log`], it
+    /// includes every entry that this node has acknowledged to a leader.
     #[must_use]
     pub fn last_index(&self) -> u64 {
         let logged = self.shared.log.last().map_or(0, |last| last.index);
@@ -249,21 +302,22 @@ impl Raft {
         self.shared.status.clone()
     }
 
-    /// As [`Self::subscribe`], but writes do not wake the receiver: `last_log`, `committed`, `applied` and `matched` can
-    /// be read from it and must not be waited for.
+    /// As [`Self::subscribe`], but writes do not wake the receiver: `last_log`, `committed`,
+    /// `applied` and `matched` can be read from it and must not be waited for.
     #[must_use]
     pub fn subscribe_changes(&self) -> watch::Receiver<Status> {
         self.shared.changes.clone()
     }
 
-    /// Whether the log was damaged and may lack entries that this node acknowledged. The node neither votes nor leads
-    /// until a leader has sent them again.
+    /// Whether the log was damaged and may lack entries that this node acknowledged. The node
+    /// neither votes nor leads until a leader has sent them again.
     #[must_use]
     pub fn is_repairing(&self) -> bool {
         self.shared.abstention.is_repairing()
     }
 
-    /// Whether this node has applied no entry since a recovery. Its history may still be replaced by the leader's.
+    /// Whether this node has applied no entry since a recovery. Its history may still be replaced
+    /// by the leader's.
     #[must_use]
     pub fn is_recovering(&self) -> bool {
         era::is_recovering(&self.engine().metrics().borrow_watched())
@@ -293,8 +347,8 @@ impl Raft {
         self.shared.options.election_max
     }
 
-    /// On a leader: the time since a quorum last responded; zero for the only voter. `None` on other nodes, and before
-    /// the first response.
+    /// On a leader: the time since a quorum last responded; zero for the only voter. `None` on
+    /// other nodes, and before the first response.
     #[must_use]
     pub fn quorum_silence(&self) -> Option<Duration> {
         let metrics = self.engine().metrics();
@@ -305,14 +359,15 @@ impl Raft {
         }
     }
 
-    /// The leader's view of the other members; empty when this node does not lead. It changes with every response of a
-    /// member, so it can be read but not subscribed to.
+    /// The leader's view of the other members; empty when this node does not lead. It changes with
+    /// every response of a member, so it can be read but not subscribed to.
     #[must_use]
     pub fn followers(&self) -> Vec<Follower> {
         Follower::read_all(&self.engine().metrics().borrow_watched())
     }
 
-    /// Takes a checkpoint and returns the index of the last entry that it covers, once it is durable.
+    /// Takes a checkpoint and returns the index of the last entry that it covers, once it is
+    /// durable.
     ///
     /// # Errors
     /// When it cannot be written (no data is lost), or when the node stops meanwhile.
@@ -320,33 +375,46 @@ impl Raft {
         let mut status = self.shared.status.clone();
         let wanted = status.borrow().applied;
         self.shared.checkpointer.take().await?;
-        let noted = status.wait_for(|status| status.checkpoint >= wanted || status.role == Role::Stopped).await;
+        let noted = status
+            .wait_for(|status| status.checkpoint >= wanted || status.role == Role::Stopped)
+            .await;
         match noted {
             Ok(status) if status.checkpoint >= wanted => Ok(status.checkpoint),
-            Ok(status) => Err(Error::Fatal { reason: status.fatal.clone().unwrap_or_else(shut_down) }),
-            Err(_) => Err(Error::Fatal { reason: shut_down() }),
+            Ok(status) => Err(Error::Fatal {
+                reason: status.fatal.clone().unwrap_or_else(shut_down),
+            }),
+            Err(_) => Err(Error::Fatal {
+                reason: shut_down(),
+            }),
         }
     }
 
-    /// Starts a cluster with these voters, this node among them. Call on one of them, once, and only when all of them
-    /// have agreed on the list: two lists would make two clusters.
+    /// Starts a cluster with these voters, this node among them. Call on one of them, once, and
+    /// only when all of them have agreed on the list: two lists would make two clusters.
     ///
     /// # Errors
     /// When this node is not among them, or is already a member of a cluster.
     pub async fn initialize(&self, voters: &[Peer]) -> Result<(), Error> {
         match self.engine().initialize(nodes(voters)).await {
             Ok(()) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(Error::Membership { reason: error.to_string() }),
+            Err(RaftError::APIError(error)) => Err(Error::Membership {
+                reason: error.to_string(),
+            }),
             Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
         }
     }
 
-    /// Asks a voter to take over leadership. Returns immediately; subscribe to the status to see the change.
+    /// Asks a voter to take over leadership. Returns immediately; subscribe to the status to see
+    /// the change.
     ///
     /// # Errors
     /// When the node stopped.
     pub async fn transfer_leader(&self, to: u64) -> Result<(), Error> {
-        self.engine().trigger().transfer_leader(to).await.map_err(|fatal| self.stopped(&fatal))
+        self.engine()
+            .trigger()
+            .transfer_leader(to)
+            .await
+            .map_err(|fatal| self.stopped(&fatal))
     }
 
     /// Handles a message that another node's [`crate::Transport::call`] sent.
@@ -357,7 +425,9 @@ impl Raft {
         match rpc {
             Rpc::Append | Rpc::Heartbeat => encode(&self.append(decode(body)?).await?),
             Rpc::Vote | Rpc::PreVote => encode(&self.vote(rpc, decode(body)?).await?),
-            Rpc::TransferLeader if self.is_repairing() || self.is_diverged() => Err(Error::Repairing),
+            Rpc::TransferLeader if self.is_repairing() || self.is_diverged() => {
+                Err(Error::Repairing)
+            }
             Rpc::TransferLeader => {
                 // The lease is given up, so the election timeout counts from now on.
                 self.shared.quiet.extend(Duration::ZERO);
@@ -367,27 +437,53 @@ impl Raft {
         }
     }
 
-    async fn append(&self, mut request: AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<Types>, Error> {
-        let Shared { forks, abstention, quiet, log, .. } = &*self.shared;
-        // A leader of an earlier release may skip entries that it has purged, and the engine would store the rest.
+    async fn append(
+        &self,
+        mut request: AppendEntriesRequest<Types>,
+    ) -> Result<AppendEntriesResponse<Types>, Error> {
+        let Shared {
+            forks,
+            abstention,
+            quiet,
+            log,
+            ..
+        } = &*self.shared;
+        // A leader of an earlier release may skip entries that it has purged, and the engine would
+        // store the rest.
         let expected = request.prev_log_id.next_index();
-        if let Some(first) = request.entries.first().map(|entry| entry.log_id.index).filter(|first| *first != expected)
+        if let Some(first) = request
+            .entries
+            .first()
+            .map(|entry| entry.log_id.index)
+            .filter(|first| *first != expected)
         {
-            return Err(Error::Malformed { reason: format!("entry {first} in the place of entry {expected}") });
+            return Err(Error::Malformed {
+                reason: format!("entry {first} in the place of entry {expected}"),
+            });
         }
-        let named = request.entries.iter().map(|entry| entry.log_id).chain(request.prev_log_id);
+        let named = request
+            .entries
+            .iter()
+            .map(|entry| entry.log_id)
+            .chain(request.prev_log_id);
         let engine = forks.admit(request.vote, named.chain(request.leader_commit))?;
         let repairs = abstention.is_repaired_by(&request);
-        // See `divergence`. A node that has discarded its history can apply the log from its beginning.
+        // See `divergence`. A node that has discarded its history can apply the log from its
+        // beginning.
         if self.is_diverged() && engine.metrics().borrow_watched().last_applied.is_some() {
             request.leader_commit = None;
         }
-        let answer = engine.append_entries(request).await.map_err(|error| self.failed(error))?;
+        let answer = engine
+            .append_entries(request)
+            .await
+            .map_err(|error| self.failed(error))?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             quiet.extend(self.lease());
         }
         if repairs && answer.is_success() {
-            log.repaired(true).await.map_err(|error| Error::Fatal { reason: error.to_string() })?;
+            log.repaired(true).await.map_err(|error| Error::Fatal {
+                reason: error.to_string(),
+            })?;
             if abstention.end_repair() {
                 info!("the log has been repaired; this server votes again");
             }
@@ -395,27 +491,53 @@ impl Raft {
         Ok(answer)
     }
 
-    async fn vote(&self, rpc: Rpc, request: VoteRequest<Types>) -> Result<VoteResponse<Types>, Error> {
-        let (Shared { abstention, log, .. }, engine) = (&*self.shared, self.engine());
+    async fn vote(
+        &self,
+        rpc: Rpc,
+        request: VoteRequest<Types>,
+    ) -> Result<VoteResponse<Types>, Error> {
+        let (
+            Shared {
+                abstention, log, ..
+            },
+            engine,
+        ) = (&*self.shared, self.engine());
         if !abstention.may_vote(request.leadership_transfer) {
-            return Ok(VoteResponse::new(log.vote().unwrap_or(Vote::new(0, self.node_id())), log.last(), false));
+            return Ok(VoteResponse::new(
+                log.vote().unwrap_or(Vote::new(0, self.node_id())),
+                log.last(),
+                false,
+            ));
         }
-        let answer = if rpc == Rpc::Vote { engine.vote(request).await } else { engine.pre_vote(request).await };
+        let answer = if rpc == Rpc::Vote {
+            engine.vote(request).await
+        } else {
+            engine.pre_vote(request).await
+        };
         answer.map_err(|error| self.failed(error))
     }
 
-    /// Starts to receive a checkpoint of `total` bytes that another node's [`crate::Transport::send_checkpoint`]
-    /// announced with `head`.
+    /// Starts to receive a checkpoint of `total` bytes that another node's
+    /// [`crate::Transport::send_checkpoint`] announced with `head`.
     ///
     /// # Errors
     /// When the head cannot be decoded or nothing can be stored.
     pub fn receive_checkpoint(&self, head: &[u8], total: u64) -> Result<CheckpointReceiver, Error> {
         let vote: Vote = decode(head)?;
-        let incoming = self.shared.checkpoints.receive(total).map_err(Error::ReceiveCheckpoint)?;
-        Ok(CheckpointReceiver::new(self.shared.forks.clone(), vote, incoming))
+        let incoming = self
+            .shared
+            .checkpoints
+            .receive(total)
+            .map_err(Error::ReceiveCheckpoint)?;
+        Ok(CheckpointReceiver::new(
+            self.shared.forks.clone(),
+            vote,
+            incoming,
+        ))
     }
 
-    /// Stops the node. When this returns, acknowledged writes are on disk and the data directory is unlocked.
+    /// Stops the node. When this returns, acknowledged writes are on disk and the data directory is
+    /// unlocked.
     pub async fn shutdown(&self) {
         self.shared.engine.shutdown().await;
         if let Some(observer) = &self.shared.observer {
@@ -431,7 +553,10 @@ impl Raft {
         {
             match dir.set_aside() {
                 Ok(folder) => {
-                    warn!(folder = %folder.display(), "moved the outdated log aside; the node will start as a new one");
+                    warn!(
+                        folder = %folder.display(),
+                        "moved the outdated log aside; the node will start as a new one"
+                    );
                 }
                 Err(error) => error!(
                     error = &error as &dyn std::error::Error,
@@ -441,8 +566,8 @@ impl Raft {
         }
     }
 
-    /// Makes [`Self::shutdown`] move the log and the checkpoints aside: they are older than what this node
-    /// acknowledged, so it must not vote with them again.
+    /// Makes [`Self::shutdown`] move the log and the checkpoints aside: they are older than what
+    /// this node acknowledged, so it must not vote with them again.
     pub fn discard_at_shutdown(&self) {
         self.shared.outdated.store(true, Ordering::Relaxed);
     }
@@ -451,8 +576,12 @@ impl Raft {
         match error {
             RaftError::Fatal(fatal) => self.stopped(&fatal),
             RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => not_leader(to),
-            RaftError::APIError(ClientWriteError::LogEntryDiscarded(to)) => Error::OutcomeUnknown { leader: peer(to) },
-            RaftError::APIError(error) => Error::Membership { reason: error.to_string() },
+            RaftError::APIError(ClientWriteError::LogEntryDiscarded(to)) => {
+                Error::OutcomeUnknown { leader: peer(to) }
+            }
+            RaftError::APIError(error) => Error::Membership {
+                reason: error.to_string(),
+            },
         }
     }
 
@@ -464,7 +593,9 @@ impl Raft {
     }
 
     pub(crate) fn stopped(&self, fatal: &openraft::errors::Fatal<Types>) -> Error {
-        Error::Fatal { reason: fatal.to_string() }
+        Error::Fatal {
+            reason: fatal.to_string(),
+        }
     }
 }
 
@@ -473,17 +604,25 @@ fn shut_down() -> String {
 }
 
 fn peer(to: ForwardToLeader<Types>) -> Option<Peer> {
-    to.leader_id.map(|id| Peer { id, address: to.leader_node.map(|node| node.addr).unwrap_or_default() })
+    to.leader_id.map(|id| Peer {
+        id,
+        address: to.leader_node.map(|node| node.addr).unwrap_or_default(),
+    })
 }
 
 fn not_leader(to: ForwardToLeader<Types>) -> Error {
     match to.reason {
         ForwardReason::LeaseExpired => Error::NoQuorum,
-        ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => Error::NotLeader { leader: peer(to) },
+        ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
+            Error::NotLeader { leader: peer(to) }
+        }
     }
 }
 
 /// The initial members of a cluster, in the engine's form.
 pub(crate) fn nodes(peers: &[Peer]) -> BTreeMap<u64, BasicNode> {
-    peers.iter().map(|peer| (peer.id, BasicNode::new(&peer.address))).collect()
+    peers
+        .iter()
+        .map(|peer| (peer.id, BasicNode::new(&peer.address)))
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! Starts a node from its data directory: lock, log, checkpoint, replay, compaction, engine, leadership, in this order.
+//! Starts a node from its data directory: lock, log, checkpoint, replay, compaction, engine,
+//! leadership, in this order.
 //!
 //! Each step may fail with an error that names the file concerned, before anything was changed.
 
@@ -54,14 +55,14 @@ pub(crate) struct Opened {
 }
 
 impl Raft {
-    /// Starts a node: locks the data directory, restores the newest readable checkpoint and replays the log. When this
-    /// node is the only voter, it leads before this returns.
+    /// Starts a node: locks the data directory, restores the newest readable checkpoint and replays
+    /// the log. When this node is the only voter, it leads before this returns.
     ///
     /// Without a `transport` the node can only be a cluster of one.
     ///
     /// # Errors
-    /// When the directory is in use or unusable, belongs to another node, or the state cannot be rebuilt from it. A
-    /// failed attempt loses no data.
+    /// When the directory is in use or unusable, belongs to another node, or the state cannot be
+    /// rebuilt from it. A failed attempt loses no data.
     pub async fn start(
         options: Options,
         machine: impl Machine,
@@ -91,8 +92,8 @@ pub(crate) enum Part {
     Observer,
 }
 
-/// Starts the engine and the background task after the directory has been read. The future is boxed, so that the engine is
-/// compiled here and not in each crate that starts a node.
+/// Starts the engine and the background task after the directory has been read. The future is
+/// boxed, so that the engine is compiled here and not in each crate that starts a node.
 pub(crate) fn run(
     opened: Opened,
     options: Arc<Options>,
@@ -101,22 +102,48 @@ pub(crate) fn run(
     part: Part,
 ) -> BoxFuture<'static, Result<Raft, Error>> {
     Box::pin(async move {
-        let Opened { dir, node_id, log, checkpoints, mut state, applied } = opened;
-        let network = Network { transport, append_max: options.election_max, log: log.clone() };
-        let followed = log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
-        let lease = if followed || log.needs_repair { options.election_max } else { Duration::ZERO };
+        let Opened {
+            dir,
+            node_id,
+            log,
+            checkpoints,
+            mut state,
+            applied,
+        } = opened;
+        let network = Network {
+            transport,
+            append_max: options.election_max,
+            log: log.clone(),
+        };
+        let followed = log
+            .vote()
+            .is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
+        let lease = if followed || log.needs_repair {
+            options.election_max
+        } else {
+            Duration::ZERO
+        };
         let abstention = Arc::new(Abstention::new(Instant::now() + lease, log.needs_repair));
         let quiet = QuietUntil::new(abstention.lease_end());
         let begun = match catch_up(&log, &mut state, dir.as_ref(), &options).await {
-            Ok(()) => openraft::Raft::new(node_id, Arc::clone(&config), network.clone(), log.clone(), state)
-                .await
-                .map_err(|fatal| Error::Fatal { reason: fatal.to_string() }),
+            Ok(()) => openraft::Raft::new(
+                node_id,
+                Arc::clone(&config),
+                network.clone(),
+                log.clone(),
+                state,
+            )
+            .await
+            .map_err(|fatal| Error::Fatal {
+                reason: fatal.to_string(),
+            }),
             Err(error) => Err(error),
         };
         let engine: Engine = match begun {
             Ok(engine) => engine,
             Err(error) => {
-                // The file is closed before the directory is unlocked, so that another attempt can follow at once.
+                // The file is closed before the directory is unlocked, so that another attempt can
+                // follow at once.
                 log.close().await;
                 return Err(error);
             }
@@ -150,13 +177,19 @@ pub(crate) fn run(
         };
         let raft = Raft::new(Shared {
             node_id,
-            forks: ForkCheck { engine: Arc::clone(&slot), log: log.clone(), checkpoints: Arc::clone(&checkpoints) },
+            forks: ForkCheck {
+                engine: Arc::clone(&slot),
+                log: log.clone(),
+                checkpoints: Arc::clone(&checkpoints),
+            },
             engine: slot,
             applied,
             log,
             checkpoints,
             proposals: Semaphore::new(options.proposals_max.min(Semaphore::MAX_PERMITS)),
-            proposal_bytes: Semaphore::new((options.proposal_bytes_max / BYTES_UNIT).min(Semaphore::MAX_PERMITS)),
+            proposal_bytes: Semaphore::new(
+                (options.proposal_bytes_max / BYTES_UNIT).min(Semaphore::MAX_PERMITS),
+            ),
             checkpointer,
             status,
             changes,
@@ -182,18 +215,31 @@ pub(crate) fn run(
 
 /// Starts a cluster if there is none yet, and leads it if this node is the only voter.
 async fn lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
-    let stopped = |error: &dyn std::fmt::Display| Error::Fatal { reason: error.to_string() };
+    let stopped = |error: &dyn std::fmt::Display| Error::Fatal {
+        reason: error.to_string(),
+    };
     if raft.is_repairing() {
         // The truncated log may show an old membership in which this node was the only voter.
         return Ok(());
     }
     let options = &raft.options();
-    let me = Peer { id: raft.node_id(), address: options.address.clone() };
-    if engine.is_initialized().await.map_err(|error| stopped(&error))? {
+    let me = Peer {
+        id: raft.node_id(),
+        address: options.address.clone(),
+    };
+    if engine
+        .is_initialized()
+        .await
+        .map_err(|error| stopped(&error))?
+    {
         let metrics = engine.metrics().borrow_watched().clone();
         if metrics.membership_config.voter_ids().eq([me.id]) {
             // No other node can lead, so an election timeout would be wasted time.
-            engine.trigger().elect(false).await.map_err(|error| stopped(&error))?;
+            engine
+                .trigger()
+                .elect(false)
+                .await
+                .map_err(|error| stopped(&error))?;
         } else {
             return Ok(());
         }
@@ -208,7 +254,9 @@ async fn lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
             // Another voter has already started the cluster and contacted this node.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                return Err(Error::Settings { reason: error.to_string() });
+                return Err(Error::Settings {
+                    reason: error.to_string(),
+                });
             }
             Err(error) => return Err(stopped(&error)),
         }
@@ -220,10 +268,14 @@ async fn lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
     let ready = status.wait_for(|status| status.ready || status.fatal.is_some());
     match tokio::time::timeout(LEAD_MAX, ready).await {
         Ok(Ok(status)) => match &status.fatal {
-            Some(reason) => Err(Error::Fatal { reason: reason.clone() }),
+            Some(reason) => Err(Error::Fatal {
+                reason: reason.clone(),
+            }),
             None => Ok(()),
         },
-        Ok(Err(_)) => Err(Error::Fatal { reason: "the node stopped while starting".to_owned() }),
+        Ok(Err(_)) => Err(Error::Fatal {
+            reason: "the node stopped while starting".to_owned(),
+        }),
         Err(_) => {
             warn!("not leading yet because the disk is slow; requests fail until this node leads");
             Ok(())
@@ -242,24 +294,53 @@ pub(crate) async fn catch_up(
     compact(log, state, options).await
 }
 
-/// Applies the entries that were known to be committed when the process ended. A leader confirms the rest of the log
-/// later.
-pub(crate) async fn replay(log: &LogStore, state: &mut State, dir: Option<&DataDir>) -> Result<(), Error> {
-    replay_to(log, state, dir, log.committed().next_index().min(log.last().next_index())).await
+/// Applies the entries that were known to be committed when the process ended. A leader confirms
+/// the rest of the log later.
+pub(crate) async fn replay(
+    log: &LogStore,
+    state: &mut State,
+    dir: Option<&DataDir>,
+) -> Result<(), Error> {
+    replay_to(
+        log,
+        state,
+        dir,
+        log.committed().next_index().min(log.last().next_index()),
+    )
+    .await
 }
 
 /// Applies the entries before an index.
-pub(crate) async fn replay_to(log: &LogStore, state: &mut State, dir: Option<&DataDir>, end: u64) -> Result<(), Error> {
+pub(crate) async fn replay_to(
+    log: &LogStore,
+    state: &mut State,
+    dir: Option<&DataDir>,
+    end: u64,
+) -> Result<(), Error> {
     let path = dir.map(DataDir::path).unwrap_or_default();
-    let failed = |source| Error::ReadLog { path: path.clone(), source };
+    let failed = |source| Error::ReadLog {
+        path: path.clone(),
+        source,
+    };
     let mut next = state.last().next_index();
     while next < end {
-        let entries = log.read_some(next..end.min(next + REPLAY_MAX)).await.map_err(failed)?;
+        let entries = log
+            .read_some(next..end.min(next + REPLAY_MAX))
+            .await
+            .map_err(failed)?;
         if entries.is_empty() {
-            return Err(failed(io::Error::new(io::ErrorKind::InvalidData, format!("log entry {next} is missing"))));
+            return Err(failed(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("log entry {next} is missing"),
+            )));
         }
         next += entries.len() as u64;
-        state.apply_batch(&entries).map_err(|source| Error::ApplyLog { path: path.clone(), source })?;
+        state
+            .apply_batch(&entries)
+            .map_err(|source| Error::ApplyLog {
+                path: path.clone(),
+                source,
+            })?;
     }
     Ok(())
 }
@@ -271,36 +352,64 @@ pub(crate) fn open_memory(options: &Options, machine: Box<dyn Machine>) -> Opene
         dir: None,
         node_id: options.node_id.unwrap_or_else(fresh_id),
         log: LogStore::in_memory(),
-        state: State::new(machine, Meta::default(), Arc::clone(&checkpoints), Arc::clone(&applied)),
+        state: State::new(
+            machine,
+            Meta::default(),
+            Arc::clone(&checkpoints),
+            Arc::clone(&applied),
+        ),
         checkpoints,
         applied,
     }
 }
 
 /// Opens the log and the checkpoints at the configured location.
-pub(crate) async fn open(options: Arc<Options>, machine: Box<dyn Machine>) -> Result<Opened, Error> {
+pub(crate) async fn open(
+    options: Arc<Options>,
+    machine: Box<dyn Machine>,
+) -> Result<Opened, Error> {
     let folder: Arc<dyn Folder> = match (&options.folder, &options.data_dir) {
         (Some(folder), _) => Arc::clone(folder),
         (None, Some(path)) => Arc::new(SystemFolder(path.clone())),
         (None, None) => return Ok(open_memory(&options, machine)),
     };
-    let opened = unblock(Some(Arc::clone(&folder)), move || open_folder(folder, &options, machine)).await;
-    opened.map_err(|error| Error::Fatal { reason: error.to_string() })?
+    let opened = unblock(Some(Arc::clone(&folder)), move || {
+        open_folder(folder, &options, machine)
+    })
+    .await;
+    opened.map_err(|error| Error::Fatal {
+        reason: error.to_string(),
+    })?
 }
 
 /// Opens a data directory. Blocks.
-fn open_folder(folder: Arc<dyn Folder>, options: &Options, mut machine: Box<dyn Machine>) -> Result<Opened, Error> {
+fn open_folder(
+    folder: Arc<dyn Folder>,
+    options: &Options,
+    mut machine: Box<dyn Machine>,
+) -> Result<Opened, Error> {
     let dir = options.data_dir.as_deref().map(DataDir::open).transpose()?;
     let path = folder.path().to_owned();
-    let unreadable = |source| Error::ReadLog { path: path.clone(), source };
+    let unreadable = |source| Error::ReadLog {
+        path: path.clone(),
+        source,
+    };
     let fresh_id = options.node_id.unwrap_or_else(fresh_id);
-    let log = Inspected::read(Arc::clone(&folder), fresh_id, options.segment_bytes).map_err(unreadable)?;
+    let log = Inspected::read(Arc::clone(&folder), fresh_id, options.segment_bytes)
+        .map_err(unreadable)?;
     let node_id = log.node_id();
     if let Some(wanted) = options.node_id.filter(|wanted| *wanted != node_id) {
-        return Err(Error::NodeIdMismatch { path, wanted, found: node_id });
+        return Err(Error::NodeIdMismatch {
+            path,
+            wanted,
+            found: node_id,
+        });
     }
     let (checkpoints, meta) = CheckpointStore::open(folder, log.purged().as_ref(), &mut *machine)?;
-    let limit = Limit { entries: options.tail_entries_max, bytes: options.tail_bytes_max };
+    let limit = Limit {
+        entries: options.tail_entries_max,
+        bytes: options.tail_bytes_max,
+    };
     let log = LogStore::on_disk(log.open(&meta, Loss::Refused)?, limit).map_err(unreadable)?;
     let checkpoints = Arc::new(checkpoints);
     let applied = Arc::new(Applied::default());
@@ -308,7 +417,12 @@ fn open_folder(folder: Arc<dyn Folder>, options: &Options, mut machine: Box<dyn 
         dir,
         node_id,
         log,
-        state: State::new(machine, meta, Arc::clone(&checkpoints), Arc::clone(&applied)),
+        state: State::new(
+            machine,
+            meta,
+            Arc::clone(&checkpoints),
+            Arc::clone(&applied),
+        ),
         checkpoints,
         applied,
     })
@@ -332,17 +446,20 @@ pub(crate) fn config(options: &Options) -> Result<Config, Error> {
         enable_pre_vote: Some(true),
         // `timers` switches the tick on when it is needed.
         enable_tick: false,
-        // A follower with a damaged log needs entries again that it has acknowledged; see `abstention`.
+        // A follower with a damaged log needs entries again that it has acknowledged; see
+        // `abstention`.
         allow_log_reversion: Some(true),
-        // A restarted leader must be elected again: its first entry then confirms that every acknowledged entry has
-        // been applied, which `Status::ready` reports.
+        // A restarted leader must be elected again: its first entry then confirms that every
+        // acknowledged entry has been applied, which `Status::ready` reports.
         enable_leader_restore: Some(false),
         // `maintenance` decides when to take checkpoints and what to purge.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()
     };
-    config.validate().map_err(|error| Error::Settings { reason: error.to_string() })
+    config.validate().map_err(|error| Error::Settings {
+        reason: error.to_string(),
+    })
 }
 
 #[cfg(test)]
@@ -351,7 +468,11 @@ mod tests {
 
     #[test]
     fn a_heartbeat_may_take_longer_on_a_slow_network() {
-        let limit = |factor| config(&Options::default().with_timeouts_times(factor)).unwrap().heartbeat_interval;
+        let limit = |factor| {
+            config(&Options::default().with_timeouts_times(factor))
+                .unwrap()
+                .heartbeat_interval
+        };
         assert_eq!([1, 2, 5, 10].map(limit), [125, 125, 250, 500]);
     }
 }

@@ -1,7 +1,9 @@
-//! Feeds committed entries to the machine, and takes and restores its checkpoints, for the consensus engine.
+//! Feeds committed entries to the machine, and takes and restores its checkpoints, for the
+//! consensus engine.
 //!
-//! It groups entries into calls of [`Machine::apply`] and responds to proposers after the machine has published the new
-//! state. `maintenance` decides when a checkpoint is taken, `checkpoint` where it is stored.
+//! It groups entries into calls of [`Machine::apply`] and responds to proposers after the machine
+//! has published the new state. `maintenance` decides when a checkpoint is taken, `checkpoint`
+//! where it is stored.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,7 +27,8 @@ use crate::types::{Entry, LogId, Membership, Meta, Types};
 /// The consensus engine around this state.
 pub(crate) type Engine = openraft::Raft<Types, State>;
 
-/// The maximum number of entries in one call of the machine. It bounds how long the first proposer waits.
+/// The maximum number of entries in one call of the machine. It bounds how long the first proposer
+/// waits.
 const APPLY_MAX: usize = 4096;
 /// Applying more bytes of entries than this may take many milliseconds.
 const LONG_WORK_BYTES: u64 = 128 << 10;
@@ -75,11 +78,16 @@ impl State {
         }
     }
 
-    /// Moves the machine into a state that has applied nothing. Its content stays until the leader's arrives, so that
-    /// readers do not see an empty state in between.
+    /// Moves the machine into a state that has applied nothing. Its content stays until the
+    /// leader's arrives, so that readers do not see an empty state in between.
     pub(crate) fn start_over(&mut self) -> Option<Self> {
         self.applied.diverged.send_replace(true);
-        Some(Self::new(self.machine.take()?, Meta::default(), Arc::clone(&self.checkpoints), Arc::clone(&self.applied)))
+        Some(Self::new(
+            self.machine.take()?,
+            Meta::default(),
+            Arc::clone(&self.checkpoints),
+            Arc::clone(&self.applied),
+        ))
     }
 
     /// Whether the content of the machine belongs to a discarded history.
@@ -105,9 +113,15 @@ impl State {
     /// Like [`Self::freeze`], with another membership.
     pub(crate) fn freeze_as(&self, membership: Membership) -> Builder {
         Builder {
-            meta: Meta { last_log_id: self.last, last_membership: membership },
+            meta: Meta {
+                last_log_id: self.last,
+                last_membership: membership,
+            },
             state: Mutex::new(
-                self.machine.as_ref().filter(|_| !self.is_discarded()).map(|machine| machine.checkpoint()),
+                self.machine
+                    .as_ref()
+                    .filter(|_| !self.is_discarded())
+                    .map(|machine| machine.checkpoint()),
             ),
             checkpoints: Arc::clone(&self.checkpoints),
             finished: None,
@@ -119,10 +133,14 @@ impl State {
         self.announced = Some(snapshot);
     }
 
-    /// Applies entries in order and returns one response per entry; entries that are not proposals get an empty one.
+    /// Applies entries in order and returns one response per entry; entries that are not proposals
+    /// get an empty one.
     pub(crate) fn apply_batch(&mut self, entries: &[Entry]) -> io::Result<Vec<Vec<u8>>> {
         let is_discarded = self.is_discarded();
-        let machine = self.machine.as_deref_mut().ok_or_else(|| io::Error::other("the state is being restored"))?;
+        let machine = self
+            .machine
+            .as_deref_mut()
+            .ok_or_else(|| io::Error::other("the state is being restored"))?;
         if is_discarded {
             // The leader sends its whole log instead of a checkpoint.
             machine.clear()?;
@@ -134,15 +152,19 @@ impl State {
             bytes += weight(entry) as u64;
             if let EntryPayload::Normal(data) = &entry.payload {
                 let id = entry.log_id();
-                proposals.push(Committed { log_index: id.index(), term: id.committed_leader_id().term, data: &data.0 });
+                proposals.push(Committed {
+                    log_index: id.index(),
+                    term: id.committed_leader_id().term,
+                    data: &data.0,
+                });
             }
         }
         let apply = || match bytes > LONG_WORK_BYTES {
             true => long_work(|| machine.apply(&proposals)),
             false => machine.apply(&proposals),
         };
-        // The engine would wait forever for a response from a task that panicked, so a panic becomes an error, which
-        // stops it.
+        // The engine would wait forever for a response from a task that panicked, so a panic
+        // becomes an error, which stops it.
         let mut answers = match proposals.is_empty() {
             true => Vec::new(),
             false => catch_unwind(AssertUnwindSafe(apply))
@@ -213,11 +235,21 @@ impl RaftStateMachine<Types> for State {
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
-        Builder { finished: self.announced.take(), ..self.freeze() }
+        Builder {
+            finished: self.announced.take(),
+            ..self.freeze()
+        }
     }
 
-    async fn install_snapshot(&mut self, _meta: &Meta, snapshot: Checkpoint) -> Result<(), io::Error> {
-        let mut machine = self.machine.take().ok_or_else(|| io::Error::other("the state is being restored"))?;
+    async fn install_snapshot(
+        &mut self,
+        _meta: &Meta,
+        snapshot: Checkpoint,
+    ) -> Result<(), io::Error> {
+        let mut machine = self
+            .machine
+            .take()
+            .ok_or_else(|| io::Error::other("the state is being restored"))?;
         let checkpoints = Arc::clone(&self.checkpoints);
         let install = move || {
             let result = checkpoints.install(&snapshot, &mut *machine);
@@ -234,7 +266,10 @@ impl RaftStateMachine<Types> for State {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        Ok(self.checkpoints.newest().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+        Ok(self
+            .checkpoints
+            .newest()
+            .map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
@@ -251,7 +286,12 @@ pub(crate) struct Builder {
 impl Builder {
     /// What the checkpoint covers, and the writer of its state.
     pub(crate) fn into_parts(self) -> io::Result<(Meta, CheckpointWriter)> {
-        Ok((self.meta, self.state.into_inner().ok_or_else(|| io::Error::other("the state is being restored"))?))
+        Ok((
+            self.meta,
+            self.state
+                .into_inner()
+                .ok_or_else(|| io::Error::other("the state is being restored"))?,
+        ))
     }
 }
 
@@ -262,10 +302,17 @@ impl RaftSnapshotBuilder<Types> for Builder {
         if let Some(finished) = self.finished.take() {
             return Ok(finished);
         }
-        let state = self.state.lock().take().ok_or_else(|| io::Error::other("the state is being restored"))?;
+        let state = self
+            .state
+            .lock()
+            .take()
+            .ok_or_else(|| io::Error::other("the state is being restored"))?;
         let (meta, checkpoints) = (self.meta.clone(), Arc::clone(&self.checkpoints));
         let write = move || checkpoints.write(meta, state);
         let snapshot = unblock(self.checkpoints.folder(), write).await??;
-        Ok(Snapshot { meta: self.meta.clone(), snapshot })
+        Ok(Snapshot {
+            meta: self.meta.clone(),
+            snapshot,
+        })
     }
 }

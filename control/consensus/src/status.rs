@@ -34,8 +34,8 @@ pub enum Role {
     Stopped,
 }
 
-/// A node's view at one moment. It may lag slightly behind acknowledged writes; a read that must not lag calls
-/// [`crate::Raft::read_barrier`].
+/// A node's view at one moment. It may lag slightly behind acknowledged writes; a read that must
+/// not lag calls [`crate::Raft::read_barrier`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Status {
     /// This node's identity.
@@ -58,16 +58,17 @@ pub struct Status {
     pub purged: u64,
     /// The voters. During a membership change: the old and the new voters.
     pub voters: Vec<Peer>,
-    /// Whether the membership is committed and no change is under way. During a change both the old and the new
-    /// majority must agree (joint consensus, Ongaro 2014, section 4.3), so the loss of a single voter may already stop
-    /// the cluster.
+    /// Whether the membership is committed and no change is under way. During a change both the
+    /// old and the new majority must agree (joint consensus, Ongaro 2014, section 4.3), so the
+    /// loss of a single voter may already stop the cluster.
     pub settled: bool,
     /// Members that receive entries but do not vote.
     pub learners: Vec<Peer>,
     /// On a leader: the last index each member is known to hold.
     pub matched: BTreeMap<u64, u64>,
-    /// Whether this node leads and has applied the first entry of its own term. Only then does its state include every
-    /// write that an earlier leader acknowledged, including itself before a restart.
+    /// Whether this node leads and has applied the first entry of its own term. Only then does its
+    /// state include every write that an earlier leader acknowledged, including itself before
+    /// a restart.
     pub ready: bool,
     /// Why the last checkpoint could not be written. No data is lost, but the log keeps growing.
     pub checkpoint_failure: Option<String>,
@@ -75,7 +76,8 @@ pub struct Status {
     pub fatal: Option<String>,
 }
 
-/// Which node leads, as far as this one knows. It changes seldom, so that many tasks can wait for a change.
+/// Which node leads, as far as this one knows. It changes seldom, so that many tasks can wait for a
+/// change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leadership {
     /// The term.
@@ -102,12 +104,18 @@ pub struct Follower {
 impl Follower {
     /// Reads the engine's metrics; empty when this node does not lead.
     pub(crate) fn read_all(metrics: &Metrics) -> Vec<Follower> {
-        let replication = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
+        let replication = metrics
+            .replication
+            .iter()
+            .flatten()
+            .filter(|(id, _)| **id != metrics.id);
         let heard = |id: &u64| metrics.heartbeat.as_ref()?.get(id)?.map(|at| at.elapsed());
         let follower = |(id, matched): (&u64, &Option<LogId>)| Follower {
             id: *id,
             matched: matched.index().unwrap_or(0),
-            matched_term: matched.as_ref().map_or(0, |matched| matched.committed_leader_id().term),
+            matched_term: matched
+                .as_ref()
+                .map_or(0, |matched| matched.committed_leader_id().term),
             silence: heard(id),
         };
         replication.map(follower).collect()
@@ -121,8 +129,8 @@ impl Status {
         self.last_log.max(self.applied)
     }
 
-    /// Whether this node is the only voter. A leader that has removed itself still leads for a moment, and may see one
-    /// voter that is another node.
+    /// Whether this node is the only voter. A leader that has removed itself still leads for a
+    /// moment, and may see one voter that is another node.
     #[must_use]
     pub fn is_only_voter(&self) -> bool {
         matches!(&self.voters[..], [voter] if voter.id == self.node_id)
@@ -130,22 +138,43 @@ impl Status {
 
     /// The term, the role and the leader.
     pub(crate) fn leadership(&self) -> Leadership {
-        Leadership { term: self.term, role: self.role, leader: self.leader.clone() }
+        Leadership {
+            term: self.term,
+            role: self.role,
+            leader: self.leader.clone(),
+        }
     }
 
-    /// The status of a leader that lost contact with a quorum: it stands for election until a quorum responds again.
+    /// The status of a leader that lost contact with a quorum: it stands for election until a
+    /// quorum responds again.
     pub(crate) fn without_quorum(self) -> Self {
-        Self { role: Role::Candidate, leader: None, ready: false, ..self }
+        Self {
+            role: Role::Candidate,
+            leader: None,
+            ready: false,
+            ..self
+        }
     }
 
     /// Reads the engine's metrics.
     pub(crate) fn read(metrics: &Metrics) -> Self {
         let members = metrics.membership_config.membership();
-        // The engine's own lists of voters and learners build a set at each call, and every write comes here.
-        let votes = |id: &u64| members.get_joint_config().iter().any(|voters| voters.contains(id));
+        // The engine's own lists of voters and learners build a set at each call, and every write
+        // comes here.
+        let votes = |id: &u64| {
+            members
+                .get_joint_config()
+                .iter()
+                .any(|voters| voters.contains(id))
+        };
         let ids = || members.nodes().map(|(id, _)| *id);
-        let peer =
-            |id: u64| Peer { id, address: members.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default() };
+        let peer = |id: u64| Peer {
+            id,
+            address: members
+                .get_node(&id)
+                .map(|node| node.addr.clone())
+                .unwrap_or_default(),
+        };
         let role = match metrics.state {
             ServerState::Learner => Role::Learner,
             ServerState::Follower => Role::Follower,
@@ -154,19 +183,29 @@ impl Status {
             ServerState::Shutdown => Role::Stopped,
         };
         let stopped = metrics.running_state.as_ref().err();
-        let fatal = stopped.filter(|fatal| !matches!(fatal, Fatal::Stopped)).map(ToString::to_string);
-        // An applied entry names the leader that proposed it. Entries apply in order: when the last one is from this
-        // leader's own term, its first one has been applied too.
+        let fatal = stopped
+            .filter(|fatal| !matches!(fatal, Fatal::Stopped))
+            .map(ToString::to_string);
+        // An applied entry names the leader that proposed it. Entries apply in order: when the last
+        // one is from this leader's own term, its first one has been applied too.
         let own_term = metrics.last_applied.as_ref().is_some_and(|last| {
             let proposer = last.committed_leader_id();
             proposer.term == metrics.current_term && proposer.node_id == metrics.id
         });
         Self {
             node_id: metrics.id,
-            role: if stopped.is_some() { Role::Stopped } else { role },
+            role: if stopped.is_some() {
+                Role::Stopped
+            } else {
+                role
+            },
             term: metrics.current_term,
-            // The log indexes of the leader may belong to another history than those of a recovering follower.
-            leader: metrics.current_leader.filter(|id| *id == metrics.id || !era::is_recovering(metrics)).map(peer),
+            // The log indexes of the leader may belong to another history than those of a
+            // recovering follower.
+            leader: metrics
+                .current_leader
+                .filter(|id| *id == metrics.id || !era::is_recovering(metrics))
+                .map(peer),
             last_log: metrics.last_log_index.unwrap_or(0),
             committed: metrics.local_committed.index().unwrap_or(0),
             applied: metrics.last_applied.index().unwrap_or(0),
@@ -195,9 +234,26 @@ mod tests {
 
     #[test]
     fn the_only_voter_may_be_another_node() {
-        for (ids, expected) in [(&[1][..], true), (&[2], false), (&[1, 2], false), (&[], false)] {
-            let voters = ids.iter().map(|&id| Peer { id, address: String::new() }).collect();
-            let status = Status { node_id: 1, role: Role::Leader, ready: true, voters, ..Status::default() };
+        for (ids, expected) in [
+            (&[1][..], true),
+            (&[2], false),
+            (&[1, 2], false),
+            (&[], false),
+        ] {
+            let voters = ids
+                .iter()
+                .map(|&id| Peer {
+                    id,
+                    address: String::new(),
+                })
+                .collect();
+            let status = Status {
+                node_id: 1,
+                role: Role::Leader,
+                ready: true,
+                voters,
+                ..Status::default()
+            };
             assert_eq!(status.is_only_voter(), expected, "{ids:?}");
         }
     }

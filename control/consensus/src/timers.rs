@@ -1,8 +1,9 @@
 //! Lets the timers of the engine run only while they have something to do.
 //!
-//! The engine looks at its clock five times per heartbeat interval, in every role. Here a leader without other members has
-//! no timer, another leader wakes once per heartbeat, and a follower switches the engine's clock on only when the lease of
-//! its leader is over, before which it would not call an election anyway.
+//! The engine looks at its clock five times per heartbeat interval, in every role. Here a leader
+//! without other members has no timer, another leader wakes once per heartbeat, and a follower
+//! switches the engine's clock on only when the lease of its leader is over, before which it would
+//! not call an election anyway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,13 +32,24 @@ impl QuietUntil {
 }
 
 /// Runs until the engine stops. The node calls no election unless `may_lead` holds.
-pub(crate) async fn run(engine: Engine, options: Arc<Options>, quiet: QuietUntil, may_lead: impl Fn() -> bool) {
+pub(crate) async fn run(
+    engine: Engine,
+    options: Arc<Options>,
+    quiet: QuietUntil,
+    may_lead: impl Fn() -> bool,
+) {
     let mut server = engine.server_metrics();
     let (mut ticking, mut heartbeat) = (false, Instant::now());
     loop {
         let (leads, alone) = {
             let server = server.borrow_and_update();
-            (server.state == ServerState::Leader, server.membership_config.nodes().all(|(id, _)| *id == server.id))
+            (
+                server.state == ServerState::Leader,
+                server
+                    .membership_config
+                    .nodes()
+                    .all(|(id, _)| *id == server.id),
+            )
         };
         let (now, quiet_until) = (Instant::now(), *quiet.0.lock());
         let may_elect = !leads && now >= quiet_until && may_lead();

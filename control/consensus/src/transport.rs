@@ -1,8 +1,8 @@
 //! The interface for messages between nodes, as bytes.
 //!
-//! A transport sends one request to one peer and returns the response, or streams one checkpoint. The control node
-//! implements [`Transport`] over HTTP, and passes received messages to [`crate::Raft::answer`] and
-//! [`crate::Raft::receive_checkpoint`].
+//! A transport sends one request to one peer and returns the response, or streams one checkpoint.
+//! The control node implements [`Transport`] over HTTP, and passes received messages to
+//! [`crate::Raft::answer`] and [`crate::Raft::receive_checkpoint`].
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -18,8 +18,8 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub enum Rpc {
     /// Log entries.
     Append,
-    /// A heartbeat. It should have a connection of its own: behind long entries it could arrive too late and cause an
-    /// election.
+    /// A heartbeat. It should have a connection of its own: behind long entries it could arrive too
+    /// late and cause an election.
     Heartbeat,
     /// A request for a vote.
     Vote,
@@ -31,7 +31,13 @@ pub enum Rpc {
 
 impl Rpc {
     /// Every kind, for routing.
-    pub const ALL: [Self; 5] = [Self::Append, Self::Heartbeat, Self::Vote, Self::PreVote, Self::TransferLeader];
+    pub const ALL: [Self; 5] = [
+        Self::Append,
+        Self::Heartbeat,
+        Self::Vote,
+        Self::PreVote,
+        Self::TransferLeader,
+    ];
 
     /// The name to use in a URL path.
     #[must_use]
@@ -67,8 +73,9 @@ pub trait Transport: Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'a, Result<Vec<u8>, Unreachable>>;
 
-    /// Streams a checkpoint and returns the response. `head` and the total length are sent first. Limit the time
-    /// without progress, not the total time, because states may be large. Dropping the future cancels the transfer.
+    /// Streams a checkpoint and returns the response. `head` and the total length are sent first.
+    /// Limit the time without progress, not the total time, because states may be large.
+    /// Dropping the future cancels the transfer.
     ///
     /// # Errors
     /// When the stream breaks or there is no successful response.

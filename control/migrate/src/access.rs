@@ -1,4 +1,5 @@
-//! Reads policies, roles, auth methods, binding rules and tokens, and matches the tokens of two registries.
+//! Reads policies, roles, auth methods, binding rules and tokens, and matches the tokens of two
+//! registries.
 
 use std::collections::HashMap;
 
@@ -17,10 +18,17 @@ use crate::remote::{Remote, decode, found};
 
 /// The prefix of the ids of built-in policies and tokens.
 const BUILT_IN: &str = "00000000-0000-0000-0000-0000000000";
-const LINKED: [&str; 5] = ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"];
+const LINKED: [&str; 5] = [
+    "Policies",
+    "Roles",
+    "ServiceIdentities",
+    "NodeIdentities",
+    "TemplatedPolicies",
+];
 const DOING: &str = "reading access control";
 
-/// What a client's token may see. A registry omits rows that the token may not read, and Consul does not always say so.
+/// What a client's token may see. A registry omits rows that the token may not read, and Consul
+/// does not always say so.
 pub(crate) enum Rights {
     /// Access control is disabled.
     Unchecked,
@@ -32,7 +40,9 @@ pub(crate) enum Rights {
 
 /// Asks for the rights of the client's token.
 pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
-    let answer = remote.ask(Method::GET, Target::new("/v1/acl/token/self"), "").await?;
+    let answer = remote
+        .ask(Method::GET, Target::new("/v1/acl/token/self"), "")
+        .await?;
     let token: Value = match answer.status {
         StatusCode::UNAUTHORIZED => return Ok(Rights::Unchecked),
         StatusCode::FORBIDDEN => return Ok(Rights::Limited),
@@ -40,21 +50,29 @@ pub(crate) async fn rights(remote: &Remote) -> Result<Rights, Error> {
     };
     let mut policies = rows(token["Policies"].clone());
     for role in rows(token["Roles"].clone()) {
-        match remote.json::<Value>(DOING, Target::of("/v1/acl/role/", &text(&role, "ID"))).await {
+        match remote
+            .json::<Value>(DOING, Target::of("/v1/acl/role/", &text(&role, "ID")))
+            .await
+        {
             Err(failure) if failure.is_denial() => return Ok(Rights::Limited),
             role => policies.extend(rows(role?["Policies"].clone())),
         }
     }
     // A further policy can deny what `global-management` allows.
-    let manages = policies.iter().any(|link| link["ID"] == MANAGEMENT) && policies.iter().all(is_built_in);
+    let manages =
+        policies.iter().any(|link| link["ID"] == MANAGEMENT) && policies.iter().all(is_built_in);
     Ok(if manages {
-        Rights::Management { accessor: text(&token, "AccessorID"), secret: text(&token, "SecretID") }
+        Rights::Management {
+            accessor: text(&token, "AccessorID"),
+            secret: text(&token, "SecretID"),
+        }
     } else {
         Rights::Limited
     })
 }
 
-/// Reads the access control of one registry. An object is read again only when it has changed, also after a failure.
+/// Reads the access control of one registry. An object is read again only when it has changed, also
+/// after a failure.
 pub(crate) struct AccessReader<'a> {
     remote: &'a Remote,
     /// By path: an object's entry in its list, and the whole object as of that entry.
@@ -63,7 +81,10 @@ pub(crate) struct AccessReader<'a> {
 
 impl<'a> AccessReader<'a> {
     pub(crate) fn new(remote: &'a Remote) -> Self {
-        Self { remote, whole: HashMap::new() }
+        Self {
+            remote,
+            whole: HashMap::new(),
+        }
     }
 
     pub(crate) async fn read(&mut self, contents: &mut RegistryContents) -> Result<(), Error> {
@@ -71,7 +92,10 @@ impl<'a> AccessReader<'a> {
             Rights::Unchecked => return Ok(()),
             Rights::Management { .. } => {}
             Rights::Limited => {
-                contents.lose("rows that the token may not read; use one with only the policy global-management");
+                contents.lose(
+                    "rows that the token may not read; use one with only the policy \
+                     global-management",
+                );
             }
         }
         // Tokens are read first, so that the policies and roles of a new token are found too.
@@ -83,46 +107,104 @@ impl<'a> AccessReader<'a> {
             tokens => tokens?,
         };
         contents.has_acl = true;
-        let (legacy, tokens): (Vec<_>, _) = tokens.into_iter().partition(|token| text(token, "AccessorID").is_empty());
+        let (legacy, tokens): (Vec<_>, _) = tokens
+            .into_iter()
+            .partition(|token| text(token, "AccessorID").is_empty());
         if !legacy.is_empty() {
-            contents.lose(format!("{} legacy tokens: Consul has not given them an accessor id yet", legacy.len()));
+            contents.lose(format!(
+                "{} legacy tokens: Consul has not given them an accessor id yet",
+                legacy.len()
+            ));
         }
         for token in self.completed("token", "AccessorID", tokens).await? {
             put_token(contents, &token);
         }
         for role in self.list("roles").await? {
-            contents.put(RowKind::Role, text(&role, "Name"), linked(&role, &["ID", "Name", "Description"]));
+            contents.put(
+                RowKind::Role,
+                text(&role, "Name"),
+                linked(&role, &["ID", "Name", "Description"]),
+            );
         }
-        let policies = self.list("policies").await?.into_iter().filter(|policy| !is_built_in(policy)).collect();
+        let policies = self
+            .list("policies")
+            .await?
+            .into_iter()
+            .filter(|policy| !is_built_in(policy))
+            .collect();
         for policy in self.completed("policy", "ID", policies).await? {
-            let row = kept(&policy, &["ID", "Name", "Description", "Rules", "Datacenters"]);
+            let row = kept(
+                &policy,
+                &["ID", "Name", "Description", "Rules", "Datacenters"],
+            );
             contents.put(RowKind::Policy, text(&policy, "Name"), row);
         }
         let methods = self.list("auth-methods").await?;
         for method in self.completed("auth-method", "Name", methods).await? {
-            let fields = ["Name", "Type", "DisplayName", "Description", "MaxTokenTTL", "TokenLocality", "Config"];
-            contents.put(RowKind::AuthMethod, text(&method, "Name"), kept(&method, &fields));
+            let fields = [
+                "Name",
+                "Type",
+                "DisplayName",
+                "Description",
+                "MaxTokenTTL",
+                "TokenLocality",
+                "Config",
+            ];
+            contents.put(
+                RowKind::AuthMethod,
+                text(&method, "Name"),
+                kept(&method, &fields),
+            );
         }
         for rule in self.list("binding-rules").await? {
-            let row = kept(&rule, &["ID", "AuthMethod", "Description", "BindType", "BindName", "BindVars", "Selector"]);
-            contents.put(RowKind::BindingRule, without(row.clone(), &["ID"]).to_string(), row);
+            let row = kept(
+                &rule,
+                &[
+                    "ID",
+                    "AuthMethod",
+                    "Description",
+                    "BindType",
+                    "BindName",
+                    "BindVars",
+                    "Selector",
+                ],
+            );
+            contents.put(
+                RowKind::BindingRule,
+                without(row.clone(), &["ID"]).to_string(),
+                row,
+            );
         }
         Ok(())
     }
 
     async fn list(&self, what: &str) -> Result<Vec<Value>, Error> {
-        self.remote.json(DOING, Target::of("/v1/acl/", what)).await.map(rows)
+        self.remote
+            .json(DOING, Target::of("/v1/acl/", what))
+            .await
+            .map(rows)
     }
 
-    /// The whole objects of a list. Rules of a legacy token are translated to the syntax of policies.
-    async fn completed(&mut self, what: &str, id: &str, list: Vec<Value>) -> Result<Vec<Value>, Error> {
-        let listed: HashMap<_, _> =
-            list.into_iter().map(|listed| (format!("{what}/{}", text(&listed, id)), listed)).collect();
-        self.whole.retain(|path, (known, _)| !path.starts_with(what) || listed.get(path) == Some(known));
+    /// The whole objects of a list. Rules of a legacy token are translated to the syntax of
+    /// policies.
+    async fn completed(
+        &mut self,
+        what: &str,
+        id: &str,
+        list: Vec<Value>,
+    ) -> Result<Vec<Value>, Error> {
+        let listed: HashMap<_, _> = list
+            .into_iter()
+            .map(|listed| (format!("{what}/{}", text(&listed, id)), listed))
+            .collect();
+        self.whole
+            .retain(|path, (known, _)| !path.starts_with(what) || listed.get(path) == Some(known));
         let mut all = Vec::new();
         for (path, listed) in listed {
             if !self.whole.contains_key(&path) {
-                let Some(whole) = self.one(what, &text(&listed, id)).await? else { continue };
+                let Some(whole) = self.one(what, &text(&listed, id)).await? else {
+                    continue;
+                };
                 self.whole.insert(path.clone(), (listed, whole));
             }
             all.push(self.whole[&path].1.clone());
@@ -132,35 +214,61 @@ impl<'a> AccessReader<'a> {
 
     /// `None` if the object has been deleted since it was listed.
     async fn one(&self, what: &str, id: &str) -> Result<Option<Value>, Error> {
-        let response = self.remote.ask(Method::GET, Target::of(&format!("/v1/acl/{what}/"), id), "").await?;
+        let response = self
+            .remote
+            .ask(Method::GET, Target::of(&format!("/v1/acl/{what}/"), id), "")
+            .await?;
         // The status is the same if the caller's own token has ended, but then the next list fails.
         if response.status == StatusCode::FORBIDDEN {
             return Ok(None);
         }
         let mut whole: Option<Value> = found(DOING, response)?;
-        if let Some(token) = whole.as_mut().filter(|whole| what == "token" && !text(whole, "Rules").is_empty()) {
-            let rules = self.remote.send(DOING, Method::GET, Target::of("/v1/acl/rules/translate/", id), "").await?;
+        if let Some(token) = whole
+            .as_mut()
+            .filter(|whole| what == "token" && !text(whole, "Rules").is_empty())
+        {
+            let rules = self
+                .remote
+                .send(
+                    DOING,
+                    Method::GET,
+                    Target::of("/v1/acl/rules/translate/", id),
+                    "",
+                )
+                .await?;
             token["Rules"] = json!(String::from_utf8_lossy(&rules.body));
         }
         Ok(whole)
     }
 
-    /// Completes the tokens whose secrets this registry hides, where it accepts the secret of a token in `other`.
+    /// Completes the tokens whose secrets this registry hides, where it accepts the secret of a
+    /// token in `other`.
     pub(crate) async fn confirm_secrets(
         &mut self,
         own: &mut RegistryContents,
         other: &RegistryContents,
     ) -> Result<(), Error> {
         let known = by_secret(own);
-        if own.of(RowKind::Token).iter().all(|(id, token)| id == ANONYMOUS || !token["SecretID"].is_null()) {
+        if own
+            .of(RowKind::Token)
+            .iter()
+            .all(|(id, token)| id == ANONYMOUS || !token["SecretID"].is_null())
+        {
             return Ok(());
         }
-        for secret in by_secret(other).into_keys().filter(|secret| !known.contains_key(secret)) {
-            let token: Value =
-                match self.remote.with_token(&secret).json(DOING, Target::new("/v1/acl/token/self")).await {
-                    Err(failure) if failure.is_denial() => continue,
-                    token => token?,
-                };
+        for secret in by_secret(other)
+            .into_keys()
+            .filter(|secret| !known.contains_key(secret))
+        {
+            let token: Value = match self
+                .remote
+                .with_token(&secret)
+                .json(DOING, Target::new("/v1/acl/token/self"))
+                .await
+            {
+                Err(failure) if failure.is_denial() => continue,
+                token => token?,
+            };
             let id = text(&token, "AccessorID");
             if let Some((_, whole)) = self.whole.get_mut(&format!("token/{id}")) {
                 whole["SecretID"] = json!(secret);
@@ -172,8 +280,8 @@ impl<'a> AccessReader<'a> {
     }
 }
 
-/// Gives the tokens of `other` the accessor ids that their secrets have in `named`, as their names. Each cluster gives a
-/// configured management token its own accessor id and description.
+/// Gives the tokens of `other` the accessor ids that their secrets have in `named`, as their names.
+/// Each cluster gives a configured management token its own accessor id and description.
 pub(crate) fn match_tokens(named: &RegistryContents, other: &mut RegistryContents) {
     let known = by_secret(named);
     for (secret, (id, mut token)) in by_secret(other) {
@@ -187,7 +295,9 @@ pub(crate) fn match_tokens(named: &RegistryContents, other: &mut RegistryContent
 
 fn by_secret(contents: &RegistryContents) -> HashMap<String, (String, Value)> {
     let tokens = contents.of(RowKind::Token).into_iter();
-    tokens.filter_map(|(id, token)| Some((token["SecretID"].as_str()?.to_owned(), (id, token)))).collect()
+    tokens
+        .filter_map(|(id, token)| Some((token["SecretID"].as_str()?.to_owned(), (id, token))))
+        .collect()
 }
 
 fn unreadable(id: &str) -> String {
@@ -203,15 +313,33 @@ fn put_token(contents: &mut RegistryContents, token: &Value) {
     }
     let mut row = match id.as_str() {
         ANONYMOUS => linked(token, &["AccessorID"]),
-        _ => linked(token, &["AccessorID", "SecretID", "Description", "Local", "ExpirationTime", "AuthMethod"]),
+        _ => linked(
+            token,
+            &[
+                "AccessorID",
+                "SecretID",
+                "Description",
+                "Local",
+                "ExpirationTime",
+                "AuthMethod",
+            ],
+        ),
     };
     if !text(token, "Rules").is_empty() {
         let name = format!("legacy-{id}");
         row["Policies"] = json!([{"Name": name}]);
-        contents.put(RowKind::Policy, &name, json!({"Name": name, "Rules": token["Rules"]}));
+        contents.put(
+            RowKind::Policy,
+            &name,
+            json!({"Name": name, "Rules": token["Rules"]}),
+        );
     }
     // Consul shows the time in the zone of its server.
-    if let Some(time) = expires.and_then(|time| time.checked_to_offset(UtcOffset::UTC)?.format(&Rfc3339).ok()) {
+    if let Some(time) = expires.and_then(|time| {
+        time.checked_to_offset(UtcOffset::UTC)?
+            .format(&Rfc3339)
+            .ok()
+    }) {
         row["ExpirationTime"] = json!(time);
     }
     if row["SecretID"] == HIDDEN {
@@ -228,11 +356,14 @@ fn is_built_in(row: &Value) -> bool {
     text(row, "ID").starts_with(BUILT_IN)
 }
 
-/// The listed fields and the sorted links. Links are names, because ids can differ between registries.
+/// The listed fields and the sorted links. Links are names, because ids can differ between
+/// registries.
 fn linked(object: &Value, fields: &[&str]) -> Value {
     let mut row = kept(object, &[fields, &LINKED].concat());
     for field in LINKED {
-        let Some(Value::Array(links)) = row.get_mut(field) else { continue };
+        let Some(Value::Array(links)) = row.get_mut(field) else {
+            continue;
+        };
         for link in links.iter_mut() {
             *link = match field {
                 "Policies" | "Roles" => kept(link, &["Name"]),

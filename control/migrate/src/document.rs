@@ -1,7 +1,8 @@
-//! The contents of a registry that can be copied to another one, and the difference between two. Pure.
+//! The contents of a registry that can be copied to another one, and the difference between two.
+//! Pure.
 //!
-//! A row contains only what users have written: no indexes and no empty fields. Generated ids are kept but not
-//! compared. As JSON, this is the file of `export`.
+//! A row contains only what users have written: no indexes and no empty fields. Generated ids are
+//! kept but not compared. As JSON, this is the file of `export`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,7 +67,10 @@ impl RowKind {
 
     /// Whether the registry generates an id for rows of this kind.
     pub(crate) fn has_id(self) -> bool {
-        matches!(self, RowKind::Policy | RowKind::Role | RowKind::BindingRule | RowKind::Query)
+        matches!(
+            self,
+            RowKind::Policy | RowKind::Role | RowKind::BindingRule | RowKind::Query
+        )
     }
 
     /// The name of the kind.
@@ -107,7 +111,10 @@ impl std::fmt::Display for Row {
 
 impl Row {
     pub(crate) fn id(&self) -> RowId {
-        RowId { noun: self.noun, name: self.name.clone() }
+        RowId {
+            noun: self.noun,
+            name: self.name.clone(),
+        }
     }
 }
 
@@ -122,12 +129,16 @@ pub struct RowId {
 
 impl RowId {
     pub(crate) fn key(name: &str) -> RowId {
-        RowId { noun: RowKind::Key, name: name.to_owned() }
+        RowId {
+            noun: RowKind::Key,
+            name: name.to_owned(),
+        }
     }
 
     /// Whether the row says who may do something.
     pub(crate) fn grants(&self) -> bool {
-        self.noun.is_acl() || (self.noun == RowKind::Config && self.name.starts_with("service-intentions/"))
+        self.noun.is_acl()
+            || (self.noun == RowKind::Config && self.name.starts_with("service-intentions/"))
     }
 }
 
@@ -224,14 +235,23 @@ impl RegistryContents {
 
     /// Takes out the keys, and returns those with a prefix.
     pub(crate) fn take_keys(&mut self, prefix: &str) -> BTreeMap<String, Packed> {
-        let keys = self.rows.split_off(&(RowKind::Key, String::new())).into_iter();
-        keys.map(|((_, name), value)| (name, value)).filter(|(name, _)| name.starts_with(prefix)).collect()
+        let keys = self
+            .rows
+            .split_off(&(RowKind::Key, String::new()))
+            .into_iter();
+        keys.map(|((_, name), value)| (name, value))
+            .filter(|(name, _)| name.starts_with(prefix))
+            .collect()
     }
 
     /// The names and contents of the rows of a kind.
     pub(crate) fn of(&self, noun: RowKind) -> Vec<(String, Value)> {
-        let rows = self.rows.range((noun, String::new())..).take_while(|((kind, _), _)| *kind == noun);
-        rows.map(|((_, name), value)| (name.clone(), value.unpack())).collect()
+        let rows = self
+            .rows
+            .range((noun, String::new())..)
+            .take_while(|((kind, _), _)| *kind == noun);
+        rows.map(|((_, name), value)| (name.clone(), value.unpack()))
+            .collect()
     }
 
     /// The digest of the compared part of a row; 0 if it is absent.
@@ -275,27 +295,41 @@ impl RegistryContents {
             let change = match target.rows.get(key) {
                 None => Change::Added,
                 Some(known) if known == value => Change::Same,
-                Some(known) if comparable(key.0, known.unpack()) == comparable(key.0, value.unpack()) => Change::Same,
+                Some(known)
+                    if comparable(key.0, known.unpack()) == comparable(key.0, value.unpack()) =>
+                {
+                    Change::Same
+                }
                 Some(_) => Change::Changed,
             };
             (change, row(key, value))
         });
-        let theirs = target.rows.iter().filter(|(key, _)| !self.rows.contains_key(*key));
-        ours.chain(theirs.map(|(key, value)| (Change::Extra, row(key, value)))).collect()
+        let theirs = target
+            .rows
+            .iter()
+            .filter(|(key, _)| !self.rows.contains_key(*key));
+        ours.chain(theirs.map(|(key, value)| (Change::Extra, row(key, value))))
+            .collect()
     }
 
-    /// Removes the rows of nodes that run an agent in the target, which keeps its own row. Instances on them are kept,
-    /// unless the node is dead here: then the host has moved, and they are outdated.
+    /// Removes the rows of nodes that run an agent in the target, which keeps its own row.
+    /// Instances on them are kept, unless the node is dead here: then the host has moved, and
+    /// they are outdated.
     pub(crate) fn without_nodes(mut self, agents: &BTreeSet<String>) -> Self {
         for agent in agents {
             let prefix = format!("{agent}/");
-            if self.get(RowKind::Check, &format!("{prefix}{SERF_HEALTH}")).is_some() {
+            if self
+                .get(RowKind::Check, &format!("{prefix}{SERF_HEALTH}"))
+                .is_some()
+            {
                 let is_on_node = |noun| matches!(noun, RowKind::Service | RowKind::Check);
-                self.rows.retain(|(noun, name), _| !(is_on_node(*noun) && name.starts_with(&prefix)));
+                self.rows
+                    .retain(|(noun, name), _| !(is_on_node(*noun) && name.starts_with(&prefix)));
             }
             if self.rows.remove(&(RowKind::Node, agent.clone())).is_some() {
-                self.left
-                    .insert(format!("node {agent}: the target has an agent with this name, which keeps its own row"));
+                self.left.insert(format!(
+                    "node {agent}: the target has an agent with this name, which keeps its own row"
+                ));
             }
         }
         self
@@ -306,8 +340,11 @@ impl RegistryContents {
     /// # Errors
     /// When a row cannot be encoded.
     pub fn document(&self) -> Result<String, serde_json::Error> {
-        let rows =
-            self.rows.iter().map(|((noun, name), value)| Row { noun: *noun, name: name.clone(), value: value.clone() });
+        let rows = self.rows.iter().map(|((noun, name), value)| Row {
+            noun: *noun,
+            name: name.clone(),
+            value: value.clone(),
+        });
         let document = Document {
             callboard_export: FORMAT,
             rows: rows.collect(),
@@ -324,15 +361,26 @@ impl RegistryContents {
     pub fn parse(text: &str) -> Result<Self, String> {
         let document: Document = serde_json::from_str(text).map_err(|error| error.to_string())?;
         if document.callboard_export != FORMAT {
-            return Err(format!("unsupported format {}; accepted: {FORMAT}", document.callboard_export));
+            return Err(format!(
+                "unsupported format {}; accepted: {FORMAT}",
+                document.callboard_export
+            ));
         }
-        let mut portable = Self { left: document.left, lost: document.lost, ..Self::default() };
+        let mut portable = Self {
+            left: document.left,
+            lost: document.lost,
+            ..Self::default()
+        };
         for row in document.rows {
             let name = row.name.clone();
             if !row.value.unpack().is_object() {
                 return Err(format!("the value of {row} is not an object"));
             }
-            if portable.rows.insert((row.noun, row.name), row.value).is_some() {
+            if portable
+                .rows
+                .insert((row.noun, row.name), row.value)
+                .is_some()
+            {
                 return Err(format!("{} {name:?} occurs twice", row.noun.as_str()));
             }
         }
@@ -340,8 +388,8 @@ impl RegistryContents {
     }
 }
 
-/// The part of a row that is compared. It leaves out what changes by itself (a check's output), generated ids,
-/// and defaults, which some versions omit.
+/// The part of a row that is compared. It leaves out what changes by itself (a check's output),
+/// generated ids, and defaults, which some versions omit.
 pub(crate) fn comparable(noun: RowKind, mut value: Value) -> Option<Value> {
     if let Some(members) = value.as_object_mut() {
         let passing: &[&str] = match noun {
@@ -370,7 +418,11 @@ mod tests {
         let (mut source, mut target) = (RegistryContents::default(), RegistryContents::default());
         source.put(RowKind::Key, "a", json!({"Value": "x"}));
         source.put(RowKind::Key, "b", json!({"Value": "x"}));
-        source.put(RowKind::Check, "n/c", json!({"Status": "passing", "Output": "now"}));
+        source.put(
+            RowKind::Check,
+            "n/c",
+            json!({"Status": "passing", "Output": "now"}),
+        );
         source.put(RowKind::Policy, "p", json!({}));
         target.put(RowKind::Key, "b", json!({"Value": "y"}));
         target.put(RowKind::Key, "c", json!({}));
@@ -379,8 +431,11 @@ mod tests {
             "n/c",
             json!({"Status": "passing", "Output": "then", "Timeout": 0, "Hidden": false}),
         );
-        let found: Vec<(Change, RowKind, String)> =
-            source.differences(&target).into_iter().map(|(change, row)| (change, row.noun, row.name)).collect();
+        let found: Vec<(Change, RowKind, String)> = source
+            .differences(&target)
+            .into_iter()
+            .map(|(change, row)| (change, row.noun, row.name))
+            .collect();
         let expect = [
             (Change::Added, RowKind::Policy, "p".to_owned()),
             (Change::Same, RowKind::Check, "n/c".to_owned()),
@@ -394,12 +449,19 @@ mod tests {
     #[test]
     fn empty_fields_are_removed() {
         let row = json!({"ID": "a", "Tags": [], "Meta": {}, "Proxy": {"Expose": {}, "Mode": ""}, "Port": 0, "x": 1});
-        assert_eq!(kept(&row, &["ID", "Tags", "Meta", "Proxy", "Port", "Nope"]), json!({"ID": "a", "Port": 0}));
+        assert_eq!(
+            kept(&row, &["ID", "Tags", "Meta", "Proxy", "Port", "Nope"]),
+            json!({"ID": "a", "Port": 0})
+        );
     }
 
     #[test]
     fn empty_entries_of_maps_count() {
-        for row in [json!({"Subsets": {"all": {}}}), json!({"Meta": {"a": ""}}), json!({"Config": {"on": false}})] {
+        for row in [
+            json!({"Subsets": {"all": {}}}),
+            json!({"Meta": {"a": ""}}),
+            json!({"Config": {"on": false}}),
+        ] {
             assert_eq!(kept(&row, &["Subsets", "Meta", "Config"]), row);
             assert_eq!(comparable(RowKind::Config, row.clone()), Some(row));
         }
@@ -409,7 +471,10 @@ mod tests {
     fn a_document_in_another_format_is_rejected() {
         for (text, part) in [
             ("{}", "callboard_export"),
-            (r#"{"callboard_export": 2, "rows": []}"#, "unsupported format 2"),
+            (
+                r#"{"callboard_export": 2, "rows": []}"#,
+                "unsupported format 2",
+            ),
             (r#"{"callboard_export": 1, "rows": [], "more": 1}"#, "more"),
         ] {
             let error = RegistryContents::parse(text).unwrap_err();
@@ -417,7 +482,11 @@ mod tests {
         }
         let row = r#"{"noun": "key", "name": "a", "value": {}}"#;
         let twice = format!(r#"{{"callboard_export": 1, "rows": [{row}, {row}]}}"#);
-        assert!(RegistryContents::parse(&twice).unwrap_err().contains("twice"));
+        assert!(
+            RegistryContents::parse(&twice)
+                .unwrap_err()
+                .contains("twice")
+        );
     }
 
     proptest! {

@@ -43,7 +43,11 @@ impl Error {
     }
 
     pub(crate) fn status(&self) -> Option<StatusCode> {
-        if let Error::Request(callboard::Error::Status { status, .. }) = self { Some(*status) } else { None }
+        if let Error::Request(callboard::Error::Status { status, .. }) = self {
+            Some(*status)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn is_denial(&self) -> bool {
@@ -53,8 +57,12 @@ impl Error {
     /// Whether the cluster has failed, and not the request.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Error::Request(callboard::Error::Status { status, text, .. }) => Trouble::of(*status, text).is_some(),
-            Error::Request(callboard::Error::Unreachable { .. } | callboard::Error::Timeout { .. }) => true,
+            Error::Request(callboard::Error::Status { status, text, .. }) => {
+                Trouble::of(*status, text).is_some()
+            }
+            Error::Request(
+                callboard::Error::Unreachable { .. } | callboard::Error::Timeout { .. },
+            ) => true,
             _ => false,
         }
     }
@@ -70,15 +78,29 @@ pub(crate) enum Trouble {
 }
 
 impl Trouble {
-    /// Consul responds with 500 both in an outage and to an invalid row, so only the text tells them apart.
+    /// Consul responds with 500 both in an outage and to an invalid row, so only the text tells
+    /// them apart.
     pub(crate) fn of(status: StatusCode, body: &str) -> Option<Trouble> {
         let says = |parts: &[&str]| parts.iter().any(|part| body.contains(part));
         match status.as_u16() {
             429 | 503 => Some(Trouble::Busy),
-            500 if says(&["No cluster leader", "No known Consul servers", "getting client", "rate limit"]) => {
+            500 if says(&[
+                "No cluster leader",
+                "No known Consul servers",
+                "getting client",
+                "rate limit",
+            ]) =>
+            {
                 Some(Trouble::Busy)
             }
-            500 if says(&["leadership lost", "not the leader", "call: EOF", "stream closed", "i/o "]) => {
+            500 if says(&[
+                "leadership lost",
+                "not the leader",
+                "call: EOF",
+                "stream closed",
+                "i/o ",
+            ]) =>
+            {
                 Some(Trouble::Interrupted)
             }
             502 | 504 => Some(Trouble::Interrupted),

@@ -36,7 +36,17 @@ const SERVICE: [&str; 14] = [
     "Connect",
 ];
 
-const CHECK: [&str; 9] = ["Node", "CheckID", "Name", "Status", "Notes", "Output", "ServiceID", "Type", "Definition"];
+const CHECK: [&str; 9] = [
+    "Node",
+    "CheckID",
+    "Name",
+    "Status",
+    "Notes",
+    "Output",
+    "ServiceID",
+    "Type",
+    "Definition",
+];
 
 /// Hosts by their names in lower case.
 pub(crate) type Hosts = BTreeMap<String, Host>;
@@ -50,8 +60,8 @@ pub(crate) struct Host {
     pub(crate) services: BTreeMap<String, Value>,
     /// By id. `serfHealth` is among them only while it fails.
     pub(crate) checks: BTreeMap<String, Value>,
-    /// The mirrored instances and checks that an agent found on its node, and has neither replaced nor removed. They are
-    /// not among the others.
+    /// The mirrored instances and checks that an agent found on its node, and has neither replaced
+    /// nor removed. They are not among the others.
     pub(crate) leftovers: Vec<(RowKind, Value)>,
     pub(crate) has_agent: bool,
     pub(crate) has_id: bool,
@@ -62,13 +72,26 @@ pub(crate) struct Host {
 
 impl Host {
     fn parse(mut found: Value) -> Host {
-        let (mut services, mut checks) = (rows(found["Services"].take()), rows(found["Checks"].take()));
+        let (mut services, mut checks) =
+            (rows(found["Services"].take()), rows(found["Checks"].take()));
         let has_id = !text(&found, "ID").is_empty();
         let has_agent = has_id && checks.iter().any(|check| check["CheckID"] == SERF_HEALTH);
-        let leftovers = if has_agent { take_mirrored(&mut services, &mut checks) } else { Vec::new() };
+        let leftovers = if has_agent {
+            take_mirrored(&mut services, &mut checks)
+        } else {
+            Vec::new()
+        };
         let by_id = |list: Vec<Value>, id: &str, fields: &[&str]| -> BTreeMap<String, Value> {
-            let own = list.into_iter().filter(|row| row["ID"] != BRIDGE && row["ServiceID"] != BRIDGE);
-            own.map(|row| (text(&row, id), kept(&unreserved(row, "TaggedAddresses"), fields))).collect()
+            let own = list
+                .into_iter()
+                .filter(|row| row["ID"] != BRIDGE && row["ServiceID"] != BRIDGE);
+            own.map(|row| {
+                (
+                    text(&row, id),
+                    kept(&unreserved(row, "TaggedAddresses"), fields),
+                )
+            })
+            .collect()
         };
         let mut services = by_id(services, "ID", &SERVICE);
         let mut checks = by_id(checks, "CheckID", &CHECK);
@@ -76,7 +99,17 @@ impl Host {
         let is_masked = checks.remove(MASK).is_some();
         checks.retain(|id, check| id != SERF_HEALTH || check["Status"] != "passing");
         let node = kept(&unreserved(found, "Meta"), &NODE);
-        Host { name: text(&node, "Node"), node, services, checks, leftovers, has_agent, has_id, is_server, is_masked }
+        Host {
+            name: text(&node, "Node"),
+            node,
+            services,
+            checks,
+            leftovers,
+            has_agent,
+            has_id,
+            is_server,
+            is_masked,
+        }
     }
 
     /// Whether an agent runs on the node, and responds.
@@ -89,10 +122,12 @@ impl Host {
         // A user's registration replaces the metadata, but leaves the check.
         let has_check = !self.has_id && self.checks.contains_key(BRIDGE);
         let is_marked = |row: &Value| !row["Meta"][BRIDGE].is_null();
-        // Consul may remove a former member's node between two writes. The second then creates one without an address.
+        // Consul may remove a former member's node between two writes. The second then creates one
+        // without an address.
         let is_remnant = || {
             text(&self.node, "Address").is_empty()
-                && (self.services.values().any(is_marked) || self.checks.values().any(is_mirrored_check))
+                && (self.services.values().any(is_marked)
+                    || self.checks.values().any(is_mirrored_check))
         };
         has_check || (!self.has_agent && (is_marked(&self.node) || is_remnant()))
     }
@@ -115,11 +150,18 @@ impl Host {
     }
 }
 
-/// Takes out the rows with the bridge's mark. The checks of such an instance go with it, and are not returned.
+/// Takes out the rows with the bridge's mark. The checks of such an instance go with it, and are
+/// not returned.
 fn take_mirrored(services: &mut Vec<Value>, checks: &mut Vec<Value>) -> Vec<(RowKind, Value)> {
     let services = services.extract_if(.., |service| !service["Meta"][BRIDGE].is_null());
-    let mut taken: Vec<_> = services.map(|service| (RowKind::Service, service)).collect();
-    checks.retain(|check| taken.iter().all(|(_, service)| service["ID"] != check["ServiceID"]));
+    let mut taken: Vec<_> = services
+        .map(|service| (RowKind::Service, service))
+        .collect();
+    checks.retain(|check| {
+        taken
+            .iter()
+            .all(|(_, service)| service["ID"] != check["ServiceID"])
+    });
     let checks = checks.extract_if(.., |check| is_mirrored_check(check));
     taken.extend(checks.map(|check| (RowKind::Check, check)));
     taken
@@ -138,9 +180,19 @@ fn unreserved(mut row: Value, field: &str) -> Value {
 
 /// Reads the catalog in one request, so that instances and checks are of one moment.
 pub(crate) async fn read(remote: &Remote) -> Result<Hosts, Error> {
-    let nodes = rows(remote.json("reading the catalog", Target::new("/v1/internal/ui/nodes")).await?);
-    let own = nodes.into_iter().filter(|node| node.is_object() && text(node, "PeerName").is_empty());
-    Ok(own.map(Host::parse).filter(|host| host.name != BRIDGE).map(|host| (host.name.to_lowercase(), host)).collect())
+    let nodes = rows(
+        remote
+            .json("reading the catalog", Target::new("/v1/internal/ui/nodes"))
+            .await?,
+    );
+    let own = nodes
+        .into_iter()
+        .filter(|node| node.is_object() && text(node, "PeerName").is_empty());
+    Ok(own
+        .map(Host::parse)
+        .filter(|host| host.name != BRIDGE)
+        .map(|host| (host.name.to_lowercase(), host))
+        .collect())
 }
 
 /// The node of a row of the catalog, and its instance; empty for rows of the node itself.
@@ -150,11 +202,22 @@ pub(crate) fn place(row: &Row) -> (String, String) {
         return (text(&value, "Node"), text(&value, "ServiceID"));
     }
     let id = text(&value, "ID");
-    (row.name.strip_suffix(&format!("/{id}")).unwrap_or_default().to_owned(), id)
+    (
+        row.name
+            .strip_suffix(&format!("/{id}"))
+            .unwrap_or_default()
+            .to_owned(),
+        id,
+    )
 }
 
-/// Applies the changes of one [`place`]. An instance is written with its checks, so that it never passes for lack of them.
-pub(super) async fn write(remote: &Remote, node: &str, changes: &[&(Change, Row)]) -> Result<(), Error> {
+/// Applies the changes of one [`place`]. An instance is written with its checks, so that it never
+/// passes for lack of them.
+pub(super) async fn write(
+    remote: &Remote,
+    node: &str,
+    changes: &[&(Change, Row)],
+) -> Result<(), Error> {
     let mut body = json!({"Node": node, "SkipNodeUpdate": true});
     let (mut checks, mut removals) = (Vec::new(), Vec::new());
     for (change, row) in changes.iter().copied() {
@@ -175,7 +238,9 @@ pub(super) async fn write(remote: &Remote, node: &str, changes: &[&(Change, Row)
     }
     if removals.len() < changes.len() {
         body["Checks"] = json!(checks);
-        remote.put_json("registering", Target::new("/v1/catalog/register"), &body).await?;
+        remote
+            .put_json("registering", Target::new("/v1/catalog/register"), &body)
+            .await?;
     }
     for removal in &removals {
         deregister(remote, removal).await?;
@@ -185,16 +250,23 @@ pub(super) async fn write(remote: &Remote, node: &str, changes: &[&(Change, Row)
 
 /// Removes a node, an instance or a check.
 pub(crate) async fn deregister(remote: &Remote, body: &Value) -> Result<(), Error> {
-    remote.put_json("deregistering", Target::new("/v1/catalog/deregister"), body).await.map(drop)
+    remote
+        .put_json("deregistering", Target::new("/v1/catalog/deregister"), body)
+        .await
+        .map(drop)
 }
 
 /// Removes a node, unless an agent has taken it over meanwhile.
 async fn remove_node(remote: &Remote, name: &str) -> Result<(), Error> {
-    let found: Value = remote.json("deregistering", Target::of("/v1/catalog/node/", name)).await?;
+    let found: Value = remote
+        .json("deregistering", Target::of("/v1/catalog/node/", name))
+        .await?;
     if found["Node"]["ID"] == "" {
         let node = kept(&found["Node"], &["Node", "Address", "ModifyIndex"]);
         let body = json!([{"Node": {"Verb": "delete-cas", "Node": node}}]);
-        remote.put_json("deregistering", Target::new("/v1/txn"), &body).await?;
+        remote
+            .put_json("deregistering", Target::new("/v1/txn"), &body)
+            .await?;
     }
     Ok(())
 }

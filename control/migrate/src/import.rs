@@ -34,21 +34,33 @@ enum SourceKeys {
 impl SourceKeys {
     fn marks(&self) -> BTreeMap<&String, u64> {
         match self {
-            SourceKeys::Cluster(_, keys) => keys.names().map(|name| (name, keys.mark(name))).collect(),
-            SourceKeys::Document(values) => values.iter().map(|(name, value)| (name, value.mark())).collect(),
+            SourceKeys::Cluster(_, keys) => {
+                keys.names().map(|name| (name, keys.mark(name))).collect()
+            }
+            SourceKeys::Document(values) => values
+                .iter()
+                .map(|(name, value)| (name, value.mark()))
+                .collect(),
         }
     }
 
     async fn take(&mut self, names: &[String]) -> Result<Values, Error> {
         match self {
             SourceKeys::Cluster(remote, keys) => keys.fetch(remote, names).await,
-            SourceKeys::Document(values) => Ok(names.iter().filter_map(|name| values.remove_entry(name)).collect()),
+            SourceKeys::Document(values) => Ok(names
+                .iter()
+                .filter_map(|name| values.remove_entry(name))
+                .collect()),
         }
     }
 }
 
 impl Source {
-    async fn read(self, prefix: &str, target: &Remote) -> Result<(RegistryContents, SourceKeys), Error> {
+    async fn read(
+        self,
+        prefix: &str,
+        target: &Remote,
+    ) -> Result<(RegistryContents, SourceKeys), Error> {
         match self {
             Source::Cluster(remote) => {
                 let mut keys = Keys::default();
@@ -57,8 +69,12 @@ impl Source {
                 read::note_omissions(&keys, &mut contents);
                 match defaults::widening(&remote, target).await {
                     Ok(None) => {}
-                    Ok(Some(setting)) => contents.lose(format!("{setting} = deny: the target allows by default")),
-                    Err(error) if error.is_denial() => contents.leave(format!("the default policy: {error}")),
+                    Ok(Some(setting)) => {
+                        contents.lose(format!("{setting} = deny: the target allows by default"))
+                    }
+                    Err(error) if error.is_denial() => {
+                        contents.leave(format!("the default policy: {error}"))
+                    }
                     Err(error) => return Err(error),
                 }
                 Ok((contents, SourceKeys::Cluster(remote, keys)))
@@ -66,8 +82,11 @@ impl Source {
             Source::Document(mut contents) => {
                 let mut values = Values::new();
                 for (name, value) in contents.take_keys(prefix) {
-                    let value = serde_json::from_value(pruned(&value.unpack()).unwrap_or_else(|| json!({})));
-                    let value = value.map_err(|error| Error::Settings(format!("key {name}: {error}")))?;
+                    let value = serde_json::from_value(
+                        pruned(&value.unpack()).unwrap_or_else(|| json!({})),
+                    );
+                    let value =
+                        value.map_err(|error| Error::Settings(format!("key {name}: {error}")))?;
                     values.insert(name, value);
                 }
                 Ok((contents, SourceKeys::Document(values)))
@@ -107,14 +126,19 @@ impl<'a> Import<'a> {
         let target = read_target(remote, &mut access, &source).await?;
         let source = source.without_nodes(&target.agents);
         let mut objects_due = source.differences(&target);
-        let differences = objects_due.iter().map(|(change, row)| (*change, row.id())).collect();
+        let differences = objects_due
+            .iter()
+            .map(|(change, row)| (*change, row.id()))
+            .collect();
         objects_due.retain(|(change, row)| match change {
             Change::Added | Change::Changed => true,
             Change::Same => false,
             Change::Extra => marks_revived_host(row, &source),
         });
-        let refused: Refused =
-            objects_due.iter().filter_map(|(_, row)| Some((row.id(), obstacle(row, &target)?))).collect();
+        let refused: Refused = objects_due
+            .iter()
+            .filter_map(|(_, row)| Some((row.id(), obstacle(row, &target)?)))
+            .collect();
         objects_due.retain(|(_, row)| !refused.contains_key(&row.id()));
         let mut import = Self {
             remote,
@@ -145,12 +169,21 @@ impl<'a> Import<'a> {
             self.differences.push((change, RowId::key(name)));
             match self.target_keys.holder(name) {
                 _ if change == Change::Same => {}
-                Some(id) => _ = self.refused.insert(RowId::key(name), format!("locked in the target by session {id}")),
+                Some(id) => {
+                    _ = self.refused.insert(
+                        RowId::key(name),
+                        format!("locked in the target by session {id}"),
+                    )
+                }
                 None => self.keys_due.push((*name).clone()),
             }
         }
-        let extra = self.target_keys.names().filter(|name| !marks.contains_key(name));
-        self.differences.extend(extra.map(|name| (Change::Extra, RowId::key(name))));
+        let extra = self
+            .target_keys
+            .names()
+            .filter(|name| !marks.contains_key(name));
+        self.differences
+            .extend(extra.map(|name| (Change::Extra, RowId::key(name))));
     }
 
     /// The number of rows to write.
@@ -165,20 +198,32 @@ impl<'a> Import<'a> {
         self.source.lost.len()
     }
 
-    /// Writes the rows, and returns how many were accepted. `progress` gets the number of rows of each step.
+    /// Writes the rows, and returns how many were accepted. `progress` gets the number of rows of
+    /// each step.
     ///
     /// # Errors
     /// When a cluster stops responding.
     pub async fn write(&mut self, mut progress: impl FnMut(usize)) -> Result<usize, Error> {
         self.record(&self.source).await?;
-        let mut refused = Writer::new(self.remote, &self.target).apply(&self.objects_due).await?;
+        let mut refused = Writer::new(self.remote, &self.target)
+            .apply(&self.objects_due)
+            .await?;
         let mut tried = self.objects_due.len();
         progress(tried);
         for names in self.keys_due.chunks(PIECE) {
             let values = self.source_keys.take(names).await?;
-            refused.extend(self.target_keys.write(self.remote, &Vec::from_iter(values.keys()), &values).await?);
-            let changed = values.iter().filter(|(name, value)| self.target_keys.mark(name) != value.mark());
-            self.changed.extend(changed.map(|(name, _)| (RowId::key(name), "the target has another value".to_owned())));
+            refused.extend(
+                self.target_keys
+                    .write(self.remote, &Vec::from_iter(values.keys()), &values)
+                    .await?,
+            );
+            let changed = values
+                .iter()
+                .filter(|(name, value)| self.target_keys.mark(name) != value.mark());
+            self.changed
+                .extend(changed.map(|(name, _)| {
+                    (RowId::key(name), "the target has another value".to_owned())
+                }));
             tried += values.len();
             progress(names.len());
         }
@@ -186,19 +231,27 @@ impl<'a> Import<'a> {
         self.refused.extend(refused);
         let result = read_target(self.remote, &mut self.access, &self.source).await?;
         for (change, row) in self.source.differences(&result) {
-            self.changed.extend(deviation(change, &row, &result).map(|how| (row.id(), how)));
+            self.changed
+                .extend(deviation(change, &row, &result).map(|how| (row.id(), how)));
         }
-        self.changed.retain(|row, _| !self.refused.contains_key(row));
+        self.changed
+            .retain(|row, _| !self.refused.contains_key(row));
         self.record(&result).await?;
         Ok(written)
     }
 
-    /// Records the rights in `copy` that come from Consul, so that a later bridge removes those that Consul has revoked.
+    /// Records the rights in `copy` that come from Consul, so that a later bridge removes those
+    /// that Consul has revoked.
     async fn record(&self, copy: &RegistryContents) -> Result<(), Error> {
-        let granting = self.differences.iter().filter(|(change, row)| *change != Change::Extra && row.grants());
+        let granting = self
+            .differences
+            .iter()
+            .filter(|(change, row)| *change != Change::Extra && row.grants());
         let granting: Vec<&RowId> = granting.map(|(_, row)| row).collect();
         // A file may be a backup of the target itself, whose rights Consul never had.
-        let SourceKeys::Cluster(source, _) = &self.source_keys else { return Ok(()) };
+        let SourceKeys::Cluster(source, _) = &self.source_keys else {
+            return Ok(());
+        };
         if granting.is_empty()
             || source.is_callboard().await?
             || !self.remote.is_callboard().await?
@@ -207,13 +260,22 @@ impl<'a> Import<'a> {
             return Ok(());
         }
         // Once a move has begun, the ledger belongs to its bridge.
-        if store::load::<Move>(self.remote, STATE).await?.is_some_and(|state| state.phase != Phase::GivenUp) {
+        if store::load::<Move>(self.remote, STATE)
+            .await?
+            .is_some_and(|state| state.phase != Phase::GivenUp)
+        {
             return Ok(());
         }
         for part in [Part::Access, Part::Rules] {
             let mut ledger = Ledger::load(self.remote, part).await?;
-            for row in granting.iter().filter(|row| row.noun.is_acl() == (part == Part::Access)) {
-                ledger.set(row, Some(Entry::Synced([self.source.mark(row), copy.mark(row)])));
+            for row in granting
+                .iter()
+                .filter(|row| row.noun.is_acl() == (part == Part::Access))
+            {
+                ledger.set(
+                    row,
+                    Some(Entry::Synced([self.source.mark(row), copy.mark(row)])),
+                );
             }
             ledger.save(self.remote).await?;
         }
@@ -231,7 +293,10 @@ async fn read_target(
     access.confirm_secrets(&mut target, source).await?;
     match_tokens(source, &mut target);
     for (id, token) in target.of(RowKind::Token) {
-        if source.get(RowKind::Token, &id).is_some_and(|token| token["SecretID"].is_null()) {
+        if source
+            .get(RowKind::Token, &id)
+            .is_some_and(|token| token["SecretID"].is_null())
+        {
             target.put(RowKind::Token, id, without(token, &["SecretID"]));
         }
     }
@@ -256,26 +321,37 @@ fn marks_revived_host(row: &Row, source: &RegistryContents) -> bool {
 /// Why a row cannot be written, as far as that is known without trying.
 fn obstacle(row: &Row, target: &RegistryContents) -> Option<String> {
     match row.noun {
-        noun if noun.is_acl() && !target.has_acl => {
-            Some("access control is disabled in the target, or the token may not read it".to_owned())
-        }
-        RowKind::Policy => {
-            RuleSet::read_known(&text(&row.value.unpack(), "Rules")).err().map(|error| error.to_string())
-        }
+        noun if noun.is_acl() && !target.has_acl => Some(
+            "access control is disabled in the target, or the token may not read it".to_owned(),
+        ),
+        RowKind::Policy => RuleSet::read_known(&text(&row.value.unpack(), "Rules"))
+            .err()
+            .map(|error| error.to_string()),
         _ => None,
     }
 }
 
 /// How the copy of a row differs from it. Values are not shown, because they may be secrets.
 fn deviation(change: Change, row: &Row, result: &RegistryContents) -> Option<String> {
-    let Some(copy) = result.get(row.noun, &row.name) else { return Some("missing in the target".to_owned()) };
+    let Some(copy) = result.get(row.noun, &row.name) else {
+        return Some("missing in the target".to_owned());
+    };
     let value = row.value.unpack();
     if change == Change::Changed {
         let both = [value, copy].map(|value| comparable(row.noun, value).unwrap_or_default());
-        let fields = both.iter().filter_map(Value::as_object).flat_map(|fields| fields.keys().map(String::as_str));
-        let fields: BTreeSet<&str> = fields.filter(|field| both[0][field] != both[1][field]).collect();
-        return Some(format!("the target has other values of {}", Vec::from_iter(fields).join(", ")));
+        let fields = both
+            .iter()
+            .filter_map(Value::as_object)
+            .flat_map(|fields| fields.keys().map(String::as_str));
+        let fields: BTreeSet<&str> = fields
+            .filter(|field| both[0][field] != both[1][field])
+            .collect();
+        return Some(format!(
+            "the target has other values of {}",
+            Vec::from_iter(fields).join(", ")
+        ));
     }
     let keeps_id = row.noun.has_id() && row.noun != RowKind::BindingRule && !value["ID"].is_null();
-    (keeps_id && value["ID"] != copy["ID"]).then(|| format!("its id is {} instead of {}", copy["ID"], value["ID"]))
+    (keeps_id && value["ID"] != copy["ID"])
+        .then(|| format!("its id is {} instead of {}", copy["ID"], value["ID"]))
 }

@@ -1,4 +1,5 @@
-//! Intentions as rows: one config entry for each destination, also where Consul is older than 1.9 and has no such entries.
+//! Intentions as rows: one config entry for each destination, also where Consul is older than 1.9
+//! and has no such entries.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,14 @@ const PATH: &str = "/v1/connect/intentions";
 /// The fields of a source that say where it runs.
 const ORIGIN: [&str; 4] = ["Peer", "SamenessGroup", "Partition", "Namespace"];
 /// The fields of a source that a registry sets itself, or that have no effect.
-const INCIDENTAL: [&str; 6] = ["Precedence", "Type", "LegacyID", "LegacyMeta", "LegacyCreateTime", "LegacyUpdateTime"];
+const INCIDENTAL: [&str; 6] = [
+    "Precedence",
+    "Type",
+    "LegacyID",
+    "LegacyMeta",
+    "LegacyCreateTime",
+    "LegacyUpdateTime",
+];
 
 /// Which callers of this cluster a source applies to, in the order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +50,8 @@ fn reach(source: &Value) -> Reach {
     }
 }
 
-/// Adds an entry with the sources that apply to callers of this cluster. No caller gains a right by that.
+/// Adds an entry with the sources that apply to callers of this cluster. No caller gains a right by
+/// that.
 pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
     let name = text(&entry, "Name");
     let row = format!("{KIND}/{name}");
@@ -62,11 +71,15 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
         let source = match reach(&source) {
             Reach::Named | Reach::AnyNamespace => without(without(source, &ORIGIN), &INCIDENTAL),
             Reach::Unknown => {
-                contents.lose(format!("{intention} for {origin}: there are no sameness groups, so it denies"));
+                contents.lose(format!(
+                    "{intention} for {origin}: there are no sameness groups, so it denies"
+                ));
                 json!({"Name": caller, "Action": "deny"})
             }
             Reach::Nobody => {
-                contents.lose(format!("{intention} for {origin}: there are no peers, partitions or namespaces"));
+                contents.lose(format!(
+                    "{intention} for {origin}: there are no peers, partitions or namespaces"
+                ));
                 continue;
             }
         };
@@ -78,30 +91,41 @@ pub(super) fn put(contents: &mut RegistryContents, mut entry: Value) {
     }
 }
 
-/// What is written in place of a refused entry: every source denies, unless it allows without any condition.
+/// What is written in place of a refused entry: every source denies, unless it allows without any
+/// condition.
 pub(super) fn denying(entry: &Value) -> Value {
     let has_only = |object: &Value, fields: &[&str]| without(object.clone(), fields) == json!({});
     let is_plain = has_only(entry, &["Kind", "Name", "Sources", "Meta"]);
     let sources = rows(entry["Sources"].clone()).into_iter().map(|source| {
-        let allows = is_plain && source["Action"] == "allow" && has_only(&source, &["Name", "Action", "Description"]);
+        let allows = is_plain
+            && source["Action"] == "allow"
+            && has_only(&source, &["Name", "Action", "Description"]);
         json!({"Name": source["Name"], "Action": if allows { "allow" } else { "deny" }})
     });
     json!({"Kind": KIND, "Name": entry["Name"], "Sources": Value::from_iter(sources)})
 }
 
 async fn list(remote: &Remote) -> Result<Vec<Value>, Error> {
-    remote.json("reading intentions", Target::new(PATH)).await.map(rows)
+    remote
+        .json("reading intentions", Target::new(PATH))
+        .await
+        .map(rows)
 }
 
 /// Reads the intentions of Consul before 1.9.
-pub(super) async fn read_legacy(remote: &Remote, contents: &mut RegistryContents) -> Result<(), Error> {
+pub(super) async fn read_legacy(
+    remote: &Remote,
+    contents: &mut RegistryContents,
+) -> Result<(), Error> {
     let mut by_destination: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     let mut listed = list(remote).await?;
     listed.sort_by_key(|found| found["DestinationNS"] == "*");
     for found in listed {
         let namespace = text(&found, "DestinationNS");
         if !matches!(&*namespace, "" | "default") {
-            contents.abridged.insert(format!("{KIND}/{}", text(&found, "DestinationName")));
+            contents
+                .abridged
+                .insert(format!("{KIND}/{}", text(&found, "DestinationName")));
             if namespace != "*" {
                 contents.lose(format!("intentions for the namespace {namespace}"));
                 continue;
@@ -111,22 +135,39 @@ pub(super) async fn read_legacy(remote: &Remote, contents: &mut RegistryContents
         source["Name"] = found["SourceName"].clone();
         source["Namespace"] = found["SourceNS"].clone();
         source["LegacyMeta"] = found["Meta"].clone();
-        by_destination.entry(text(&found, "DestinationName")).or_default().push(source);
+        by_destination
+            .entry(text(&found, "DestinationName"))
+            .or_default()
+            .push(source);
     }
     for (name, sources) in by_destination {
-        put(contents, json!({"Kind": KIND, "Name": name, "Sources": sources}));
+        put(
+            contents,
+            json!({"Kind": KIND, "Name": name, "Sources": sources}),
+        );
     }
     contents.has_legacy_intentions = true;
     Ok(())
 }
 
 /// Replaces the intentions of a destination in Consul before 1.9.
-pub(super) async fn write_legacy(remote: &Remote, destination: &str, sources: &[Value]) -> Result<(), Error> {
+pub(super) async fn write_legacy(
+    remote: &Remote,
+    destination: &str,
+    sources: &[Value],
+) -> Result<(), Error> {
     if sources.iter().any(|source| source["Action"].is_null()) {
-        return Err(Error::failed("Consul before 1.9 has no intentions with permissions"));
+        return Err(Error::failed(
+            "Consul before 1.9 has no intentions with permissions",
+        ));
     }
-    let known = list(remote).await?.into_iter().filter(|found| found["DestinationName"] == destination);
-    let mut known: BTreeMap<String, Value> = known.map(|found| (text(&found, "SourceName"), found)).collect();
+    let known = list(remote)
+        .await?
+        .into_iter()
+        .filter(|found| found["DestinationName"] == destination);
+    let mut known: BTreeMap<String, Value> = known
+        .map(|found| (text(&found, "SourceName"), found))
+        .collect();
     let by_id = |found: &Value| Target::of(&format!("{PATH}/"), &text(found, "ID"));
     for source in sources {
         let mut body = json!({"SourceName": source["Name"], "DestinationName": destination, "SourceType": "consul",
@@ -136,7 +177,11 @@ pub(super) async fn write_legacy(remote: &Remote, destination: &str, sources: &[
                 body["Meta"] = found["Meta"].clone();
                 remote.put_json("writing", by_id(&found), &body).await?
             }
-            None => remote.send("writing", Method::POST, Target::new(PATH), body.to_string()).await?,
+            None => {
+                remote
+                    .send("writing", Method::POST, Target::new(PATH), body.to_string())
+                    .await?
+            }
         };
     }
     for found in known.values() {

@@ -11,7 +11,11 @@ pub(crate) fn text(object: &Value, field: &str) -> String {
 
 /// The elements of a list; none for null.
 pub(crate) fn rows(value: Value) -> Vec<Value> {
-    if let Value::Array(rows) = value { rows } else { Vec::new() }
+    if let Value::Array(rows) = value {
+        rows
+    } else {
+        Vec::new()
+    }
 }
 
 /// A digest that is never 0, and the same in every release.
@@ -20,16 +24,25 @@ pub(crate) fn digest(parts: &[&[u8]]) -> u64 {
     for part in parts {
         hash.update(part);
     }
-    hash.finish().as_ref().first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes)).max(1)
+    hash.finish()
+        .as_ref()
+        .first_chunk()
+        .map_or(0, |bytes| u64::from_le_bytes(*bytes))
+        .max(1)
 }
 
-fn field(name: &str, value: &Value, reduce: fn(&Value) -> Option<Value>) -> Option<(String, Value)> {
+fn field(
+    name: &str,
+    value: &Value,
+    reduce: fn(&Value) -> Option<Value>,
+) -> Option<(String, Value)> {
     let reduced = match value.as_object().filter(|entries| !entries.is_empty()) {
         Some(_) if MAPS.contains(&name) => value.clone(),
         // A subset without a filter has all instances.
-        Some(subsets) if name == "Subsets" => {
-            subsets.iter().map(|(name, subset)| (name, reduce(subset).unwrap_or_else(|| json!({})))).collect()
-        }
+        Some(subsets) if name == "Subsets" => subsets
+            .iter()
+            .map(|(name, subset)| (name, reduce(subset).unwrap_or_else(|| json!({}))))
+            .collect(),
         _ => reduce(value)?,
     };
     Some((name.to_owned(), reduced))
@@ -42,12 +55,17 @@ pub(crate) fn without_defaults(value: &Value) -> Option<Value> {
         Value::Number(number) if number.as_f64() == Some(0.0) => None,
         Value::Array(values) => {
             // The position of an element matters, so none is removed.
-            let values = values.iter().map(|value| without_defaults(value).unwrap_or(Value::Null)).collect::<Vec<_>>();
+            let values = values
+                .iter()
+                .map(|value| without_defaults(value).unwrap_or(Value::Null))
+                .collect::<Vec<_>>();
             (!values.is_empty()).then_some(Value::Array(values))
         }
         Value::Object(members) => {
-            let kept: Map<String, Value> =
-                members.iter().filter_map(|(name, value)| field(name, value, without_defaults)).collect();
+            let kept: Map<String, Value> = members
+                .iter()
+                .filter_map(|(name, value)| field(name, value, without_defaults))
+                .collect();
             (!kept.is_empty()).then_some(Value::Object(kept))
         }
         other => pruned(other),
@@ -56,7 +74,9 @@ pub(crate) fn without_defaults(value: &Value) -> Option<Value> {
 
 /// The listed fields of a row, without empty ones.
 pub(crate) fn kept(value: &Value, members: &[&str]) -> Value {
-    let kept = members.iter().filter_map(|name| field(name, &value[*name], pruned));
+    let kept = members
+        .iter()
+        .filter_map(|name| field(name, &value[*name], pruned));
     Value::Object(kept.collect())
 }
 
@@ -76,8 +96,10 @@ pub fn pruned(value: &Value) -> Option<Value> {
         Value::String(text) => (!text.is_empty()).then(|| value.clone()),
         Value::Array(values) => (!values.is_empty()).then(|| value.clone()),
         Value::Object(members) => {
-            let kept: Map<String, Value> =
-                members.iter().filter_map(|(name, value)| field(name, value, pruned)).collect();
+            let kept: Map<String, Value> = members
+                .iter()
+                .filter_map(|(name, value)| field(name, value, pruned))
+                .collect();
             (!kept.is_empty()).then_some(Value::Object(kept))
         }
         Value::Bool(_) | Value::Number(_) => Some(value.clone()),

@@ -81,7 +81,9 @@ impl Keys {
 
     /// The locked keys with their sessions.
     pub(crate) fn locked(&self) -> impl Iterator<Item = (&String, &str)> {
-        self.states.iter().filter_map(|(key, state)| Some((key, state.session.as_deref()?)))
+        self.states
+            .iter()
+            .filter_map(|(key, state)| Some((key, state.session.as_deref()?)))
     }
 
     /// Has the next read look at every key.
@@ -90,15 +92,30 @@ impl Keys {
     }
 
     /// The names under a prefix, apart from the bridge's own, and their index.
-    pub(crate) async fn list(remote: &Remote, prefix: &str) -> Result<(BTreeSet<String>, Option<u64>), Error> {
-        names(remote.ask(Method::GET, Target::of("/v1/kv/", prefix).flag("keys", true), "").await?)
+    pub(crate) async fn list(
+        remote: &Remote,
+        prefix: &str,
+    ) -> Result<(BTreeSet<String>, Option<u64>), Error> {
+        names(
+            remote
+                .ask(
+                    Method::GET,
+                    Target::of("/v1/kv/", prefix).flag("keys", true),
+                    "",
+                )
+                .await?,
+        )
     }
 
     /// Looks at every key under a prefix. Only the values that have changed are transferred.
     pub(crate) async fn scan(&mut self, remote: &Remote, prefix: &str) -> Result<(), Error> {
         let (names, index) = Self::list(remote, prefix).await?;
         if index.is_none() || index != self.index {
-            self.changed.extend(self.states.extract_if(.., |name, _| !names.contains(name)).map(|(name, _)| name));
+            self.changed.extend(
+                self.states
+                    .extract_if(.., |name, _| !names.contains(name))
+                    .map(|(name, _)| name),
+            );
             self.lost.clear();
             self.refresh(remote, &names).await?;
             self.index = index;
@@ -108,8 +125,12 @@ impl Keys {
 
     /// Reads the keys that have changed in Callboard, which can name them.
     pub(crate) async fn catch_up(&mut self, remote: &Remote) -> Result<(), Error> {
-        let Some(since) = self.index else { return self.scan(remote, "").await };
-        let response = remote.ask(Method::GET, Self::changed_since(since), "").await?;
+        let Some(since) = self.index else {
+            return self.scan(remote, "").await;
+        };
+        let response = remote
+            .ask(Method::GET, Self::changed_since(since), "")
+            .await?;
         if response.status == StatusCode::GONE || index_of(&response) < self.index {
             return self.scan(remote, "").await;
         }
@@ -120,15 +141,29 @@ impl Keys {
     }
 
     pub(crate) fn changed_since(index: u64) -> Target {
-        Target::new("/v1/kv/").flag("keys", true).parameter("since", index)
+        Target::new("/v1/kv/")
+            .flag("keys", true)
+            .parameter("since", index)
     }
 
     /// Brings the states of these keys up to date.
-    pub(crate) async fn refresh(&mut self, remote: &Remote, names: &BTreeSet<String>) -> Result<(), Error> {
-        let (known, mut outdated): (Vec<_>, Vec<_>) = names.iter().partition(|name| self.states.contains_key(*name));
+    pub(crate) async fn refresh(
+        &mut self,
+        remote: &Remote,
+        names: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let (known, mut outdated): (Vec<_>, Vec<_>) = names
+            .iter()
+            .partition(|name| self.states.contains_key(*name));
         for names in known.chunks(OPERATIONS) {
-            let shown = remote.look_up(&names.iter().map(|name| self.guard(name)).collect()).await?;
-            outdated.extend(failed(&shown)?.into_iter().filter_map(|position| names.get(position).copied()));
+            let shown = remote
+                .look_up(&names.iter().map(|name| self.guard(name)).collect())
+                .await?;
+            outdated.extend(
+                failed(&shown)?
+                    .into_iter()
+                    .filter_map(|position| names.get(position).copied()),
+            );
         }
         for names in outdated.chunks(PIECE) {
             self.fetch(remote, names).await?;
@@ -137,30 +172,59 @@ impl Keys {
     }
 
     /// Reads one piece. A key that has vanished is left out.
-    pub(crate) async fn fetch(&mut self, remote: &Remote, names: &[impl AsRef<str>]) -> Result<Values, Error> {
+    pub(crate) async fn fetch(
+        &mut self,
+        remote: &Remote,
+        names: &[impl AsRef<str>],
+    ) -> Result<Values, Error> {
         let mut wanted: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
         let mut values = Values::new();
         while !wanted.is_empty() {
-            let shown =
-                remote.look_up(&wanted.iter().map(|key| json!({"KV": {"Verb": "get", "Key": key}})).collect()).await?;
+            let shown = remote
+                .look_up(
+                    &wanted
+                        .iter()
+                        .map(|key| json!({"KV": {"Verb": "get", "Key": key}}))
+                        .collect(),
+                )
+                .await?;
             let vanished = failed(&shown)?;
             let mut positions = 0..;
-            wanted.retain(|_| !vanished.is_empty() && positions.next().is_some_and(|at| !vanished.contains(&at)));
+            wanted.retain(|_| {
+                !vanished.is_empty() && positions.next().is_some_and(|at| !vanished.contains(&at))
+            });
             for result in shown.results.unwrap_or_default() {
                 let TxnResult::Kv(row) = result else { continue };
-                let value = KeyValue { flags: row.flags, value: row.value.unwrap_or_default() };
+                let value = KeyValue {
+                    flags: row.flags,
+                    value: row.value.unwrap_or_default(),
+                };
                 let session = Some(Box::<str>::from(&*row.session)).filter(|id| !id.is_empty());
-                let state = KeyState { mark: value.mark(), index: row.modify_index.0, session };
-                if self.states.insert(row.key.to_string(), state).is_none_or(|old| old.index != row.modify_index.0) {
+                let state = KeyState {
+                    mark: value.mark(),
+                    index: row.modify_index.0,
+                    session,
+                };
+                if self
+                    .states
+                    .insert(row.key.to_string(), state)
+                    .is_none_or(|old| old.index != row.modify_index.0)
+                {
                     self.changed.insert(row.key.to_string());
                 }
                 values.insert(row.key.to_string(), value);
             }
         }
-        for name in names.iter().map(AsRef::as_ref).filter(|name| !values.contains_key(*name)) {
-            self.changed.extend(self.states.remove_entry(name).map(|(name, _)| name));
+        for name in names
+            .iter()
+            .map(AsRef::as_ref)
+            .filter(|name| !values.contains_key(*name))
+        {
+            self.changed
+                .extend(self.states.remove_entry(name).map(|(name, _)| name));
             if name.contains(char::REPLACEMENT_CHARACTER) {
-                self.lost.insert(format!("key {name}: its name is not UTF-8"));
+                self.lost
+                    .insert(format!("key {name}: its name is not UTF-8"));
             }
         }
         Ok(values)
@@ -172,11 +236,16 @@ impl Keys {
 
     /// The operation that fails if a key has changed since it was read.
     pub(crate) fn guard(&self, key: &str) -> Value {
-        let verb = if self.states.contains_key(key) { "check-index" } else { "check-not-exists" };
+        let verb = if self.states.contains_key(key) {
+            "check-index"
+        } else {
+            "check-not-exists"
+        };
         json!({"KV": {"Verb": verb, "Key": key, "Index": self.index(key)}})
     }
 
-    /// Writes one piece, and reads it again. Keys without a value are deleted. One that has changed meanwhile is refused.
+    /// Writes one piece, and reads it again. Keys without a value are deleted. One that has changed
+    /// meanwhile is refused.
     pub(crate) async fn write(
         &mut self,
         remote: &Remote,
@@ -188,7 +257,11 @@ impl Keys {
             for name in names {
                 match self.write_one(remote, name, values.get(*name)).await {
                     Err(error) if error.is_transient() => return Err(error),
-                    result => refused.extend(result.err().map(|error| (RowId::key(name), error.to_string()))),
+                    result => refused.extend(
+                        result
+                            .err()
+                            .map(|error| (RowId::key(name), error.to_string())),
+                    ),
                 }
             }
         }
@@ -196,13 +269,26 @@ impl Keys {
         Ok(refused)
     }
 
-    async fn write_together(&self, remote: &Remote, names: &[&String], values: &Values) -> Result<bool, Error> {
-        if values.iter().map(|(name, value)| 2 * name.len() + value.value.len()).sum::<usize>() > PIECE_BYTES {
+    async fn write_together(
+        &self,
+        remote: &Remote,
+        names: &[&String],
+        values: &Values,
+    ) -> Result<bool, Error> {
+        if values
+            .iter()
+            .map(|(name, value)| 2 * name.len() + value.value.len())
+            .sum::<usize>()
+            > PIECE_BYTES
+        {
             return Ok(false);
         }
         let operations = names.iter().flat_map(|name| match values.get(*name) {
             Some(value) => [self.guard(name), value.operation("set", name, "")],
-            None => [self.guard(name), json!({"KV": {"Verb": "delete", "Key": name}})],
+            None => [
+                self.guard(name),
+                json!({"KV": {"Verb": "delete", "Key": name}}),
+            ],
         });
         match remote.transact("writing", operations).await {
             Err(error) if error.is_transient() => Err(error),
@@ -210,19 +296,28 @@ impl Keys {
         }
     }
 
-    async fn write_one(&self, remote: &Remote, key: &str, value: Option<&KeyValue>) -> Result<(), Error> {
+    async fn write_one(
+        &self,
+        remote: &Remote,
+        key: &str,
+        value: Option<&KeyValue>,
+    ) -> Result<(), Error> {
         let target = Target::of("/v1/kv/", key).parameter("cas", self.index(key));
         let response = match value {
             None => remote.delete("deleting", target).await?,
             Some(KeyValue { flags, value }) => {
-                let bytes =
-                    decode_base64(value).map_err(|error| Error::failed(format!("decoding the value: {error}")))?;
-                remote.put("writing", target.parameter("flags", flags), bytes).await?
+                let bytes = decode_base64(value)
+                    .map_err(|error| Error::failed(format!("decoding the value: {error}")))?;
+                remote
+                    .put("writing", target.parameter("flags", flags), bytes)
+                    .await?
             }
         };
         match decode("writing", &response)? {
             true => Ok(()),
-            false => Err(Error::Conflict("another client has changed the key".to_owned())),
+            false => Err(Error::Conflict(
+                "another client has changed the key".to_owned(),
+            )),
         }
     }
 }
@@ -230,7 +325,13 @@ impl Keys {
 fn names(response: ApiResponse) -> Result<(BTreeSet<String>, Option<u64>), Error> {
     let index = index_of(&response);
     let names: Vec<String> = found("listing keys", response)?.unwrap_or_default();
-    Ok((names.into_iter().filter(|name| !name.starts_with(KEYS)).collect(), index))
+    Ok((
+        names
+            .into_iter()
+            .filter(|name| !name.starts_with(KEYS))
+            .collect(),
+        index,
+    ))
 }
 
 /// The positions of the keys that are absent or have another index.

@@ -1,6 +1,8 @@
-//! Remembers each row as it was when both clusters last agreed, which tells on which side it has changed since.
+//! Remembers each row as it was when both clusters last agreed, which tells on which side it has
+//! changed since.
 //!
-//! The ledger is stored in Callboard, in pages of a fixed size, so that one change costs one small write.
+//! The ledger is stored in Callboard, in pages of a fixed size, so that one change costs one small
+//! write.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -63,23 +65,43 @@ impl Ledger {
 
     pub(crate) async fn load(remote: &Remote, part: Part) -> Result<Self, Error> {
         let prefix = format!("{}{part:?}/", Self::PREFIX).to_lowercase();
-        let pages: BTreeMap<String, BTreeMap<u64, Entry>> = store::load_all(remote, &prefix).await?;
-        let places = pages.iter().flat_map(|(name, page)| page.keys().map(|id| (*id, name.clone()))).collect();
-        let with_room = pages.iter().filter(|(_, page)| page.len() < PAGE).map(|(name, _)| name.clone()).collect();
+        let pages: BTreeMap<String, BTreeMap<u64, Entry>> =
+            store::load_all(remote, &prefix).await?;
+        let places = pages
+            .iter()
+            .flat_map(|(name, page)| page.keys().map(|id| (*id, name.clone())))
+            .collect();
+        let with_room = pages
+            .iter()
+            .filter(|(_, page)| page.len() < PAGE)
+            .map(|(name, _)| name.clone())
+            .collect();
         let mut former = HashMap::new();
         if pages.is_empty() {
             let parts = store::load_all::<HashMap<_, _>>(remote, Self::FORMER_PREFIX).await?;
             former = parts.into_values().flatten().collect();
         }
-        Ok(Self { prefix, pages, places, with_room, unsaved: BTreeSet::new(), former })
+        Ok(Self {
+            prefix,
+            pages,
+            places,
+            with_room,
+            unsaved: BTreeSet::new(),
+            former,
+        })
     }
 
-    /// The entry that follows from the former ledger. Its digests are of another form, so it tells only which sides had the row.
+    /// The entry that follows from the former ledger. Its digests are of another form, so it tells
+    /// only which sides had the row.
     pub(crate) fn inherited(&self, row: &RowId, now: Marks) -> Option<Entry> {
         if self.former.is_empty() {
             return None;
         }
-        match (self.former.get(&callboard_cluster::acl::digest(&row.to_string())[..12])?, now) {
+        match (
+            self.former
+                .get(&callboard_cluster::acl::digest(&row.to_string())[..12])?,
+            now,
+        ) {
             ([None, Some(_)], _) => Some(Entry::Own),
             ([Some(_), Some(_)], [ABSENT, mark] | [mark, ABSENT]) => Some(Entry::Synced([mark; 2])),
             _ => None,
@@ -94,18 +116,31 @@ impl Ledger {
     /// A row that neither side has is forgotten.
     pub(crate) fn set(&mut self, row: &RowId, entry: Option<Entry>) {
         let id = id(row);
-        let Some(entry) = entry.filter(|entry| *entry != Entry::Synced([ABSENT; 2])) else { return self.remove(id) };
-        let free = || self.with_room.first().cloned().unwrap_or_else(|| format!("{:08x}", fastrand::u32(..)));
+        let Some(entry) = entry.filter(|entry| *entry != Entry::Synced([ABSENT; 2])) else {
+            return self.remove(id);
+        };
+        let free = || {
+            self.with_room
+                .first()
+                .cloned()
+                .unwrap_or_else(|| format!("{:08x}", fastrand::u32(..)))
+        };
         let name = self.places.entry(id).or_insert_with(free);
         let page = self.pages.entry(name.clone()).or_default();
         if page.insert(id, entry) != Some(entry) {
             self.unsaved.insert(name.clone());
-            _ = if page.len() < PAGE { self.with_room.insert(name.clone()) } else { self.with_room.remove(name) };
+            _ = if page.len() < PAGE {
+                self.with_room.insert(name.clone())
+            } else {
+                self.with_room.remove(name)
+            };
         }
     }
 
     fn remove(&mut self, id: u64) {
-        let Some(name) = self.places.remove(&id) else { return };
+        let Some(name) = self.places.remove(&id) else {
+            return;
+        };
         self.pages.entry(name.clone()).or_default().remove(&id);
         self.with_room.insert(name.clone());
         self.unsaved.insert(name);
@@ -114,7 +149,12 @@ impl Ledger {
     /// Forgets all other rows.
     pub(crate) fn keep_only(&mut self, rows: impl Iterator<Item = RowId>) {
         let present: BTreeSet<u64> = rows.map(|row| id(&row)).collect();
-        for gone in Vec::from_iter(self.places.keys().copied().filter(|id| !present.contains(id))) {
+        for gone in Vec::from_iter(
+            self.places
+                .keys()
+                .copied()
+                .filter(|id| !present.contains(id)),
+        ) {
             self.remove(gone);
         }
     }

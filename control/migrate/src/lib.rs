@@ -1,8 +1,9 @@
-//! Copies a registry between Consul and Callboard: once with [`Import`] and [`export`], or continuously with the [`bridge`].
+//! Copies a registry between Consul and Callboard: once with [`Import`] and [`export`], or
+//! continuously with the [`bridge`].
 //!
-//! All three use the same parts. `remote` sends requests. `access`, `rules` and `hosts` read the rows of `document`, which
-//! compares them, and `write` applies the differences. `keys` reads and writes keys, which may not fit into memory.
-//! `ledger` remembers what was copied.
+//! All three use the same parts. `remote` sends requests. `access`, `rules` and `hosts` read the
+//! rows of `document`, which compares them, and `write` applies the differences. `keys` reads and
+//! writes keys, which may not fit into memory. `ledger` remembers what was copied.
 //!
 //! This crate is a part of the `callboard` binary, and has no stable API.
 

@@ -11,9 +11,16 @@ use crate::remote::Remote;
 use crate::rules::RulesReader;
 
 /// Reads everything but the keys, without the mirrors of a bridge.
-pub(crate) async fn objects(remote: &Remote, access: &mut AccessReader<'_>) -> Result<RegistryContents, Error> {
+pub(crate) async fn objects(
+    remote: &Remote,
+    access: &mut AccessReader<'_>,
+) -> Result<RegistryContents, Error> {
     let mut contents = RegistryContents::default();
-    for host in hosts::read(remote).await?.values().filter(|host| !host.is_mirror()) {
+    for host in hosts::read(remote)
+        .await?
+        .values()
+        .filter(|host| !host.is_mirror())
+    {
         let name = &host.name;
         if host.has_agent {
             contents.agents.insert(name.clone());
@@ -21,7 +28,9 @@ pub(crate) async fn objects(remote: &Remote, access: &mut AccessReader<'_>) -> R
                 // A node without services only runs an agent.
                 continue;
             }
-            contents.leave(format!("node {name}: its health is copied as it is now, until its agent moves"));
+            contents.leave(format!(
+                "node {name}: its health is copied as it is now, until its agent moves"
+            ));
         }
         host.put_into(&mut contents);
     }
@@ -33,7 +42,9 @@ pub(crate) async fn objects(remote: &Remote, access: &mut AccessReader<'_>) -> R
 /// Notes what a copy of these keys lacks.
 pub(crate) fn note_omissions(keys: &Keys, contents: &mut RegistryContents) {
     for (key, session) in keys.locked() {
-        contents.leave(format!("key {key}: locked by session {session}; copied without the lock"));
+        contents.leave(format!(
+            "key {key}: locked by session {session}; copied without the lock"
+        ));
     }
     contents.lost.extend(keys.lost.iter().cloned());
 }

@@ -1,4 +1,5 @@
-//! Requests to one cluster, over all of its known agents. They wait while the cluster is busy or elects a leader.
+//! Requests to one cluster, over all of its known agents. They wait while the cluster is busy or
+//! elects a leader.
 
 use std::time::{Duration, Instant};
 
@@ -36,7 +37,9 @@ pub struct Remote {
 
 impl std::fmt::Debug for Remote {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Remote").field("client", &self.client).finish_non_exhaustive()
+        f.debug_struct("Remote")
+            .field("client", &self.client)
+            .finish_non_exhaustive()
     }
 }
 
@@ -44,32 +47,58 @@ impl Remote {
     /// `is_stale` lets any server respond to reads.
     #[must_use]
     pub fn new(client: Client, datacenter: Option<String>, is_stale: bool) -> Self {
-        Self { client, datacenter, is_stale, is_unforwarded: false, token: None }
+        Self {
+            client,
+            datacenter,
+            is_stale,
+            is_unforwarded: false,
+            token: None,
+        }
     }
 
     pub(crate) fn unforwarded(&self) -> Self {
-        Self { is_unforwarded: true, ..self.clone() }
+        Self {
+            is_unforwarded: true,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn with_token(&self, secret: &str) -> Self {
-        Self { token: Some(secret.to_owned()), ..self.clone() }
+        Self {
+            token: Some(secret.to_owned()),
+            ..self.clone()
+        }
     }
 
     /// The same cluster at other addresses.
     pub(crate) fn at(&self, urls: &[String]) -> Result<Self, Error> {
-        Ok(Self { client: self.client.with_servers(urls.to_vec())?, ..self.clone() })
+        Ok(Self {
+            client: self.client.with_servers(urls.to_vec())?,
+            ..self.clone()
+        })
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
         let scheme = |address: &Address| if address.is_https() { "https" } else { "http" };
-        let url = |address: &Address| format!("{}://{}{}", scheme(address), address.authority(), address.path());
+        let url = |address: &Address| {
+            format!(
+                "{}://{}{}",
+                scheme(address),
+                address.authority(),
+                address.path()
+            )
+        };
         self.client.servers().iter().map(url).collect()
     }
 
     /// A target with the parameters of all requests.
     pub(crate) fn complete(&self, target: Target) -> Target {
         let target = target.maybe("dc", self.datacenter.as_deref());
-        if self.is_unforwarded { target.parameter(PARAMETER, Side::Callboard) } else { target }
+        if self.is_unforwarded {
+            target.parameter(PARAMETER, Side::Callboard)
+        } else {
+            target
+        }
     }
 
     async fn exchange(
@@ -87,21 +116,30 @@ impl Remote {
             let limit = TIMEOUT + wait + wait / 16;
             let result = match &self.token {
                 Some(token) => {
-                    self.client.request_as(token, method.clone(), target.as_str(), body.clone(), limit).await
+                    self.client
+                        .request_as(token, method.clone(), target.as_str(), body.clone(), limit)
+                        .await
                 }
-                None => self.client.request_within(method.clone(), target.as_str(), body.clone(), limit).await,
+                None => {
+                    self.client
+                        .request_within(method.clone(), target.as_str(), body.clone(), limit)
+                        .await
+                }
             };
             let repeats = match &result {
                 Ok(response) if response.status.is_success() => false,
-                Ok(response) => Trouble::of(response.status, &String::from_utf8_lossy(&response.body))
-                    .is_some_and(|trouble| reads || trouble == Trouble::Busy),
+                Ok(response) => {
+                    Trouble::of(response.status, &String::from_utf8_lossy(&response.body))
+                        .is_some_and(|trouble| reads || trouble == Trouble::Busy)
+                }
                 Err(_) => reads && wait.is_zero() && failures < REPEATS,
             };
             if !repeats || began.elapsed() > PATIENCE {
                 return Ok(result?);
             }
             failures += 1;
-            sleep(callboard::backoff::Backoff::default().delay(failures.min(5), fastrand::u32(..))).await;
+            sleep(callboard::backoff::Backoff::default().delay(failures.min(5), fastrand::u32(..)))
+                .await;
         }
     }
 
@@ -117,24 +155,51 @@ impl Remote {
     }
 
     /// Sends a blocking query; with index 0 it returns at once.
-    pub(crate) async fn wait(&self, target: Target, index: u64, wait: Duration) -> Result<ApiResponse, Error> {
+    pub(crate) async fn wait(
+        &self,
+        target: Target,
+        index: u64,
+        wait: Duration,
+    ) -> Result<ApiResponse, Error> {
         if index == 0 {
             return self.ask(Method::GET, target, "").await;
         }
-        let target = target.parameter("index", index).parameter("wait", format!("{}s", wait.as_secs()));
+        let target = target
+            .parameter("index", index)
+            .parameter("wait", format!("{}s", wait.as_secs()));
         Box::pin(self.exchange(Method::GET, target, Bytes::new(), true, wait)).await
     }
 
     /// Runs a transaction that only reads keys. The operations that fail are part of the result.
     pub(crate) async fn look_up(&self, operations: &Value) -> Result<TxnShown, Error> {
         let body = operations.to_string().into();
-        let response = Box::pin(self.exchange(Method::PUT, Target::new("/v1/txn"), body, true, Duration::ZERO)).await?;
+        let response = Box::pin(self.exchange(
+            Method::PUT,
+            Target::new("/v1/txn"),
+            body,
+            true,
+            Duration::ZERO,
+        ))
+        .await?;
         let doing = "reading keys";
-        decode(doing, &if response.status == StatusCode::CONFLICT { response } else { response.success(doing)? })
+        decode(
+            doing,
+            &if response.status == StatusCode::CONFLICT {
+                response
+            } else {
+                response.success(doing)?
+            },
+        )
     }
 
-    pub(crate) async fn transact(&self, doing: &str, operations: impl IntoIterator<Item = Value>) -> Result<(), Error> {
-        self.put_json(doing, Target::new("/v1/txn"), &Value::from_iter(operations)).await.map(drop)
+    pub(crate) async fn transact(
+        &self,
+        doing: &str,
+        operations: impl IntoIterator<Item = Value>,
+    ) -> Result<(), Error> {
+        self.put_json(doing, Target::new("/v1/txn"), &Value::from_iter(operations))
+            .await
+            .map(drop)
     }
 
     /// Any status but 2xx is an error.
@@ -148,15 +213,29 @@ impl Remote {
         Ok(self.ask(method, target, body).await?.success(doing)?)
     }
 
-    pub(crate) async fn json<T: DeserializeOwned>(&self, doing: &str, target: Target) -> Result<T, Error> {
+    pub(crate) async fn json<T: DeserializeOwned>(
+        &self,
+        doing: &str,
+        target: Target,
+    ) -> Result<T, Error> {
         decode(doing, &self.send(doing, Method::GET, target, "").await?)
     }
 
-    pub(crate) async fn put(&self, doing: &str, target: Target, body: impl Into<Bytes>) -> Result<ApiResponse, Error> {
+    pub(crate) async fn put(
+        &self,
+        doing: &str,
+        target: Target,
+        body: impl Into<Bytes>,
+    ) -> Result<ApiResponse, Error> {
         self.send(doing, Method::PUT, target, body).await
     }
 
-    pub(crate) async fn put_json(&self, doing: &str, target: Target, body: &Value) -> Result<ApiResponse, Error> {
+    pub(crate) async fn put_json(
+        &self,
+        doing: &str,
+        target: Target,
+        body: &Value,
+    ) -> Result<ApiResponse, Error> {
         self.put(doing, target, body.to_string()).await
     }
 
@@ -165,7 +244,11 @@ impl Remote {
     }
 
     pub(crate) async fn is_callboard(&self) -> Result<bool, Error> {
-        Ok(self.ask(Method::OPTIONS, Target::new("/v1/openapi.json"), "").await?.status.is_success())
+        Ok(self
+            .ask(Method::OPTIONS, Target::new("/v1/openapi.json"), "")
+            .await?
+            .status
+            .is_success())
     }
 
     /// Whether Consul responds to the requests for keys that this cluster gets.
@@ -173,7 +256,11 @@ impl Remote {
     /// # Errors
     /// When there is no response.
     pub async fn forwards_to_consul(&self) -> Result<bool, Error> {
-        Ok(self.ask(Method::GET, Target::of("/v1/kv/", BRIDGE), "").await?.header(FORWARDED).is_some())
+        Ok(self
+            .ask(Method::GET, Target::of("/v1/kv/", BRIDGE), "")
+            .await?
+            .header(FORWARDED)
+            .is_some())
     }
 }
 
@@ -187,6 +274,13 @@ pub(crate) fn index_of(response: &ApiResponse) -> Option<u64> {
 }
 
 /// The contents of a response; `None` for status 404.
-pub(crate) fn found<T: DeserializeOwned>(doing: &str, response: ApiResponse) -> Result<Option<T>, Error> {
-    if response.status == StatusCode::NOT_FOUND { Ok(None) } else { decode(doing, &response.success(doing)?) }
+pub(crate) fn found<T: DeserializeOwned>(
+    doing: &str,
+    response: ApiResponse,
+) -> Result<Option<T>, Error> {
+    if response.status == StatusCode::NOT_FOUND {
+        Ok(None)
+    } else {
+        decode(doing, &response.success(doing)?)
+    }
 }

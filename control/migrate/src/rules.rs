@@ -42,24 +42,36 @@ pub(crate) const KINDS: [&str; 19] = [
 
 /// The position of a kind in the order of writing.
 pub(crate) fn kind_order(kind: &str) -> usize {
-    KINDS.iter().position(|known| *known == kind).unwrap_or(KINDS.len())
+    KINDS
+        .iter()
+        .position(|known| *known == kind)
+        .unwrap_or(KINDS.len())
 }
 
 /// Whether a response says that its version has no such kind. No status tells that.
 pub(crate) fn is_unknown_kind(response: &ApiResponse) -> bool {
-    !response.status.is_success() && String::from_utf8_lossy(&response.body).contains("invalid config entry kind")
+    !response.status.is_success()
+        && String::from_utf8_lossy(&response.body).contains("invalid config entry kind")
 }
 
-/// Adds an entry in the form in which Callboard stores it. One that Callboard cannot decode stays as it is, so that its
-/// write is refused with the reason.
+/// Adds an entry in the form in which Callboard stores it. One that Callboard cannot decode stays
+/// as it is, so that its write is refused with the reason.
 fn put_entry(contents: &mut RegistryContents, kind: &str, mut entry: Value) {
     entry["Kind"] = json!(kind);
     let entry = pruned(&entry).unwrap_or_default();
     let typed = ConfigEntry::decode(entry.to_string().as_bytes()).ok();
-    let name = typed.as_ref().map_or_else(|| text(&entry, "Name"), |typed| typed.name().to_owned());
-    let entry = typed.and_then(|typed| pruned(&json!(typed))).unwrap_or(entry);
+    let name = typed
+        .as_ref()
+        .map_or_else(|| text(&entry, "Name"), |typed| typed.name().to_owned());
+    let entry = typed
+        .and_then(|typed| pruned(&json!(typed)))
+        .unwrap_or(entry);
     // Consul's only entry of this kind has no field for its name.
-    let entry = if kind == "mesh" { without(entry, &["Name"]) } else { entry };
+    let entry = if kind == "mesh" {
+        without(entry, &["Name"])
+    } else {
+        entry
+    };
     contents.put(RowKind::Config, format!("{kind}/{name}"), entry);
 }
 
@@ -72,15 +84,24 @@ pub(crate) struct RulesReader<'a> {
 
 impl<'a> RulesReader<'a> {
     pub(crate) fn new(remote: &'a Remote) -> Self {
-        Self { remote, unknown_kinds: BTreeSet::new() }
+        Self {
+            remote,
+            unknown_kinds: BTreeSet::new(),
+        }
     }
 
     pub(crate) async fn read(&mut self, contents: &mut RegistryContents) -> Result<(), Error> {
         for kind in KINDS {
             for entry in self.list(kind).await? {
                 let entry = without(entry, &["CreateIndex", "ModifyIndex", "Hash", "Status"]);
-                if !["Namespace", "Partition"].iter().all(|field| matches!(&*text(&entry, field), "" | "default")) {
-                    contents.lose(format!("config {kind}/{} of another namespace or partition", text(&entry, "Name")));
+                if !["Namespace", "Partition"]
+                    .iter()
+                    .all(|field| matches!(&*text(&entry, field), "" | "default"))
+                {
+                    contents.lose(format!(
+                        "config {kind}/{} of another namespace or partition",
+                        text(&entry, "Name")
+                    ));
                     continue;
                 }
                 let entry = without(entry, &["Namespace", "Partition"]);
@@ -101,7 +122,10 @@ impl<'a> RulesReader<'a> {
         if self.unknown_kinds.contains(kind) {
             return Ok(Vec::new());
         }
-        let response = self.remote.ask(Method::GET, Target::of("/v1/config/", kind), "").await?;
+        let response = self
+            .remote
+            .ask(Method::GET, Target::of("/v1/config/", kind), "")
+            .await?;
         if is_unknown_kind(&response) {
             self.unknown_kinds.insert(kind);
             return Ok(Vec::new());
@@ -111,11 +135,17 @@ impl<'a> RulesReader<'a> {
     }
 
     async fn queries(&self, contents: &mut RegistryContents) -> Result<(), Error> {
-        for query in rows(self.remote.json("reading prepared queries", Target::new("/v1/query")).await?) {
+        for query in rows(
+            self.remote
+                .json("reading prepared queries", Target::new("/v1/query"))
+                .await?,
+        ) {
             let (id, name) = (text(&query, "ID"), text(&query, "Name"));
             let mut row = kept(&query, &QUERY);
             if !text(&query, "Session").is_empty() {
-                contents.lose(format!("query {id} {name:?}: bound to a session, which is not copied"));
+                contents.lose(format!(
+                    "query {id} {name:?}: bound to a session, which is not copied"
+                ));
                 continue;
             }
             if row["Token"] == HIDDEN {

@@ -21,12 +21,27 @@ fn tree(prefix: &str) -> Target {
     Target::of("/v1/kv/", prefix).flag("recurse", true)
 }
 
-pub(crate) async fn load<T: DeserializeOwned>(remote: &Remote, key: &str) -> Result<Option<T>, Error> {
-    found(&format!("reading {key}"), remote.ask(Method::GET, Target::of("/v1/kv/", key).flag("raw", true), "").await?)
+pub(crate) async fn load<T: DeserializeOwned>(
+    remote: &Remote,
+    key: &str,
+) -> Result<Option<T>, Error> {
+    found(
+        &format!("reading {key}"),
+        remote
+            .ask(
+                Method::GET,
+                Target::of("/v1/kv/", key).flag("raw", true),
+                "",
+            )
+            .await?,
+    )
 }
 
 /// The values under a prefix, by the rest of their keys.
-pub(crate) async fn load_all<T: DeserializeOwned>(remote: &Remote, prefix: &str) -> Result<BTreeMap<String, T>, Error> {
+pub(crate) async fn load_all<T: DeserializeOwned>(
+    remote: &Remote,
+    prefix: &str,
+) -> Result<BTreeMap<String, T>, Error> {
     until(remote, prefix, |_| true).await
 }
 
@@ -37,8 +52,12 @@ pub(crate) async fn until<T: DeserializeOwned>(
     holds: impl Fn(&BTreeMap<String, T>) -> bool,
 ) -> Result<BTreeMap<String, T>, Error> {
     let parse = |row: KvShown| {
-        let value = row.bytes().ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let value = value.ok_or_else(|| Error::failed(format!("key {} is damaged; delete it", row.key)))?;
+        let value = row
+            .bytes()
+            .ok()
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let value =
+            value.ok_or_else(|| Error::failed(format!("key {} is damaged; delete it", row.key)))?;
         Ok((row.key.replacen(prefix, "", 1), value))
     };
     let mut index = 0;
@@ -46,7 +65,10 @@ pub(crate) async fn until<T: DeserializeOwned>(
         let response = remote.wait(tree(prefix), index, WAIT).await?;
         index = index_of(&response).unwrap_or(1);
         let listed: Vec<KvShown> = found(DOING, response)?.unwrap_or_default();
-        let values = listed.into_iter().map(parse).collect::<Result<_, Error>>()?;
+        let values = listed
+            .into_iter()
+            .map(parse)
+            .collect::<Result<_, Error>>()?;
         if holds(&values) {
             return Ok(values);
         }
@@ -54,10 +76,20 @@ pub(crate) async fn until<T: DeserializeOwned>(
 }
 
 pub(crate) async fn save(remote: &Remote, key: &str, value: &impl Serialize) -> Result<(), Error> {
-    remote.put_json(&format!("writing {key}"), Target::of("/v1/kv/", key), &json!(value)).await.map(drop)
+    remote
+        .put_json(
+            &format!("writing {key}"),
+            Target::of("/v1/kv/", key),
+            &json!(value),
+        )
+        .await
+        .map(drop)
 }
 
 /// Deletes the keys that begin with a prefix.
 pub(crate) async fn erase(remote: &Remote, prefix: &str) -> Result<(), Error> {
-    remote.delete(&format!("deleting {prefix}"), tree(prefix)).await.map(drop)
+    remote
+        .delete(&format!("deleting {prefix}"), tree(prefix))
+        .await
+        .map(drop)
 }

@@ -36,15 +36,28 @@ pub(crate) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(remote: &'a Remote, target: &'a RegistryContents) -> Self {
-        let objects = RowKind::ALL.into_iter().filter(|noun| noun.has_id()).flat_map(|noun| target.of(noun));
-        let ids = objects.filter_map(|(_, value)| value["ID"].as_str().map(str::to_owned)).collect();
-        Self { remote, target, ids, renamed: BTreeSet::new(), refused: Refused::new() }
+        let objects = RowKind::ALL
+            .into_iter()
+            .filter(|noun| noun.has_id())
+            .flat_map(|noun| target.of(noun));
+        let ids = objects
+            .filter_map(|(_, value)| value["ID"].as_str().map(str::to_owned))
+            .collect();
+        Self {
+            remote,
+            target,
+            ids,
+            renamed: BTreeSet::new(),
+            refused: Refused::new(),
+        }
     }
 
-    /// Writes the rows, and deletes those that are [`Change::Extra`]. Fails only if the registry does not respond.
+    /// Writes the rows, and deletes those that are [`Change::Extra`]. Fails only if the registry
+    /// does not respond.
     pub(crate) async fn apply(mut self, changes: &[Difference]) -> Result<Refused, Error> {
-        let (catalog, objects) =
-            changes.iter().partition(|(_, row)| matches!(row.noun, RowKind::Node | RowKind::Service | RowKind::Check));
+        let (catalog, objects) = changes.iter().partition(|(_, row)| {
+            matches!(row.noun, RowKind::Node | RowKind::Service | RowKind::Check)
+        });
         self.objects(objects).await?;
         self.catalog(catalog).await?;
         Ok(self.refused)
@@ -53,7 +66,11 @@ impl<'a> Writer<'a> {
     fn record(&mut self, changes: &[&Difference], result: Result<(), Error>) -> Result<(), Error> {
         match result {
             Err(failure) if failure.is_transient() => return Err(failure),
-            Err(failure) => self.refused.extend(changes.iter().map(|(_, row)| (row.id(), failure.to_string()))),
+            Err(failure) => self.refused.extend(
+                changes
+                    .iter()
+                    .map(|(_, row)| (row.id(), failure.to_string())),
+            ),
             Ok(()) => {}
         }
         Ok(())
@@ -63,7 +80,12 @@ impl<'a> Writer<'a> {
         let mut nodes: BTreeMap<String, BTreeMap<String, Vec<&Difference>>> = BTreeMap::new();
         for change in changes {
             let (node, instance) = hosts::place(&change.1);
-            nodes.entry(node).or_default().entry(instance).or_default().push(change);
+            nodes
+                .entry(node)
+                .or_default()
+                .entry(instance)
+                .or_default()
+                .push(change);
         }
         let remote = self.remote;
         let writes = stream::iter(nodes).map(|(node, places)| async move {
@@ -71,7 +93,8 @@ impl<'a> Writer<'a> {
             for changes in places.into_values() {
                 let result = hosts::write(remote, &node, &changes).await;
                 // Instances need their node, and are removed with it.
-                let is_last = changes[0].1.noun == RowKind::Node && (changes[0].0 == Change::Extra || result.is_err());
+                let is_last = changes[0].1.noun == RowKind::Node
+                    && (changes[0].0 == Change::Extra || result.is_err());
                 results.push((changes, result));
                 if is_last {
                     break;
@@ -88,20 +111,34 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Config entries depend on each other, so refused objects are tried again as long as others succeed.
+    /// Config entries depend on each other, so refused objects are tried again as long as others
+    /// succeed.
     async fn objects(&mut self, mut pending: Vec<&Difference>) -> Result<(), Error> {
-        for (_, row) in pending.extract_if(.., |(_, row)| self.target.abridged.contains(&row.name)) {
-            self.refused.insert(row.id(), "it has sources of peers or namespaces there; change it there".to_owned());
+        for (_, row) in pending.extract_if(.., |(_, row)| self.target.abridged.contains(&row.name))
+        {
+            self.refused.insert(
+                row.id(),
+                "it has sources of peers or namespaces there; change it there".to_owned(),
+            );
         }
         pending.sort_by_cached_key(|(change, row)| {
             // A token is revoked before any other write; other objects are deleted after them.
             let (deletes, is_token) = (*change == Change::Extra, row.noun == RowKind::Token);
-            (!(deletes && is_token), deletes, row.noun, kind_order(&text(&row.value.unpack(), "Kind")))
+            (
+                !(deletes && is_token),
+                deletes,
+                row.noun,
+                kind_order(&text(&row.value.unpack(), "Kind")),
+            )
         });
         loop {
             for change in &pending {
                 let row = &change.1;
-                let result = if change.0 == Change::Extra { self.delete(row).await } else { self.put(row).await };
+                let result = if change.0 == Change::Extra {
+                    self.delete(row).await
+                } else {
+                    self.put(row).await
+                };
                 self.refused.remove(&row.id());
                 self.record(&[change], result)?;
             }
@@ -122,13 +159,22 @@ impl<'a> Writer<'a> {
             let entry = intentions::denying(&row.value.unpack());
             let written = match self.target.get(row.noun, &row.name) {
                 Some(known) if known == entry => Ok(()),
-                _ => self.put(&Row { value: entry.into(), ..row.clone() }).await,
+                _ => {
+                    self.put(&Row {
+                        value: entry.into(),
+                        ..row.clone()
+                    })
+                    .await
+                }
             };
-            self.refused.entry(row.id()).or_default().push_str(&match written {
-                Ok(()) => "; its sources with conditions deny instead".to_owned(),
-                Err(error) if error.is_transient() => return Err(error),
-                Err(error) => format!("; denying its sources failed too: {error}"),
-            });
+            self.refused
+                .entry(row.id())
+                .or_default()
+                .push_str(&match written {
+                    Ok(()) => "; its sources with conditions deny instead".to_owned(),
+                    Err(error) if error.is_transient() => return Err(error),
+                    Err(error) => format!("; denying its sources failed too: {error}"),
+                });
         }
         Ok(())
     }
@@ -137,21 +183,38 @@ impl<'a> Writer<'a> {
         let (mut value, (path, field)) = (row.value.unpack(), endpoint(row.noun));
         if self.is_legacy_intention(&value) {
             if !value["JWT"].is_null() {
-                return Err(Error::failed("Consul before 1.9 has no intentions that require a JWT"));
+                return Err(Error::failed(
+                    "Consul before 1.9 has no intentions that require a JWT",
+                ));
             }
-            return intentions::write_legacy(self.remote, &text(&value, "Name"), &rows(value["Sources"].clone())).await;
+            return intentions::write_legacy(
+                self.remote,
+                &text(&value, "Name"),
+                &rows(value["Sources"].clone()),
+            )
+            .await;
         }
         if row.noun == RowKind::Config {
-            return self.remote.put_json("writing", Target::new(path), &value).await.map(drop);
+            return self
+                .remote
+                .put_json("writing", Target::new(path), &value)
+                .await
+                .map(drop);
         }
         let own_id = text(&value, field);
         let id = match self.target.get(row.noun, &row.name) {
             Some(known) if row.noun == RowKind::Token && needs_new_token(&value, &known) => {
-                self.delete(&Row { value: known.into(), ..row.clone() }).await?;
+                self.delete(&Row {
+                    value: known.into(),
+                    ..row.clone()
+                })
+                .await?;
                 return self.create(row).await;
             }
             Some(known) if known[field].is_null() => {
-                return Err(Error::failed("the target has these rules in a legacy token; change them there"));
+                return Err(Error::failed(
+                    "the target has these rules in a legacy token; change them there",
+                ));
             }
             Some(known) => text(&known, field),
             None if own_id == ANONYMOUS => own_id,
@@ -170,7 +233,14 @@ impl<'a> Writer<'a> {
             .put_json(
                 "writing",
                 target,
-                &without(value, if row.noun == RowKind::Token { &["SecretID", "AuthMethod"] } else { &[] }),
+                &without(
+                    value,
+                    if row.noun == RowKind::Token {
+                        &["SecretID", "AuthMethod"]
+                    } else {
+                        &[]
+                    },
+                ),
             )
             .await
             .map(drop)
@@ -178,21 +248,44 @@ impl<'a> Writer<'a> {
 
     async fn create(&self, row: &Row) -> Result<(), Error> {
         let (value, target) = (row.value.unpack(), Target::new(endpoint(row.noun).0));
-        let method = if row.noun == RowKind::Query { Method::POST } else { Method::PUT };
-        // Consul and earlier releases set these fields themselves. The object is still useful without.
-        let generated = if row.noun == RowKind::Token { "AuthMethod" } else { "ID" };
+        let method = if row.noun == RowKind::Query {
+            Method::POST
+        } else {
+            Method::PUT
+        };
+        // Consul and earlier releases set these fields themselves. The object is still useful
+        // without.
+        let generated = if row.noun == RowKind::Token {
+            "AuthMethod"
+        } else {
+            "ID"
+        };
         if !matches!(row.noun, RowKind::AuthMethod | RowKind::BindingRule) {
-            let is_optional = !value[generated].is_null() && (row.noun == RowKind::Token || !value["Name"].is_null());
+            let is_optional = !value[generated].is_null()
+                && (row.noun == RowKind::Token || !value["Name"].is_null());
             match self
                 .remote
-                .send("writing", method.clone(), target.clone().flag("import", true), value.to_string())
+                .send(
+                    "writing",
+                    method.clone(),
+                    target.clone().flag("import", true),
+                    value.to_string(),
+                )
                 .await
             {
                 Err(error) if is_optional && !error.is_transient() => {}
                 result => return result.map(drop),
             }
         }
-        self.remote.send("writing", method, target, without(value, &[generated]).to_string()).await.map(drop)
+        self.remote
+            .send(
+                "writing",
+                method,
+                target,
+                without(value, &[generated]).to_string(),
+            )
+            .await
+            .map(drop)
     }
 
     async fn delete(&self, row: &Row) -> Result<(), Error> {
@@ -205,7 +298,11 @@ impl<'a> Writer<'a> {
         let target = Target::of(&format!("{path}/"), &id);
         if id == ANONYMOUS {
             let body = json!({"AccessorID": id, "Description": "Anonymous Token"});
-            return self.remote.put_json("writing", target, &body).await.map(drop);
+            return self
+                .remote
+                .put_json("writing", target, &body)
+                .await
+                .map(drop);
         }
         // The policy for the rules of a legacy token has no id, and ends with the token.
         if id.is_empty() || self.renamed.contains(&id) {
@@ -221,12 +318,19 @@ impl<'a> Writer<'a> {
 
 /// The end of the path of an object.
 pub(crate) fn id_in_path(row: &Row) -> String {
-    if row.noun == RowKind::Config { row.name.clone() } else { text(&row.value.unpack(), endpoint(row.noun).1) }
+    if row.noun == RowKind::Config {
+        row.name.clone()
+    } else {
+        text(&row.value.unpack(), endpoint(row.noun).1)
+    }
 }
 
 /// Whether a token differs in a field that an update cannot change.
 fn needs_new_token(wanted: &Value, known: &Value) -> bool {
-    !wanted["SecretID"].is_null() && ["SecretID", "ExpirationTime"].iter().any(|field| wanted[field] != known[field])
+    !wanted["SecretID"].is_null()
+        && ["SecretID", "ExpirationTime"]
+            .iter()
+            .any(|field| wanted[field] != known[field])
 }
 
 /// The path of a kind of object, and the field that identifies one.

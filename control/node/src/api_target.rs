@@ -40,7 +40,11 @@ impl Target {
 
     /// Adds a parameter, if `wanted`.
     pub fn parameter_if(self, name: &str, value: &str, wanted: bool) -> Self {
-        if wanted { self.parameter(name, value) } else { self }
+        if wanted {
+            self.parameter(name, value)
+        } else {
+            self
+        }
     }
 
     /// Adds an optional parameter.
@@ -64,10 +68,17 @@ mod tests {
     #[test]
     fn targets_are_escaped() {
         let check = |target: Target, expect: &str| assert_eq!(target.0, expect);
-        check(Target::of("/v1/kv/", "a/b c").flag("recurse", true), "/v1/kv/a%2Fb%20c?recurse");
+        check(
+            Target::of("/v1/kv/", "a/b c").flag("recurse", true),
+            "/v1/kv/a%2Fb%20c?recurse",
+        );
         check(Target::of("/v1/kv/", ".."), "/v1/kv/%2e%2e");
         check(
-            Target::new("/a").flag("x", false).parameter("b", "c&d").maybe("e", None).parameter("f", 1),
+            Target::new("/a")
+                .flag("x", false)
+                .parameter("b", "c&d")
+                .maybe("e", None)
+                .parameter("f", 1),
             "/a?b=c%26d&f=1",
         );
     }

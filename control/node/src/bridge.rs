@@ -1,4 +1,5 @@
-//! What the servers and the bridge share in a move from Consul: the client for Consul, and the names of claims.
+//! What the servers and the bridge share in a move from Consul: the client for Consul, and the
+//! names of claims.
 
 use callboard::Client;
 use callboard::config::ClientBuilder;
@@ -6,18 +7,34 @@ use callboard::http::{Address, Dialer, Tls};
 use callboard_cluster::acl::digest;
 use callboard_proto::bridge::{CLAIMS, Connection};
 
-/// A client for any host. Loopback addresses mean the host of the bridge, and are used only if there is no other.
+/// A client for any host. Loopback addresses mean the host of the bridge, and are used only if
+/// there is no other.
 ///
 /// # Errors
 /// When an address or a certificate is not valid.
 pub fn client(connection: &Connection) -> Result<Client, callboard::Error> {
-    let (local, others): (Vec<_>, Vec<_>) = connection.addresses.iter().partition(|url| is_loopback(url));
+    let (local, others): (Vec<_>, Vec<_>) = connection
+        .addresses
+        .iter()
+        .partition(|url| is_loopback(url));
     let mut builder = ClientBuilder::default().watch_thread(false);
     builder = builder.servers(if others.is_empty() { local } else { others });
-    if connection.addresses.iter().any(|url| url.starts_with("https://")) {
-        let Connection { ca, identity, server_name, .. } = connection;
-        builder =
-            builder.dialer(Dialer::Tls(Tls::from_pem(ca.as_deref(), identity.as_deref(), server_name.as_deref())?));
+    if connection
+        .addresses
+        .iter()
+        .any(|url| url.starts_with("https://"))
+    {
+        let Connection {
+            ca,
+            identity,
+            server_name,
+            ..
+        } = connection;
+        builder = builder.dialer(Dialer::Tls(Tls::from_pem(
+            ca.as_deref(),
+            identity.as_deref(),
+            server_name.as_deref(),
+        )?));
     }
     if let Some(token) = &connection.token {
         builder = builder.token(token);

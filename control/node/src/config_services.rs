@@ -1,8 +1,8 @@
 //! Registers the services and checks that configuration files define.
 //!
-//! They become local state at start and after a reload. Entries that vanished from the files are deregistered, also if
-//! they vanished while the node was stopped: the ids are stored in the data directory. Registrations over HTTP are not
-//! touched.
+//! They become local state at start and after a reload. Entries that vanished from the files are
+//! deregistered, also if they vanished while the node was stopped: the ids are stored in the data
+//! directory. Registrations over HTTP are not touched.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -41,16 +41,27 @@ pub struct Definition {
 struct OwnedIds {
     services: BTreeSet<String>,
     checks: BTreeSet<String>,
-    /// Whether the node keeps local state. Release 0.3.0 does not know the field, and replaces the file at each start.
+    /// Whether the node keeps local state. Release 0.3.0 does not know the field, and replaces the
+    /// file at each start.
     #[serde(default)]
     local_state: bool,
 }
 
 impl OwnedIds {
     fn of(rows: &[Definition]) -> OwnedIds {
-        let services = rows.iter().filter_map(|row| row.instance.as_ref()).map(|row| row.id.to_string());
-        let checks = rows.iter().flat_map(|row| &row.checks).map(|new| new.check.id.to_string());
-        OwnedIds { services: services.collect(), checks: checks.collect(), local_state: true }
+        let services = rows
+            .iter()
+            .filter_map(|row| row.instance.as_ref())
+            .map(|row| row.id.to_string());
+        let checks = rows
+            .iter()
+            .flat_map(|row| &row.checks)
+            .map(|new| new.check.id.to_string());
+        OwnedIds {
+            services: services.collect(),
+            checks: checks.collect(),
+            local_state: true,
+        }
     }
 
     fn with(&self, other: &OwnedIds) -> OwnedIds {
@@ -62,11 +73,14 @@ impl OwnedIds {
     }
 }
 
-/// Whether a release without local state ran last on a data directory, by its list of registered ids.
+/// Whether a release without local state ran last on a data directory, by its list of registered
+/// ids.
 #[must_use]
 pub fn lacks_local_state(list: &Path) -> bool {
     // An unreadable list is an error of `ConfigServices::open`.
-    let ids = std::fs::read(list).ok().and_then(|bytes| serde_json::from_slice::<OwnedIds>(&bytes).ok());
+    let ids = std::fs::read(list)
+        .ok()
+        .and_then(|bytes| serde_json::from_slice::<OwnedIds>(&bytes).ok());
     ids.is_some_and(|ids| !ids.local_state)
 }
 
@@ -106,7 +120,8 @@ pub struct ConfigServices {
     identity: Arc<Identity>,
     /// The ports for proxies.
     sidecar_ports: (u16, u16),
-    /// The file with the registered ids; `None` keeps them in memory, like the registry in `-dev` mode.
+    /// The file with the registered ids; `None` keeps them in memory, like the registry in `-dev`
+    /// mode.
     list: Option<PathBuf>,
     owned: tokio::sync::Mutex<OwnedIds>,
 }
@@ -133,13 +148,29 @@ impl ConfigServices {
         let owned = match &list {
             None => OwnedIds::default(),
             Some(path) => match std::fs::read(path) {
-                Ok(bytes) => serde_json::from_slice(&bytes)
-                    .map_err(|error| DefinitionError::List { path: path.clone(), source: error.into() })?,
+                Ok(bytes) => {
+                    serde_json::from_slice(&bytes).map_err(|error| DefinitionError::List {
+                        path: path.clone(),
+                        source: error.into(),
+                    })?
+                }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => OwnedIds::default(),
-                Err(source) => return Err(DefinitionError::List { path: path.clone(), source }),
+                Err(source) => {
+                    return Err(DefinitionError::List {
+                        path: path.clone(),
+                        source,
+                    });
+                }
             },
         };
-        Ok(ConfigServices { local, checks, identity, sidecar_ports, list, owned: tokio::sync::Mutex::new(owned) })
+        Ok(ConfigServices {
+            local,
+            checks,
+            identity,
+            sidecar_ports,
+            list,
+            owned: tokio::sync::Mutex::new(owned),
+        })
     }
 
     /// Registers new and changed definitions, and deregisters those that are gone.
@@ -153,16 +184,24 @@ impl ConfigServices {
     /// Like [`Self::apply`], at start: the registry gets the definitions when there is a leader.
     pub async fn apply_first(&self, rows: Vec<Definition>) {
         if let Err(error) = self.replace(rows, Wait::No).await {
-            error!(error = &error as &dyn std::error::Error, "services of the configuration files are not registered");
+            error!(
+                error = &error as &dyn std::error::Error,
+                "services of the configuration files are not registered"
+            );
         }
     }
 
     async fn replace(&self, rows: Vec<Definition>, wait: Wait) -> Result<(), DefinitionError> {
         let mut owned = self.owned.lock().await;
         let rows = self.with_sidecars(rows)?;
-        self.checks.set_own(rows.iter().flat_map(|row| &row.checks).map(|new| &new.check));
+        self.checks.set_own(
+            rows.iter()
+                .flat_map(|row| &row.checks)
+                .map(|new| &new.check),
+        );
         let wanted = OwnedIds::of(&rows);
-        // Saved before the write: after a crash in between, the ids are still known and can be deregistered.
+        // Saved before the write: after a crash in between, the ids are still known and can be
+        // deregistered.
         let all = owned.with(&wanted);
         if all != *owned {
             self.save_ids(&all)?;
@@ -178,21 +217,36 @@ impl ConfigServices {
         for id in all.services.difference(&wanted.services) {
             if let Ok(instance) = InstanceId::parse(id) {
                 let (node, missing) = (node.clone(), Missing::Ignore);
-                let command = Command::DeregisterInstance { node, id: instance, prune: Prune::Keep, missing };
-                self.write(id, self.local.writer_of_definition(None), command, wait).await?;
+                let command = Command::DeregisterInstance {
+                    node,
+                    id: instance,
+                    prune: Prune::Keep,
+                    missing,
+                };
+                self.write(id, self.local.writer_of_definition(None), command, wait)
+                    .await?;
             }
         }
         for id in all.checks.difference(&wanted.checks) {
             if let Ok(check) = CheckId::parse(id) {
-                let command = Command::DeregisterCheck { node: node.clone(), id: check, missing: Missing::Ignore };
-                self.write(id, self.local.writer_of_definition(None), command, wait).await?;
+                let command = Command::DeregisterCheck {
+                    node: node.clone(),
+                    id: check,
+                    missing: Missing::Ignore,
+                };
+                self.write(id, self.local.writer_of_definition(None), command, wait)
+                    .await?;
             }
         }
         if wanted != all
             && let Err(error) = self.save_ids(&wanted)
         {
             let error = &error as &dyn std::error::Error;
-            warn!(error, "could not store that definitions were removed; the next start deregisters them again");
+            warn!(
+                error,
+                "could not store that definitions were removed; the next start deregisters them \
+                 again"
+            );
         }
         *owned = wanted;
         Ok(())
@@ -201,7 +255,10 @@ impl ConfigServices {
     /// Adds a row for each proxy, with its present or a free port.
     fn with_sidecars(&self, rows: Vec<Definition>) -> Result<Vec<Definition>, DefinitionError> {
         let (registry, node) = (self.local.view(), &self.identity.node_name);
-        let mut used: BTreeSet<u16> = registry.instances_on(node).map(|instance| instance.port).collect();
+        let mut used: BTreeSet<u16> = registry
+            .instances_on(node)
+            .map(|instance| instance.port)
+            .collect();
         let mut all = Vec::with_capacity(rows.len());
         for mut row in rows {
             let (sidecar, token) = (row.sidecar.take(), row.token.clone());
@@ -209,14 +266,27 @@ impl ConfigServices {
             let Some(sidecar) = sidecar else { continue };
             let id = sidecar.id().to_owned();
             let known = registry.instance(node, &id).map(|instance| instance.port);
-            let invalid = |source| DefinitionError::Sidecar { id: id.clone(), source };
-            let port = sidecar.port().or_else(|| free_port(self.sidecar_ports, &used, known)).ok_or_else(|| {
-                let (first, last) = self.sidecar_ports;
-                invalid(InvalidRequest(format!("no free port between {first} and {last}")))
-            })?;
+            let invalid = |source| DefinitionError::Sidecar {
+                id: id.clone(),
+                source,
+            };
+            let port = sidecar
+                .port()
+                .or_else(|| free_port(self.sidecar_ports, &used, known))
+                .ok_or_else(|| {
+                    let (first, last) = self.sidecar_ports;
+                    invalid(InvalidRequest(format!(
+                        "no free port between {first} and {last}"
+                    )))
+                })?;
             used.insert(port);
             let (instance, checks) = sidecar.at(port).validate(node).map_err(invalid)?;
-            all.push(Definition { instance: Some(instance), checks, sidecar: None, token });
+            all.push(Definition {
+                instance: Some(instance),
+                checks,
+                sidecar: None,
+                token,
+            });
         }
         Ok(all)
     }
@@ -235,25 +305,45 @@ impl ConfigServices {
             checks_replace: false,
         };
         let writer = self.local.writer_of_definition(row.token.as_ref());
-        if self.write(&id, writer, Command::Register(Box::new(registration)), wait).await? == Written::Registry {
+        if self
+            .write(&id, writer, Command::Register(Box::new(registration)), wait)
+            .await?
+            == Written::Registry
+        {
             let beaten: Vec<CheckId> = row.checks.iter().map(|new| new.check.id.clone()).collect();
-            self.checks.registered(&self.identity.node_name, beaten).await;
+            self.checks
+                .registered(&self.identity.node_name, beaten)
+                .await;
         }
         Ok(())
     }
 
-    async fn write(&self, id: &str, writer: Writer, command: Command, wait: Wait) -> Result<Written, DefinitionError> {
+    async fn write(
+        &self,
+        id: &str,
+        writer: Writer,
+        command: Command,
+        wait: Wait,
+    ) -> Result<Written, DefinitionError> {
         let written = match wait {
             Wait::No => self.local.keep(writer, command).await,
             Wait::ForRegistry => self.local.write(writer, command).await,
         };
-        written.map_err(|source| DefinitionError::Write { id: id.to_owned(), source })
+        written.map_err(|source| DefinitionError::Write {
+            id: id.to_owned(),
+            source,
+        })
     }
 
     fn save_ids(&self, owned: &OwnedIds) -> Result<(), DefinitionError> {
-        let Some(path) = &self.list else { return Ok(()) };
+        let Some(path) = &self.list else {
+            return Ok(());
+        };
         let write = || private_files::replace(path, &serde_json::to_vec(owned)?);
-        write().map_err(|source| DefinitionError::List { path: path.clone(), source })
+        write().map_err(|source| DefinitionError::List {
+            path: path.clone(),
+            source,
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Adopts the services and checks that a Consul agent left in the data directory.
 //!
-//! Consul's files are only read, so that it can start on them again. They are adopted once, and again after Consul has
-//! changed them.
+//! Consul's files are only read, so that it can start on them again. They are adopted once, and
+//! again after Consul has changed them.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -50,8 +50,8 @@ pub struct ConsulData {
 }
 
 impl ConsulData {
-    /// Looks for Consul's files, before the node writes its own. Files beside which an earlier release ran are outdated,
-    /// and stay ignored.
+    /// Looks for Consul's files, before the node writes its own. Files beside which an earlier
+    /// release ran are outdated, and stay ignored.
     ///
     /// # Errors
     /// If the directory cannot be written.
@@ -60,24 +60,36 @@ impl ConsulData {
         if is_first && has_any(folder, &["node-id", "services", "checks"]) {
             private_files::replace(&folder.join(RECORD), b"{}")?;
         }
-        Ok(has_any(folder, &[RECORD]).then(|| Self { folder: folder.to_owned() }))
+        Ok(has_any(folder, &[RECORD]).then(|| Self {
+            folder: folder.to_owned(),
+        }))
     }
 
     /// The id of Consul's node.
     #[must_use]
     pub fn node_id(&self) -> Option<String> {
         let text = fs::read_to_string(self.folder.join("node-id")).ok()?;
-        uuid::Uuid::parse_str(text.trim()).ok().map(|id| id.to_string())
+        uuid::Uuid::parse_str(text.trim())
+            .ok()
+            .map(|id| id.to_string())
     }
 
-    /// Registers the services and checks with this agent. Each that is invalid is logged and left out.
+    /// Registers the services and checks with this agent. Each that is invalid is logged and left
+    /// out.
     ///
     /// # Errors
     /// If a file cannot be read, or the local state cannot be written.
     pub async fn adopt(&self, local: &LocalState, runner: &Checks, node: &Node) -> io::Result<()> {
         let before: Adopted = serde_json::from_slice(&fs::read(self.folder.join(RECORD))?)?;
-        let (services, checks, states) = (self.files("services")?, self.files("checks")?, self.files("checks/state")?);
-        let mut adopted = Adopted { digest: digest(&(&services, &checks, &states)).to_string(), ..Adopted::default() };
+        let (services, checks, states) = (
+            self.files("services")?,
+            self.files("checks")?,
+            self.files("checks/state")?,
+        );
+        let mut adopted = Adopted {
+            digest: digest(&(&services, &checks, &states)).to_string(),
+            ..Adopted::default()
+        };
         if adopted.digest == before.digest {
             return Ok(());
         }
@@ -86,45 +98,91 @@ impl ConsulData {
             runner.allows(&new.check)?;
             Ok(new)
         };
-        let belongs = |check: &Value, service: &Value| check["Check"]["ServiceID"] == service["Service"]["ID"];
-        // A service without one of its checks could pass while it is down, so it is adopted with all or not at all.
+        let belongs = |check: &Value, service: &Value| {
+            check["Check"]["ServiceID"] == service["Service"]["ID"]
+        };
+        // A service without one of its checks could pass while it is down, so it is adopted with
+        // all or not at all.
         let whole = |file: &Value| -> Result<_, Invalid> {
             let own = checks.iter().filter(|check| belongs(check, file));
-            Ok((Some(instance(file)?), own.map(check).collect::<Result<Vec<_>, _>>()?))
+            Ok((
+                Some(instance(file)?),
+                own.map(check).collect::<Result<Vec<_>, _>>()?,
+            ))
         };
-        let mut found: Vec<_> = services.iter().map(|file| (file, &file["Service"]["ID"], whole(file))).collect();
-        for file in checks.iter().filter(|check| !services.iter().any(|service| belongs(check, service))) {
-            found.push((file, &file["Check"]["CheckID"], check(file).map(|new| (None, vec![new]))));
+        let mut found: Vec<_> = services
+            .iter()
+            .map(|file| (file, &file["Service"]["ID"], whole(file)))
+            .collect();
+        for file in checks
+            .iter()
+            .filter(|check| !services.iter().any(|service| belongs(check, service)))
+        {
+            found.push((
+                file,
+                &file["Check"]["CheckID"],
+                check(file).map(|new| (None, vec![new])),
+            ));
         }
         for (file, id, rows) in found {
             let (instance, checks) = match rows {
                 Ok(rows) => rows,
                 Err(error) => {
-                    error!(%id, %error, "a service or check of Consul is invalid and not adopted; register it again");
+                    error!(
+                        %id,
+                        %error,
+                        "a service or check of Consul is invalid and not adopted; register it again"
+                    );
                     continue;
                 }
             };
             let is_orphan = |new: &NewCheck| {
                 let service = &new.check.instance;
-                !service.is_none() && local.view().instance(&node.name, service.as_str()).is_none()
+                !service.is_none()
+                    && local
+                        .view()
+                        .instance(&node.name, service.as_str())
+                        .is_none()
             };
             if instance.is_none() && checks.iter().any(is_orphan) {
-                error!(%id, "a check of Consul is not adopted, because its service is not registered");
+                error!(
+                    %id,
+                    "a check of Consul is not adopted, because its service is not registered"
+                );
                 continue;
             }
-            adopted.services.extend(instance.iter().map(|instance| instance.id.to_string()));
-            adopted.checks.extend(checks.iter().map(|new| new.check.id.to_string()));
+            adopted
+                .services
+                .extend(instance.iter().map(|instance| instance.id.to_string()));
+            adopted
+                .checks
+                .extend(checks.iter().map(|new| new.check.id.to_string()));
             let token = file["Token"].as_str().filter(|token| !token.is_empty());
             let writer = token.map_or(Writer::Client, |token| Writer::Token(token.into()));
             let (node, node_update) = (node.clone(), NodeUpdate::Ensure);
-            let registration = Registration { node, node_update, instance, checks, checks_replace: false };
-            local.keep(writer, Command::Register(Box::new(registration))).await.map_err(io::Error::other)?;
+            let registration = Registration {
+                node,
+                node_update,
+                instance,
+                checks,
+                checks_replace: false,
+            };
+            local
+                .keep(writer, Command::Register(Box::new(registration)))
+                .await
+                .map_err(io::Error::other)?;
         }
         for command in removals(&before, &adopted, node) {
-            local.keep(Writer::Node, command).await.map_err(io::Error::other)?;
+            local
+                .keep(Writer::Node, command)
+                .await
+                .map_err(io::Error::other)?;
         }
         let (services, checks) = (adopted.services.len(), adopted.checks.len());
-        info!(services, checks, "adopted the registrations of Consul; its files are unchanged");
+        info!(
+            services,
+            checks, "adopted the registrations of Consul; its files are unchanged"
+        );
         private_files::replace(&self.folder.join(RECORD), &serde_json::to_vec(&adopted)?)
     }
 
@@ -132,14 +190,25 @@ impl ConsulData {
     fn files(&self, name: &str) -> io::Result<Vec<Value>> {
         let paths: BTreeSet<PathBuf> = match fs::read_dir(self.folder.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
-            entries => entries?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
+            entries => entries?
+                .map(|entry| Ok(entry?.path()))
+                .collect::<io::Result<_>>()?,
         };
         let mut files = Vec::new();
         // A file with an extension is an unfinished write.
-        for path in paths.iter().filter(|path| path.is_file() && path.extension().is_none()) {
+        for path in paths
+            .iter()
+            .filter(|path| path.is_file() && path.extension().is_none())
+        {
             match serde_json::from_slice(&fs::read(path)?) {
                 Ok(file) => files.push(file),
-                Err(error) => error!(path = %path.display(), %error, "a file of Consul is damaged and not adopted"),
+                Err(error) => {
+                    error!(
+                        path = %path.display(),
+                        %error,
+                        "a file of Consul is damaged and not adopted"
+                    )
+                }
             }
         }
         Ok(files)
@@ -153,32 +222,64 @@ fn has_any(folder: &Path, names: &[&str]) -> bool {
 /// Removes what was deregistered while the host was back with Consul.
 fn removals(before: &Adopted, now: &Adopted, node: &Node) -> Vec<Command> {
     let (node, missing) = (|| node.name.clone(), Missing::Ignore);
-    let checks = before.checks.difference(&now.checks).filter_map(|id| CheckId::parse(id).ok());
-    let services = before.services.difference(&now.services).filter_map(|id| InstanceId::parse(id).ok());
-    let services = services.map(|id| Command::DeregisterInstance { node: node(), id, prune: Prune::Keep, missing });
-    checks.map(|id| Command::DeregisterCheck { node: node(), id, missing }).chain(services).collect()
+    let checks = before
+        .checks
+        .difference(&now.checks)
+        .filter_map(|id| CheckId::parse(id).ok());
+    let services = before
+        .services
+        .difference(&now.services)
+        .filter_map(|id| InstanceId::parse(id).ok());
+    let services = services.map(|id| Command::DeregisterInstance {
+        node: node(),
+        id,
+        prune: Prune::Keep,
+        missing,
+    });
+    checks
+        .map(|id| Command::DeregisterCheck {
+            node: node(),
+            id,
+            missing,
+        })
+        .chain(services)
+        .collect()
 }
 
 fn instance(file: &Value) -> Result<Instance, Invalid> {
-    let mut service = file["Service"].as_object().ok_or("the file has no service")?.clone();
+    let mut service = file["Service"]
+        .as_object()
+        .ok_or("the file has no service")?
+        .clone();
     let name = service.remove("Service").unwrap_or_default();
     service.insert("Name".to_owned(), name);
     if service.get("Kind").is_none_or(|kind| kind == "") {
         service.remove("Proxy");
     }
-    Ok(from_slice::<ServiceRequest>(&serde_json::to_vec(&service)?, Unknown::Ignore)?.instance()?)
+    Ok(
+        from_slice::<ServiceRequest>(&serde_json::to_vec(&service)?, Unknown::Ignore)?
+            .instance()?,
+    )
 }
 
 fn check(file: &Value, states: &[Value], node: &Node) -> Result<NewCheck, Invalid> {
     let row = &file["Check"];
     // Maintenance mode has no definition. It is validated as a TTL check.
     let is_maintenance = !file["ChkType"].is_object();
-    let mut request = if is_maintenance { json!({"TTL": "1h"}) } else { file["ChkType"].clone() };
+    let mut request = if is_maintenance {
+        json!({"TTL": "1h"})
+    } else {
+        file["ChkType"].clone()
+    };
     for field in ["CheckID", "Name", "Notes", "Status"] {
         request[field] = row[field].clone();
     }
     let is_current = |state: &&Value| state["Expires"].as_u64() > Some(now().as_secs());
-    if let Some(state) = states.iter().filter(is_current).find(|state| state["CheckID"] == row["CheckID"]) {
+    if let Some(state) = states
+        .iter()
+        .filter(is_current)
+        .find(|state| state["CheckID"] == row["CheckID"])
+    {
         request["Status"] = state["Status"].clone();
     }
     let instance = match row["ServiceID"].as_str().unwrap_or_default() {

@@ -90,25 +90,52 @@ pub struct CopiesReport {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReplicationReport {
-    /// For how long it has failed, at most since the start of the server; 0 while it works, null before the first result.
+    /// For how long it has failed, at most since the start of the server; 0 while it works, null
+    /// before the first result.
     pub lag_seconds: Option<f64>,
     /// Why it fails.
     pub error: Option<String>,
 }
 
-/// The local datacenter, then the others by name. The primary is listed even if it was never reached.
+/// The local datacenter, then the others by name. The primary is listed even if it was never
+/// reached.
 #[must_use]
 pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterReport> {
     let links = copies.links();
-    let (name, servers, primary) = (links.own().to_owned(), links.own_servers().len(), links.primary());
-    let mut all = vec![DatacenterReport { name, local: true, servers, ..DatacenterReport::default() }];
+    let (name, servers, primary) = (
+        links.own().to_owned(),
+        links.own_servers().len(),
+        links.primary(),
+    );
+    let mut all = vec![DatacenterReport {
+        name,
+        local: true,
+        servers,
+        ..DatacenterReport::default()
+    }];
     all.extend(links.all().into_iter().map(|link| linked(link, copies)));
-    let expelled = replication.members().into_iter().filter(|(name, _)| links.is_expelled(name));
-    all.extend(expelled.map(|(name, expelled)| DatacenterReport { name, expelled, ..DatacenterReport::default() }));
+    let expelled = replication
+        .members()
+        .into_iter()
+        .filter(|(name, _)| links.is_expelled(name));
+    all.extend(expelled.map(|(name, expelled)| DatacenterReport {
+        name,
+        expelled,
+        ..DatacenterReport::default()
+    }));
     if all.iter().all(|row| *row.name != *primary) {
         let error = Some("none of its servers has been joined".to_owned());
-        let link = LinkReport { state: LinkState::Down, round_trip_seconds: None, last_contact_seconds: None, error };
-        all.push(DatacenterReport { name: primary.to_string(), link: Some(link), ..DatacenterReport::default() });
+        let link = LinkReport {
+            state: LinkState::Down,
+            round_trip_seconds: None,
+            last_contact_seconds: None,
+            error,
+        };
+        all.push(DatacenterReport {
+            name: primary.to_string(),
+            link: Some(link),
+            ..DatacenterReport::default()
+        });
     }
     for row in &mut all {
         row.primary = *row.name == *primary;
@@ -140,13 +167,25 @@ fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
         error: status.error,
     };
     let (name, servers) = (status.datacenter, status.servers.len());
-    let following = status.following.map(|result| FollowingReport { error: result.err() });
-    DatacenterReport { name, servers, following, link: Some(link), copies: Some(copied), ..DatacenterReport::default() }
+    let following = status.following.map(|result| FollowingReport {
+        error: result.err(),
+    });
+    DatacenterReport {
+        name,
+        servers,
+        following,
+        link: Some(link),
+        copies: Some(copied),
+        ..DatacenterReport::default()
+    }
 }
 
 fn replicated(replication: &Replication) -> ReplicationReport {
     let status = replication.status();
     let (since, error) = status.failure.unzip();
     let lag = since.map(|since| since.elapsed().unwrap_or_default().as_secs_f64());
-    ReplicationReport { lag_seconds: lag.or(status.last_success.map(|_| 0.0)), error }
+    ReplicationReport {
+        lag_seconds: lag.or(status.last_success.map(|_| 0.0)),
+        error,
+    }
 }

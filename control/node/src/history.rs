@@ -57,10 +57,18 @@ impl VersionShown {
         VersionShown {
             key: subject.name().clone(),
             version: version.index.0,
-            action: if content.is_some() { VersionAction::Set } else { VersionAction::Delete },
+            action: if content.is_some() {
+                VersionAction::Set
+            } else {
+                VersionAction::Delete
+            },
             time: author.map(|author| rfc3339(author.time.as_secs().cast_signed())),
-            accessor: author.map(|author| author.accessor.clone()).unwrap_or_default(),
-            description: author.map(|author| author.description.clone()).unwrap_or_default(),
+            accessor: author
+                .map(|author| author.accessor.clone())
+                .unwrap_or_default(),
+            description: author
+                .map(|author| author.description.clone())
+                .unwrap_or_default(),
             flags: content.map_or(0, |content| content.flags),
             size: content.map_or(0, |content| content.value.len()),
             current: is_newest && content.is_some(),
@@ -72,7 +80,13 @@ impl VersionShown {
     /// Adds the value of the version.
     #[must_use]
     pub fn with_value(self, version: &Version) -> VersionShown {
-        VersionShown { value: version.content.as_ref().map(|content| STANDARD.encode(&content.value)), ..self }
+        VersionShown {
+            value: version
+                .content
+                .as_ref()
+                .map(|content| STANDARD.encode(&content.value)),
+            ..self
+        }
     }
 
     /// Decodes the value.
@@ -80,7 +94,10 @@ impl VersionShown {
     /// # Errors
     /// If it is not base64.
     pub fn bytes(&self) -> Result<Option<Vec<u8>>, base64::DecodeError> {
-        self.value.as_ref().map(|value| STANDARD.decode(value)).transpose()
+        self.value
+            .as_ref()
+            .map(|value| STANDARD.decode(value))
+            .transpose()
     }
 }
 
@@ -90,7 +107,8 @@ impl VersionShown {
 pub struct RolledBack {
     /// The keys, or the entry, that were written.
     pub keys: Vec<Text>,
-    /// The version that was restored, or 0 if a creation was undone; for a tree, the deletion that was undone.
+    /// The version that was restored, or 0 if a creation was undone; for a tree, the deletion that
+    /// was undone.
     pub version: u64,
     /// The number of keys of that deletion that the history does not hold.
     pub missing: usize,

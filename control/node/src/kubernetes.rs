@@ -1,4 +1,5 @@
-//! The two questions that Callboard asks a Kubernetes API server: whose token is this, and is this pod scaled away?
+//! The two questions that Callboard asks a Kubernetes API server: whose token is this, and is this
+//! pod scaled away?
 
 use std::path::Path;
 use std::time::Duration;
@@ -48,7 +49,8 @@ pub struct Kubernetes(Client);
 /// A file that the kubelet gives to this pod.
 fn pod_file(name: &str) -> Result<String, Error> {
     let path = Path::new(SERVICE_ACCOUNT_TOKEN).with_file_name(name);
-    std::fs::read_to_string(&path).map_err(|error| Error(format!("reading {}: {error}", path.display())))
+    std::fs::read_to_string(&path)
+        .map_err(|error| Error(format!("reading {}: {error}", path.display())))
 }
 
 impl Kubernetes {
@@ -57,11 +59,18 @@ impl Kubernetes {
     /// # Errors
     /// When it does not run in a pod.
     pub fn own() -> Result<Self, Error> {
-        let host =
-            std::env::var("KUBERNETES_SERVICE_HOST").map_err(|_| Error("this process is not in a pod".to_owned()))?;
-        let port = std::env::var("KUBERNETES_SERVICE_PORT").ok().and_then(|port| port.parse().ok()).unwrap_or(443);
+        let host = std::env::var("KUBERNETES_SERVICE_HOST")
+            .map_err(|_| Error("this process is not in a pod".to_owned()))?;
+        let port = std::env::var("KUBERNETES_SERVICE_PORT")
+            .ok()
+            .and_then(|port| port.parse().ok())
+            .unwrap_or(443);
         let host = Address::new(&host, port).authority().to_owned();
-        Self::connect(&Settings { host, ca: pod_file("ca.crt")?, token: pod_file("token")? })
+        Self::connect(&Settings {
+            host,
+            ca: pod_file("ca.crt")?,
+            token: pod_file("token")?,
+        })
     }
 
     /// The cluster that the `Config` of an auth method names; without settings, [`Self::own`].
@@ -69,24 +78,46 @@ impl Kubernetes {
     /// # Errors
     /// When a setting is missing or invalid.
     pub fn of_auth_method(config: &str) -> Result<Self, Error> {
-        let settings: Settings =
-            from_slice(config.as_bytes(), Unknown::Ignore).map_err(|error| Error(error.detail()))?;
+        let settings: Settings = from_slice(config.as_bytes(), Unknown::Ignore)
+            .map_err(|error| Error(error.detail()))?;
         let needs = "the auth method needs Host, CACert and ServiceAccountJWT";
         match [&settings.host, &settings.ca, &settings.token].map(String::is_empty) {
-            [true, true, true] => Self::own().map_err(|Error(reason)| Error(format!("{needs}, because {reason}"))),
+            [true, true, true] => {
+                Self::own().map_err(|Error(reason)| Error(format!("{needs}, because {reason}")))
+            }
             [false, false, false] => Self::connect(&settings),
             _ => Err(Error(needs.to_owned())),
         }
     }
 
     fn connect(settings: &Settings) -> Result<Self, Error> {
-        let uri =
-            settings.host.parse::<http::Uri>().ok().filter(|uri| matches!(uri.scheme_str(), None | Some("https")));
-        let uri = uri.ok_or_else(|| Error(format!("Host {:?} is not an address for HTTPS", settings.host)))?;
-        let url = format!("https://{}:{}{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(443), uri.path());
-        let builder = ClientBuilder::default().watch_thread(false).server(url).request_timeout(TIMEOUT);
+        let uri = settings
+            .host
+            .parse::<http::Uri>()
+            .ok()
+            .filter(|uri| matches!(uri.scheme_str(), None | Some("https")));
+        let uri = uri.ok_or_else(|| {
+            Error(format!(
+                "Host {:?} is not an address for HTTPS",
+                settings.host
+            ))
+        })?;
+        let url = format!(
+            "https://{}:{}{}",
+            uri.host().unwrap_or_default(),
+            uri.port_u16().unwrap_or(443),
+            uri.path()
+        );
+        let builder = ClientBuilder::default()
+            .watch_thread(false)
+            .server(url)
+            .request_timeout(TIMEOUT);
         let builder = builder.dialer(Dialer::Tls(Tls::from_pem(Some(&settings.ca), None, None)?));
-        Ok(Self(builder.authorization(format!("Bearer {}", settings.token.trim())).build()?))
+        Ok(Self(
+            builder
+                .authorization(format!("Bearer {}", settings.token.trim()))
+                .build()?,
+        ))
     }
 
     async fn ask(&self, method: Method, path: &str, body: String) -> Result<Value, Error> {
@@ -99,37 +130,61 @@ impl Kubernetes {
     /// # Errors
     /// When the API server does not respond, or refuses the question.
     pub async fn review(&self, token: &str) -> Result<Option<ServiceAccount>, Error> {
-        let question =
-            json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token.trim()}});
-        let review =
-            self.ask(Method::POST, "/apis/authentication.k8s.io/v1/tokenreviews", question.to_string()).await?;
+        let question = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token.trim()}});
+        let review = self
+            .ask(
+                Method::POST,
+                "/apis/authentication.k8s.io/v1/tokenreviews",
+                question.to_string(),
+            )
+            .await?;
         let user = &review["status"]["user"];
-        let name = user["username"].as_str().filter(|_| review["status"]["authenticated"] == true);
+        let name = user["username"]
+            .as_str()
+            .filter(|_| review["status"]["authenticated"] == true);
         let Some((namespace, name)) =
             name.and_then(|name| name.strip_prefix("system:serviceaccount:")?.split_once(':'))
         else {
             return Ok(None);
         };
-        let path = format!("/api/v1/namespaces/{}/serviceaccounts/{}", escape(namespace), escape(name));
+        let path = format!(
+            "/api/v1/namespaces/{}/serviceaccounts/{}",
+            escape(namespace),
+            escape(name)
+        );
         let account = self.ask(Method::GET, &path, String::new()).await?;
         Ok(Some(ServiceAccount {
             namespace: namespace.to_owned(),
-            name: account["metadata"]["annotations"][SERVICE_NAME].as_str().unwrap_or(name).to_owned(),
+            name: account["metadata"]["annotations"][SERVICE_NAME]
+                .as_str()
+                .unwrap_or(name)
+                .to_owned(),
             uid: user["uid"].as_str().unwrap_or_default().to_owned(),
-            pod: user["extra"]["authentication.kubernetes.io/pod-name"][0].as_str().map(str::to_owned),
+            pod: user["extra"]["authentication.kubernetes.io/pod-name"][0]
+                .as_str()
+                .map(str::to_owned),
         }))
     }
 
-    /// Whether the stateful set of a pod in this namespace goes on without it. With no replica, the set only pauses.
+    /// Whether the stateful set of a pod in this namespace goes on without it. With no replica, the
+    /// set only pauses.
     ///
     /// # Errors
     /// When the pod does not belong to a stateful set that this process may read.
     pub async fn is_scaled_away(&self, pod: &str) -> Result<bool, Error> {
-        let parts = pod.rsplit_once('-').and_then(|(set, ordinal)| Some((set, ordinal.parse::<u64>().ok()?)));
-        let (set, ordinal) = parts.ok_or_else(|| Error(format!("{pod} is not a pod of a StatefulSet")))?;
-        let path =
-            format!("/apis/apps/v1/namespaces/{}/statefulsets/{}/scale", pod_file("namespace")?.trim(), escape(set));
+        let parts = pod
+            .rsplit_once('-')
+            .and_then(|(set, ordinal)| Some((set, ordinal.parse::<u64>().ok()?)));
+        let (set, ordinal) =
+            parts.ok_or_else(|| Error(format!("{pod} is not a pod of a StatefulSet")))?;
+        let path = format!(
+            "/apis/apps/v1/namespaces/{}/statefulsets/{}/scale",
+            pod_file("namespace")?.trim(),
+            escape(set)
+        );
         let scale = self.ask(Method::GET, &path, String::new()).await?;
-        Ok(scale["spec"]["replicas"].as_u64().is_some_and(|replicas| (1..=ordinal).contains(&replicas)))
+        Ok(scale["spec"]["replicas"]
+            .as_u64()
+            .is_some_and(|replicas| (1..=ordinal).contains(&replicas)))
     }
 }

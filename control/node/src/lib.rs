@@ -1,14 +1,18 @@
 //! The parts of a control node other than the HTTP API and xDS.
 //!
-//! - [`local_state`] keeps what is registered with this agent, and writes it again when the registry has lost it.
-//!   [`config_services`] adds the services of the configuration files.
-//! - [`check`] runs health checks, [`session`] expires sessions, and [`connect`] is the CA of the mesh.
-//!   [`presence_loss`] expires the checks and sessions of a process that has ended.
-//! - [`dns`] serves DNS, [`event`] delivers user events, and [`exec`] runs remote commands where the settings allow it.
-//! - [`catalog`] has the views of the registry that the HTTP API, DNS, xDS and the command line share.
-//! - [`change_log`] records recent changes, [`traffic`] which services call each other, and [`telemetry`] metrics.
+//! - [`local_state`] keeps what is registered with this agent, and writes it again when the
+//!   registry has lost it. [`config_services`] adds the services of the configuration files.
+//! - [`check`] runs health checks, [`session`] expires sessions, and [`connect`] is the CA of the
+//!   mesh. [`presence_loss`] expires the checks and sessions of a process that has ended.
+//! - [`dns`] serves DNS, [`event`] delivers user events, and [`exec`] runs remote commands where
+//!   the settings allow it.
+//! - [`catalog`] has the views of the registry that the HTTP API, DNS, xDS and the command line
+//!   share.
+//! - [`change_log`] records recent changes, [`traffic`] which services call each other, and
+//!   [`telemetry`] metrics.
 //! - [`problems`] judges what needs attention, for `status`, `doctor`, the console and a metric.
-//! - [`watch_handler`] runs a program or sends a request after a change, and [`log_stream`] serves the log.
+//! - [`watch_handler`] runs a program or sends a request after a change, and [`log_stream`] serves
+//!   the log.
 
 pub mod api_target;
 pub mod bridge;

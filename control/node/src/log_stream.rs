@@ -1,7 +1,8 @@
 //! Streams the log to clients of `/v1/agent/monitor`.
 //!
-//! A tracing layer sends each line to every subscriber through a bounded queue. A subscriber that is too slow loses
-//! lines and learns how many. Without subscribers the layer disables itself at every call site and costs nothing.
+//! A tracing layer sends each line to every subscriber through a bounded queue. A subscriber that
+//! is too slow loses lines and learns how many. Without subscribers the layer disables itself at
+//! every call site and costs nothing.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -44,8 +45,14 @@ impl Line {
     /// The line as text.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut text = format!("{} [{}] {}: {}", self.time, self.level, self.target, self.message);
-        for (separator, (name, value)) in std::iter::once(": ").chain(std::iter::repeat(" ")).zip(&self.fields) {
+        let mut text = format!(
+            "{} [{}] {}: {}",
+            self.time, self.level, self.target, self.message
+        );
+        for (separator, (name, value)) in std::iter::once(": ")
+            .chain(std::iter::repeat(" "))
+            .zip(&self.fields)
+        {
             // Writing to a String cannot fail.
             let _ = write!(text, "{separator}{name}={value}");
         }
@@ -56,11 +63,18 @@ impl Line {
     #[must_use]
     pub fn json(&self) -> String {
         let mut line = Map::new();
-        line.insert("@level".to_owned(), json!(self.level.as_str().to_ascii_lowercase()));
+        line.insert(
+            "@level".to_owned(),
+            json!(self.level.as_str().to_ascii_lowercase()),
+        );
         line.insert("@message".to_owned(), json!(self.message));
         line.insert("@module".to_owned(), json!(self.target));
         line.insert("@timestamp".to_owned(), json!(self.time));
-        line.extend(self.fields.iter().map(|(name, value)| ((*name).to_owned(), json!(value))));
+        line.extend(
+            self.fields
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), json!(value))),
+        );
         Value::Object(line).to_string()
     }
 }
@@ -96,7 +110,13 @@ struct Shared {
 impl Default for LogStream {
     fn default() -> LogStream {
         let (lines, _) = broadcast::channel(LINES_MAX);
-        LogStream { shared: Arc::new(Shared { lines, listeners: Mutex::default(), level: AtomicUsize::new(0) }) }
+        LogStream {
+            shared: Arc::new(Shared {
+                lines,
+                listeners: Mutex::default(),
+                level: AtomicUsize::new(0),
+            }),
+        }
     }
 }
 
@@ -124,7 +144,9 @@ impl LogSubscription {
             match self.lines.recv().await {
                 Ok(line) if line.level <= self.level => return Some(Received::Line(line)),
                 Ok(_) => {}
-                Err(broadcast::error::RecvError::Lagged(lost)) => return Some(Received::Lost(lost)),
+                Err(broadcast::error::RecvError::Lagged(lost)) => {
+                    return Some(Received::Lost(lost));
+                }
                 Err(broadcast::error::RecvError::Closed) => return None,
             }
         }
@@ -137,8 +159,9 @@ impl Drop for LogSubscription {
     }
 }
 
-/// Whether an operator can use a line: libraries log each of their steps at the levels below info, and the Raft engine
-/// also at info. `CALLBOARD_LOG` selects them by target for the log of the process.
+/// Whether an operator can use a line: libraries log each of their steps at the levels below info,
+/// and the Raft engine also at info. `CALLBOARD_LOG` selects them by target for the log of the
+/// process.
 fn is_for_operators(metadata: &Metadata<'_>) -> bool {
     let least = match metadata.target() {
         target if target.starts_with("callboard") => Level::TRACE,
@@ -168,14 +191,21 @@ impl LogStream {
         }
         let lines = self.shared.lines.subscribe();
         self.count(level, |count| *count += 1);
-        Some(LogSubscription { monitor: self.clone(), level, lines })
+        Some(LogSubscription {
+            monitor: self.clone(),
+            level,
+            lines,
+        })
     }
 
     fn count(&self, level: Level, change: impl FnOnce(&mut usize)) {
         {
             let mut listeners = self.shared.listeners.lock();
             change(&mut listeners[level_index(level)]);
-            let most = listeners.iter().rposition(|count| *count > 0).map_or(0, |index| index + 1);
+            let most = listeners
+                .iter()
+                .rposition(|count| *count > 0)
+                .map_or(0, |index| index + 1);
             self.shared.level.store(most, Ordering::Release);
         }
         // Call sites cache whether they are enabled.
@@ -206,7 +236,11 @@ impl<S> Filter<S> for SubscribedLevels {
     }
 
     fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
-        if self.0.wants(metadata) { Interest::always() } else { Interest::never() }
+        if self.0.wants(metadata) {
+            Interest::always()
+        } else {
+            Interest::never()
+        }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
@@ -290,10 +324,19 @@ mod tests {
         let mut listener = monitor.subscribe(Level::INFO).unwrap();
         tracing::debug!("too quiet");
         tracing::info!(port = 7, name = "x", "heard\nwhole");
-        let Some(Received::Line(line)) = listener.next().await else { panic!("no line") };
-        assert!(line.text().ends_with(": heard\\nwhole: port=7 name=x"), "{}", line.text());
+        let Some(Received::Line(line)) = listener.next().await else {
+            panic!("no line")
+        };
+        assert!(
+            line.text().ends_with(": heard\\nwhole: port=7 name=x"),
+            "{}",
+            line.text()
+        );
         let json: Value = serde_json::from_str(&line.json()).unwrap();
-        assert_eq!((&json["@level"], &json["port"]), (&json!("info"), &json!("7")));
+        assert_eq!(
+            (&json["@level"], &json["port"]),
+            (&json!("info"), &json!("7"))
+        );
         for _ in 0..LINES_MAX + 3 {
             tracing::error!("many");
         }
@@ -310,15 +353,18 @@ mod tests {
         tracing::debug!(target: "hyper::proto", "a step");
         tracing::info!(target: "openraft::core", "a step");
         tracing::debug!("own");
-        let Some(Received::Line(line)) = listener.next().await else { panic!("no line") };
+        let Some(Received::Line(line)) = listener.next().await else {
+            panic!("no line")
+        };
         assert!(line.text().ends_with(": own"), "{}", line.text());
     }
 
     #[test]
     fn subscribers_are_bounded_and_leave_nothing_behind() {
         let monitor = LogStream::default();
-        let many: Vec<LogSubscription> =
-            (0..SUBSCRIBERS_MAX).map(|_| monitor.subscribe(Level::TRACE).unwrap()).collect();
+        let many: Vec<LogSubscription> = (0..SUBSCRIBERS_MAX)
+            .map(|_| monitor.subscribe(Level::TRACE).unwrap())
+            .collect();
         assert!(monitor.subscribe(Level::TRACE).is_none());
         drop(many);
         assert_eq!(monitor.shared.level.load(Ordering::Acquire), 0);

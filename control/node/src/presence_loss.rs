@@ -39,14 +39,23 @@ fn expire(registry: &Registry, checks: &Checks, sessions: &Sessions) {
         Dependent::Check((node, id)) => host_of_check(registry, node, id),
         Dependent::Session(id) => sessions.host_of(id),
     };
-    let loss = checks.shared_presences().table.lock().due(Instant::now(), host_of);
+    let loss = checks
+        .shared_presences()
+        .table
+        .lock()
+        .due(Instant::now(), host_of);
     match loss {
-        Loss::Ended(dependents) => dependents.into_iter().for_each(|dependent| match dependent {
-            Dependent::Check(key) => checks.process_ended(key),
-            Dependent::Session(id) => sessions.process_ended(&id),
-        }),
+        Loss::Ended(dependents) => dependents
+            .into_iter()
+            .for_each(|dependent| match dependent {
+                Dependent::Check(key) => checks.process_ended(key),
+                Dependent::Session(id) => sessions.process_ended(&id),
+            }),
         Loss::Widespread(hosts) => {
-            warn!(hosts, "processes on several hosts lost their connections at once; their TTLs decide");
+            warn!(
+                hosts,
+                "processes on several hosts lost their connections at once; their TTLs decide"
+            );
         }
     }
 }

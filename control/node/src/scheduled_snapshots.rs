@@ -1,7 +1,8 @@
 //! Saves snapshots on the leader, and deletes old ones.
 //!
-//! The directory is the only record of the schedule, so a restart neither skips a snapshot nor adds one. File names have the
-//! id of the cluster: a server that starts anew with empty data never deletes the snapshots that could restore it.
+//! The directory is the only record of the schedule, so a restart neither skips a snapshot nor adds
+//! one. File names have the id of the cluster: a server that starts anew with empty data never
+//! deletes the snapshots that could restore it.
 
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -66,18 +67,28 @@ impl ScheduledSnapshots {
     /// Without a schedule, nothing is saved.
     #[must_use]
     pub fn new(cluster: Cluster, schedule: Option<Schedule>) -> ScheduledSnapshots {
-        ScheduledSnapshots { cluster, schedule, failure: Arc::default() }
+        ScheduledSnapshots {
+            cluster,
+            schedule,
+            failure: Arc::default(),
+        }
     }
 
     /// Describes what the directory holds now.
     pub async fn report(&self) -> SnapshotReport {
-        let mut report = SnapshotReport { node: self.cluster.local_member().name.clone(), ..SnapshotReport::default() };
-        let Some(schedule) = &self.schedule else { return report };
+        let mut report = SnapshotReport {
+            node: self.cluster.local_member().name.clone(),
+            ..SnapshotReport::default()
+        };
+        let Some(schedule) = &self.schedule else {
+            return report;
+        };
         report.interval_seconds = Some(schedule.interval.as_secs());
         report.error.clone_from(&self.failure.lock());
         match self.in_directory(schedule, Series::newest).await {
             Ok(Some((age, file))) => {
-                (report.age_seconds, report.file) = (Some(age.as_secs()), Some(file.display().to_string()));
+                (report.age_seconds, report.file) =
+                    (Some(age.as_secs()), Some(file.display().to_string()));
             }
             Ok(None) => {}
             Err(error) => report.error = Some(error),
@@ -87,7 +98,9 @@ impl ScheduledSnapshots {
 
     /// Runs until `stop` is cancelled.
     pub async fn run(self, stop: CancellationToken) {
-        let Some(schedule) = &self.schedule else { return };
+        let Some(schedule) = &self.schedule else {
+            return;
+        };
         let work = async {
             while self.cluster.leadership_change(false).await.is_some() {
                 let result = self.save_if_due(schedule).await;
@@ -109,9 +122,15 @@ impl ScheduledSnapshots {
         {
             return Ok(schedule.interval - age);
         }
-        let registry = self.cluster.query(Consistency::Consistent).await.map_err(|error| error.to_string())?.registry;
+        let registry = self
+            .cluster
+            .query(Consistency::Consistent)
+            .await
+            .map_err(|error| error.to_string())?
+            .registry;
         let retain = schedule.retain;
-        self.in_directory(schedule, move |series| series.save(&registry, retain)).await?;
+        self.in_directory(schedule, move |series| series.save(&registry, retain))
+            .await?;
         Ok(schedule.interval)
     }
 
@@ -124,8 +143,14 @@ impl ScheduledSnapshots {
         let id = self.cluster.id();
         let id = id.get(..8).ok_or("the cluster has no id yet")?;
         let prefix = format!("callboard-{}-{id}-", self.cluster.local_member().datacenter);
-        let series = Series { directory: schedule.directory.clone(), prefix };
-        let done = tokio::task::spawn_blocking(move || work(&series)).await.map_err(io::Error::other).flatten();
+        let series = Series {
+            directory: schedule.directory.clone(),
+            prefix,
+        };
+        let done = tokio::task::spawn_blocking(move || work(&series))
+            .await
+            .map_err(io::Error::other)
+            .flatten();
         done.map_err(|error| format!("{}: {error}", schedule.directory.display()))
     }
 }
@@ -139,9 +164,12 @@ struct Series {
 impl Series {
     /// The files with an extension and their ages, newest first. Renamed copies are not among them.
     fn files(&self, extension: &str) -> io::Result<Vec<(Duration, PathBuf)>> {
-        let is_time = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0") == "00000000T000000Z";
+        let is_time =
+            |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0") == "00000000T000000Z";
         let is_own = |path: &Path| {
-            let time = path.file_stem().and_then(|stem| stem.to_str()?.strip_prefix(&self.prefix));
+            let time = path
+                .file_stem()
+                .and_then(|stem| stem.to_str()?.strip_prefix(&self.prefix));
             time.is_some_and(is_time) && path.extension().is_some_and(|found| found == extension)
         };
         let entries = match fs::read_dir(&self.directory) {
@@ -152,8 +180,13 @@ impl Series {
         for entry in entries {
             let path = entry?.path();
             match is_own(&path).then(|| path.metadata()?.modified()) {
-                // A time in the future counts by its distance, so that a wrong clock cannot stop the schedule.
-                Some(Ok(time)) => files.push((now.duration_since(time).unwrap_or_else(|ahead| ahead.duration()), path)),
+                // A time in the future counts by its distance, so that a wrong clock cannot stop
+                // the schedule.
+                Some(Ok(time)) => files.push((
+                    now.duration_since(time)
+                        .unwrap_or_else(|ahead| ahead.duration()),
+                    path,
+                )),
                 Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
@@ -168,22 +201,41 @@ impl Series {
 
     /// Old snapshots are deleted only when the new one is on disk.
     fn save(&self, registry: &Registry, retain: usize) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.directory)?;
         let time = rfc3339(acl::now().as_secs().cast_signed()).replace(['-', ':'], "");
-        let path = self.directory.join(format!("{}{time}.{COMPLETE}", self.prefix));
+        let path = self
+            .directory
+            .join(format!("{}{time}.{COMPLETE}", self.prefix));
         let written = private_files::replace_with(&path, |to| {
             snapshot::write(registry, VERSION, to).map_err(|error| match error {
                 snapshot::SnapshotError::Read(error) => error,
                 error => io::Error::other(error),
             })
         });
-        let cleared = self.files(INCOMPLETE)?.into_iter().try_for_each(|(_, file)| fs::remove_file(file));
+        let cleared = self
+            .files(INCOMPLETE)?
+            .into_iter()
+            .try_for_each(|(_, file)| fs::remove_file(file));
         written.and(cleared)?;
         info!(file = %path.display(), index = %registry.index(), "saved a scheduled snapshot");
-        let Some(kept) = retain.checked_sub(1) else { return Ok(()) };
-        let mut older: Vec<PathBuf> = self.files(COMPLETE)?.into_iter().map(|(_, file)| file).collect();
+        let Some(kept) = retain.checked_sub(1) else {
+            return Ok(());
+        };
+        let mut older: Vec<PathBuf> = self
+            .files(COMPLETE)?
+            .into_iter()
+            .map(|(_, file)| file)
+            .collect();
         older.sort();
-        older.into_iter().rev().filter(|file| *file != path).skip(kept).try_for_each(fs::remove_file)
+        older
+            .into_iter()
+            .rev()
+            .filter(|file| *file != path)
+            .skip(kept)
+            .try_for_each(fs::remove_file)
     }
 }
 
@@ -200,9 +252,19 @@ mod tests {
             "a-20261228T120000Z.snap.gz",
             "b-20261228T120000Z.snap",
         ];
-        names.iter().for_each(|name| fs::write(directory.path().join(name), "").unwrap());
-        let series = Series { directory: directory.path().to_owned(), prefix: "a-".to_owned() };
-        let found: Vec<PathBuf> = series.files(COMPLETE).unwrap().into_iter().map(|(_, path)| path).collect();
+        names
+            .iter()
+            .for_each(|name| fs::write(directory.path().join(name), "").unwrap());
+        let series = Series {
+            directory: directory.path().to_owned(),
+            prefix: "a-".to_owned(),
+        };
+        let found: Vec<PathBuf> = series
+            .files(COMPLETE)
+            .unwrap()
+            .into_iter()
+            .map(|(_, path)| path)
+            .collect();
         assert_eq!(found, [directory.path().join(names[0])]);
     }
 }

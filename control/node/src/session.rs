@@ -1,6 +1,7 @@
 //! Expires sessions that are not renewed.
 //!
-//! The leader keeps the timers in memory: a renewal never reaches the log, and a new leader restarts every timer.
+//! The leader keeps the timers in memory: a renewal never reaches the log, and a new leader
+//! restarts every timer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use tracing::{info, warn};
 use crate::check::Checks;
 use crate::presence::{Dependent, Presences};
 
-/// A session expires after this many times its TTL, as with Consul. A renewal may be on its way, and clients configure
-/// half of the time that they need.
+/// A session expires after this many times its TTL, as with Consul. A renewal may be on its way,
+/// and clients configure half of the time that they need.
 const TTL_FACTOR: u32 = 2;
 /// The maximum number of expiries in one log entry.
 const EXPIRIES_MAX: usize = 512;
@@ -52,7 +53,9 @@ struct Shared {
 
 impl SessionTimers for Sessions {
     fn renew_session(&self, session: &str, holder: Option<SessionHolder>) -> bool {
-        let Some(session) = self.renew_local(session) else { return false };
+        let Some(session) = self.renew_local(session) else {
+            return false;
+        };
         self.bind(&session.id, holder.filter(|_| session.ttl().is_some()));
         true
     }
@@ -63,17 +66,33 @@ impl Sessions {
     #[must_use]
     pub fn new(cluster: Cluster, settings: SessionSettings) -> Sessions {
         let (timers, hosts, sooner) = Default::default();
-        Sessions { shared: Arc::new(Shared { cluster, settings, timers, hosts, sooner }), presences: Arc::default() }
+        Sessions {
+            shared: Arc::new(Shared {
+                cluster,
+                settings,
+                timers,
+                hosts,
+                sooner,
+            }),
+            presences: Arc::default(),
+        }
     }
 
-    /// Lets sessions depend on the presences that checks depend on. Call it before the handle is cloned.
+    /// Lets sessions depend on the presences that checks depend on. Call it before the handle is
+    /// cloned.
     #[must_use]
     pub fn with_presences_of(self, checks: &Checks) -> Sessions {
-        Sessions { presences: checks.shared_presences().clone(), ..self }
+        Sessions {
+            presences: checks.shared_presences().clone(),
+            ..self
+        }
     }
 
     fn bind(&self, id: &Text, holder: Option<SessionHolder>) {
-        self.presences.bind(&Dependent::Session(id.clone()), holder.as_ref().map(|holder| holder.presence));
+        self.presences.bind(
+            &Dependent::Session(id.clone()),
+            holder.as_ref().map(|holder| holder.presence),
+        );
         match holder {
             Some(holder) => self.shared.hosts.lock().insert(id.clone(), holder.host),
             None => self.shared.hosts.lock().remove(id),
@@ -105,11 +124,16 @@ impl Sessions {
         self.renew_for(id, None).await
     }
 
-    /// As [`Self::renew`]. Until the next renewal, the session also ends with the presence of its holder.
+    /// As [`Self::renew`]. Until the next renewal, the session also ends with the presence of its
+    /// holder.
     ///
     /// # Errors
     /// As [`Self::renew`].
-    pub async fn renew_for(&self, id: &Text, holder: Option<SessionHolder>) -> Result<Option<Arc<SessionRow>>, Error> {
+    pub async fn renew_for(
+        &self,
+        id: &Text,
+        holder: Option<SessionHolder>,
+    ) -> Result<Option<Arc<SessionRow>>, Error> {
         let cluster = &self.shared.cluster;
         if !cluster.renew_session(self, id, holder).await? {
             return Ok(None);
@@ -156,7 +180,9 @@ impl Sessions {
             return;
         }
         let mut timers = self.shared.timers.lock();
-        registry.sessions().for_each(|session| start(&mut timers, session));
+        registry
+            .sessions()
+            .for_each(|session| start(&mut timers, session));
     }
 
     /// Deletes expired sessions.
@@ -165,8 +191,18 @@ impl Sessions {
         let cluster = &self.shared.cluster;
         // Proposed together, so that many expiries share one log entry.
         let ends = due.chunks(EXPIRIES_MAX).map(|ids| async move {
-            let commands: Vec<_> = ids.iter().map(|id| Command::SessionDestroy { id: id.clone() }).collect();
-            (ids, if leads { cluster.propose_as_leader(&commands).await } else { Err(Error::NoLeader) })
+            let commands: Vec<_> = ids
+                .iter()
+                .map(|id| Command::SessionDestroy { id: id.clone() })
+                .collect();
+            (
+                ids,
+                if leads {
+                    cluster.propose_as_leader(&commands).await
+                } else {
+                    Err(Error::NoLeader)
+                },
+            )
         });
         for (ids, ended) in futures_util::future::join_all(ends).await {
             let Err(error) = ended else { continue };

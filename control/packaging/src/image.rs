@@ -1,4 +1,5 @@
-//! Builds an image from its build directory without a container engine: an OCI archive, which `docker load` reads too.
+//! Builds an image from its build directory without a container engine: an OCI archive, which
+//! `docker load` reads too.
 
 use std::fs;
 use std::path::Path;
@@ -22,32 +23,53 @@ fn tar(owner: &str, archive: &Path, directory: &Path) -> Command {
         "--group",
         owner,
     ]);
-    command.arg("--file").arg(archive).arg("--directory").arg(directory);
+    command
+        .arg("--file")
+        .arg(archive)
+        .arg("--directory")
+        .arg(directory);
     command
 }
 
-/// Carries out the container file in `context`. Writes the layer, and returns the settings of the image.
+/// Carries out the container file in `context`. Writes the layer, and returns the settings of the
+/// image.
 fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
     let mut config = json!({});
     let mut owned = Vec::new();
     for line in fs::read_to_string(context.join("Containerfile"))?.lines() {
         let (instruction, rest) = line.split_once(' ').unwrap_or_default();
         let words: Vec<&str> = rest.split(' ').collect();
-        let port = |port: &&str| if port.contains('/') { (*port).to_owned() } else { format!("{port}/tcp") };
+        let port = |port: &&str| {
+            if port.contains('/') {
+                (*port).to_owned()
+            } else {
+                format!("{port}/tcp")
+            }
+        };
         match (instruction, &words[..]) {
             // OCI images have no health check.
             ("#" | "HEALTHCHECK", _) | ("FROM", ["scratch"]) => {}
             ("COPY", [flags @ .., from, to]) => {
                 let to = format!(".{to}");
                 fs::create_dir_all(root.join(&to).parent().unwrap_or(root))?;
-                output(Command::new("cp").arg("-rT").arg(context.join(from)).arg(root.join(&to)))?;
+                output(
+                    Command::new("cp")
+                        .arg("-rT")
+                        .arg(context.join(from))
+                        .arg(root.join(&to)),
+                )?;
                 owned.extend(
-                    flags.first().and_then(|flag| flag.rsplit_once(':')).map(|(_, owner)| (owner.to_owned(), to)),
+                    flags
+                        .first()
+                        .and_then(|flag| flag.rsplit_once(':'))
+                        .map(|(_, owner)| (owner.to_owned(), to)),
                 );
             }
             ("USER", _) => config["User"] = rest.into(),
             ("VOLUME", _) => config["Volumes"][rest] = json!({}),
-            ("EXPOSE", _) => config["ExposedPorts"] = words.iter().map(|word| (port(word), json!({}))).collect(),
+            ("EXPOSE", _) => {
+                config["ExposedPorts"] = words.iter().map(|word| (port(word), json!({}))).collect()
+            }
             ("ENTRYPOINT", _) => config["Entrypoint"] = serde_json::from_str(rest)?,
             ("CMD", _) => config["Cmd"] = serde_json::from_str(rest)?,
             _ => bail!("unknown instruction in the container file: {line}"),
@@ -64,16 +86,28 @@ fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
 /// Moves a file among the blobs. Returns its descriptor and its new path.
 fn blob(layout: &Path, file: &Path, kind: &str) -> Result<(Value, String)> {
     let listed = output(Command::new("sha256sum").arg(file))?;
-    let digest = listed.trim_start_matches('\\').get(..64).context("sha256sum printed no digest")?;
+    let digest = listed
+        .trim_start_matches('\\')
+        .get(..64)
+        .context("sha256sum printed no digest")?;
     let size = file.metadata()?.len();
     let path = format!("blobs/sha256/{digest}");
     fs::rename(file, layout.join(&path))?;
     let kind = format!("application/vnd.oci.image.{kind}");
-    Ok((json!({"mediaType": kind, "digest": format!("sha256:{digest}"), "size": size}), path))
+    Ok((
+        json!({"mediaType": kind, "digest": format!("sha256:{digest}"), "size": size}),
+        path,
+    ))
 }
 
 /// `architecture` is Debian's name, and `draft` a directory for intermediate files.
-pub(crate) fn build(context: &Path, name: &str, architecture: &str, draft: &Path, archive: &Path) -> Result<()> {
+pub(crate) fn build(
+    context: &Path,
+    name: &str,
+    architecture: &str,
+    draft: &Path,
+    archive: &Path,
+) -> Result<()> {
     let layout = draft.join("layout");
     let file = draft.join("blob");
     fs::create_dir_all(layout.join("blobs/sha256"))?;
@@ -88,21 +122,39 @@ pub(crate) fn build(context: &Path, name: &str, architecture: &str, draft: &Path
     let layers = json!({"type": "layers", "diff_ids": [layer["digest"]]});
     fs::write(
         &file,
-        json!({"architecture": architecture, "os": "linux", "config": config, "rootfs": layers}).to_string(),
+        json!({"architecture": architecture, "os": "linux", "config": config, "rootfs": layers})
+            .to_string(),
     )?;
     let (config, config_path) = blob(&layout, &file, "config.v1+json")?;
     let kind = "application/vnd.oci.image.manifest.v1+json";
-    fs::write(&file, json!({"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [layer]}).to_string())?;
+    fs::write(
+        &file,
+        json!({"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [layer]})
+            .to_string(),
+    )?;
     let (mut manifest, _) = blob(&layout, &file, "manifest.v1+json")?;
     let tag = format!("localhost/{name}:{VERSION}");
-    manifest["annotations"] = json!({"io.containerd.image.name": tag, "org.opencontainers.image.ref.name": tag});
+    manifest["annotations"] =
+        json!({"io.containerd.image.name": tag, "org.opencontainers.image.ref.name": tag});
     for (name, contents) in [
         ("oci-layout", json!({"imageLayoutVersion": "1.0.0"})),
-        ("index.json", json!({"schemaVersion": 2, "manifests": [manifest]})),
-        ("manifest.json", json!([{"Config": config_path, "RepoTags": [tag], "Layers": [layer_path]}])),
+        (
+            "index.json",
+            json!({"schemaVersion": 2, "manifests": [manifest]}),
+        ),
+        (
+            "manifest.json",
+            json!([{"Config": config_path, "RepoTags": [tag], "Layers": [layer_path]}]),
+        ),
     ] {
         write(&layout, name, contents.to_string().as_bytes(), 0o644)?;
     }
-    output(tar("0", archive, &layout).args(["--create", "oci-layout", "index.json", "manifest.json", "blobs"]))
-        .map(drop)
+    output(tar("0", archive, &layout).args([
+        "--create",
+        "oci-layout",
+        "index.json",
+        "manifest.json",
+        "blobs",
+    ]))
+    .map(drop)
 }

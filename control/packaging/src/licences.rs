@@ -1,4 +1,5 @@
-//! Collects the licences of everything that is linked into a binary: crates, and the files that they embed.
+//! Collects the licences of everything that is linked into a binary: crates, and the files that
+//! they embed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,29 +24,71 @@ pub(crate) struct Licences {
 /// Reads the licences for the binary of a crate of this workspace.
 pub(crate) fn of(root: &str, target: &str) -> Result<Licences> {
     // Unlike `metadata`, `tree` resolves the features of one package, as its build does.
-    let tree = ["tree", "--edges", "normal,no-proc-macro", "--prefix", "none", "--package", root, "--target", target];
+    let tree = [
+        "tree",
+        "--edges",
+        "normal,no-proc-macro",
+        "--prefix",
+        "none",
+        "--package",
+        root,
+        "--target",
+        target,
+    ];
     let tree = output(cargo().args(tree))?;
     let linked: BTreeSet<_> = tree.lines().filter_map(name_and_version).collect();
-    let metadata = output(cargo().args(["metadata", "--format-version", "1", "--filter-platform", target]))?;
-    let metadata: Value = serde_json::from_str(&metadata).context("reading the metadata of the crates")?;
-    let packages = metadata["packages"].as_array().context("the metadata lists no crates")?;
+    let metadata = output(cargo().args([
+        "metadata",
+        "--format-version",
+        "1",
+        "--filter-platform",
+        target,
+    ]))?;
+    let metadata: Value =
+        serde_json::from_str(&metadata).context("reading the metadata of the crates")?;
+    let packages = metadata["packages"]
+        .as_array()
+        .context("the metadata lists no crates")?;
     let (mut crates, mut owners) = (String::new(), BTreeMap::<String, Vec<String>>::new());
     for (name, version) in linked {
-        let package = packages.iter().find(|package| package["name"] == name && package["version"] == version);
+        let package = packages
+            .iter()
+            .find(|package| package["name"] == name && package["version"] == version);
         let package = package.with_context(|| format!("the metadata lacks {name} {version}"))?;
-        let licence = package["license"].as_str().with_context(|| format!("{name} names no licence"))?;
+        let licence = package["license"]
+            .as_str()
+            .with_context(|| format!("{name} names no licence"))?;
         crates += &format!("  {name} {version}: {licence}\n");
-        for (file, text) in texts_of(package, licence).with_context(|| format!("reading the licence of {name}"))? {
-            owners.entry(text.trim_end().to_owned()).or_default().push(format!("{name} {version}: {file}"));
+        for (file, text) in
+            texts_of(package, licence).with_context(|| format!("reading the licence of {name}"))?
+        {
+            owners
+                .entry(text.trim_end().to_owned())
+                .or_default()
+                .push(format!("{name} {version}: {file}"));
         }
     }
     let rule = "=".repeat(78);
-    let mut texts: Vec<_> =
-        owners.iter().map(|(text, files)| format!("{rule}\n{}\n\n{text}\n", files.join("\n"))).collect();
+    let mut texts: Vec<_> = owners
+        .iter()
+        .map(|(text, files)| format!("{rule}\n{}\n\n{text}\n", files.join("\n")))
+        .collect();
     texts.sort();
-    let libc = if target.contains("musl") { "musl (MIT)" } else { "glibc (LGPL-2.1-or-later)" };
-    let copyright = format!(include_str!("../debian/copyright"), mit = MIT, libc = libc, crates = crates);
-    Ok(Licences { copyright, texts: texts.join("\n") })
+    let libc = if target.contains("musl") {
+        "musl (MIT)"
+    } else {
+        "glibc (LGPL-2.1-or-later)"
+    };
+    let copyright = format!(
+        include_str!("../debian/copyright"),
+        mit = MIT,
+        libc = libc,
+        crates = crates
+    );
+    Ok(Licences {
+        copyright,
+        texts: texts.join("\n"),
+    })
 }
 
 /// Splits a line such as `bytes v1.10.1 (*)`.
@@ -56,19 +99,39 @@ fn name_and_version(line: &str) -> Option<(&str, &str)> {
 
 /// The names and contents of the licence files of a crate.
 fn texts_of(package: &Value, licence: &str) -> Result<Vec<(String, String)>> {
-    let directory =
-        package["manifest_path"].as_str().and_then(|path| Path::new(path).parent()).context("no manifest")?;
+    let directory = package["manifest_path"]
+        .as_str()
+        .and_then(|path| Path::new(path).parent())
+        .context("no manifest")?;
     let mut texts = Vec::new();
     for path in licence_files(directory)? {
         let text = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
-        texts.push((path.strip_prefix(directory)?.display().to_string(), String::from_utf8_lossy(&text).into_owned()));
+        texts.push((
+            path.strip_prefix(directory)?.display().to_string(),
+            String::from_utf8_lossy(&text).into_owned(),
+        ));
     }
     if texts.is_empty() {
-        ensure!(licence.split(" OR ").any(|choice| choice == "MIT"), "it has no file with the text of {licence}");
-        let authors: Vec<_> = package["authors"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        let authors = if authors.is_empty() { "the authors of the crate".to_owned() } else { authors.join(", ") };
+        ensure!(
+            licence.split(" OR ").any(|choice| choice == "MIT"),
+            "it has no file with the text of {licence}"
+        );
+        let authors: Vec<_> = package["authors"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .collect();
+        let authors = if authors.is_empty() {
+            "the authors of the crate".to_owned()
+        } else {
+            authors.join(", ")
+        };
         let terms = &MIT[MIT.find("Permission").context("LICENSE-MIT has no terms")?..];
-        texts.push(("MIT, by its manifest".to_owned(), format!("Copyright (c) {authors}\n\n{terms}")));
+        texts.push((
+            "MIT, by its manifest".to_owned(),
+            format!("Copyright (c) {authors}\n\n{terms}"),
+        ));
     }
     Ok(texts)
 }
@@ -76,16 +139,28 @@ fn texts_of(package: &Value, licence: &str) -> Result<Vec<(String, String)>> {
 /// Subdirectories count too, for vendored C and JavaScript, unless they are crates of their own.
 fn licence_files(directory: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut found = BTreeSet::new();
-    for entry in fs::read_dir(directory).with_context(|| format!("reading {}", directory.display()))? {
+    for entry in
+        fs::read_dir(directory).with_context(|| format!("reading {}", directory.display()))?
+    {
         let entry = entry?;
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().to_ascii_uppercase());
+        let (path, name) = (
+            entry.path(),
+            entry.file_name().to_string_lossy().to_ascii_uppercase(),
+        );
         if entry.file_type()?.is_dir() {
             if !path.join("Cargo.toml").exists() {
                 found.extend(licence_files(&path)?);
             }
-        } else if ["LICENSE", "LICENCE", "UNLICENSE", "COPYING", "COPYRIGHT", "NOTICE"]
-            .iter()
-            .any(|it| name.starts_with(it))
+        } else if [
+            "LICENSE",
+            "LICENCE",
+            "UNLICENSE",
+            "COPYING",
+            "COPYRIGHT",
+            "NOTICE",
+        ]
+        .iter()
+        .any(|it| name.starts_with(it))
         {
             found.insert(path);
         }

@@ -1,5 +1,5 @@
-//! Builds the Debian packages of the control node and the sidecar, with static binaries that run on every distribution,
-//! or their container images.
+//! Builds the Debian packages of the control node and the sidecar, with static binaries that run on
+//! every distribution, or their container images.
 
 mod image;
 mod licences;
@@ -75,11 +75,14 @@ const PACKAGES: [Package; 2] = [
     Package {
         name: "callboard",
         source: "callboard-control",
-        about: "service discovery: control node and command line, compatible with Consul\n \
-                A replicated registry of services, health checks and keys, served over\n \
-                Consul's HTTP API, DNS and xDS, with a web console.",
+        about: "service discovery: control node and command line, compatible with Consul\n A \
+                replicated registry of services, health checks and keys, served over\n Consul's \
+                HTTP API, DNS and xDS, with a web console.",
         unit: include_str!("../../systemd/callboard.service"),
-        config: ("etc/callboard/control/callboard.hcl", include_str!("../debian/callboard.hcl")),
+        config: (
+            "etc/callboard/control/callboard.hcl",
+            include_str!("../debian/callboard.hcl"),
+        ),
         user: "callboard",
         data: "/var/lib/callboard",
         cache: "",
@@ -88,11 +91,14 @@ const PACKAGES: [Package; 2] = [
     Package {
         name: "callboard-sidecar",
         source: "callboard-sidecar",
-        about: "client-side load balancing on local ports, for any language\n \
-                A proxy beside an application. It registers the application with Callboard\n \
-                or Consul, and balances its calls, with retries and mutual TLS.",
+        about: "client-side load balancing on local ports, for any language\n A proxy beside an \
+                application. It registers the application with Callboard\n or Consul, and \
+                balances its calls, with retries and mutual TLS.",
         unit: include_str!("../../../sidecar/systemd/callboard-sidecar.service"),
-        config: ("etc/callboard/sidecar.toml", include_str!("../debian/sidecar.toml")),
+        config: (
+            "etc/callboard/sidecar.toml",
+            include_str!("../debian/sidecar.toml"),
+        ),
         user: "",
         data: "",
         // For a dynamic user, systemd makes the first a link to the second.
@@ -131,7 +137,11 @@ fn main() -> Result<()> {
         }
         return Ok(());
     }
-    let native = if is_native { packed.clone() } else { programs::build(&host)? };
+    let native = if is_native {
+        packed.clone()
+    } else {
+        programs::build(&host)?
+    };
     let programs = Programs { packed, native };
     for package in &PACKAGES {
         let path = package.assemble(&programs, &target, &arguments.maintainer, &arguments.out)?;
@@ -161,7 +171,13 @@ fn print_path(path: &Path) {
 
 impl Package {
     /// Makes the package file and returns its path.
-    fn assemble(&self, programs: &Programs, target: &str, maintainer: &str, out: &Path) -> Result<PathBuf> {
+    fn assemble(
+        &self,
+        programs: &Programs,
+        target: &str,
+        maintainer: &str,
+        out: &Path,
+    ) -> Result<PathBuf> {
         let (version, architecture) = (VERSION, architecture_of(target)?);
         let root = out.join(self.name);
         empty(&root)?;
@@ -171,38 +187,71 @@ impl Package {
         let unit = self.unit.replace("/usr/local/bin/", "/usr/bin/");
         // The first line is for operators who copy the unit by hand.
         let unit = unit.split_once('\n').map_or(&*unit, |(_, rest)| rest);
-        write(&root, &format!("usr/lib/systemd/system/{}.service", self.name), unit.as_bytes(), 0o644)?;
+        write(
+            &root,
+            &format!("usr/lib/systemd/system/{}.service", self.name),
+            unit.as_bytes(),
+            0o644,
+        )?;
         let (config, text) = self.config;
         // A dynamic systemd user is in no group that could own the file.
-        write(&root, config, text.as_bytes(), if self.user.is_empty() { 0o644 } else { 0o640 })?;
+        write(
+            &root,
+            config,
+            text.as_bytes(),
+            if self.user.is_empty() { 0o644 } else { 0o640 },
+        )?;
         self.document(target, maintainer, &root)?;
         self.describe(&programs.native.join(self.name), &root)?;
         self.container_folder(&bytes, &root, out)?;
         let (name, about, size) = (self.name, self.about, bytes.len() / 1024);
         // The scripts call useradd, and the units /bin/kill.
         let control = format!(
-            "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: {maintainer}\nSection: net\n\
-             Priority: optional\nDepends: passwd, procps\nInstalled-Size: {size}\nDescription: {about}\n"
+            "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: \
+             {maintainer}\nSection: net\nPriority: optional\nDepends: passwd, \
+             procps\nInstalled-Size: {size}\nDescription: {about}\n"
         );
         write(&root, "DEBIAN/control", control.as_bytes(), 0o644)?;
-        write(&root, "DEBIAN/conffiles", format!("/{config}\n").as_bytes(), 0o644)?;
+        write(
+            &root,
+            "DEBIAN/conffiles",
+            format!("/{config}\n").as_bytes(),
+            0o644,
+        )?;
         for (script, text) in SCRIPTS {
             let unit = format!("{name}.service");
             let text = text
                 .replace("{unit}", &unit)
                 .replace("{user}", self.user)
                 .replace("{data}", [self.data, self.cache].join(" ").trim());
-            let text = text.replace("{name}", name).replace("{config}", &format!("/{config}"));
+            let text = text
+                .replace("{name}", name)
+                .replace("{config}", &format!("/{config}"));
             write(&root, &format!("DEBIAN/{script}"), text.as_bytes(), 0o755)?;
         }
-        output(Command::new("sh").args(["-e", "-c", FINISH]).current_dir(&root))?;
+        output(
+            Command::new("sh")
+                .args(["-e", "-c", FINISH])
+                .current_dir(&root),
+        )?;
         let path = out.join(format!("{name}_{version}_{architecture}.deb"));
-        output(Command::new("dpkg-deb").args(["--root-owner-group", "--build"]).arg(&root).arg(&path))?;
+        output(
+            Command::new("dpkg-deb")
+                .args(["--root-owner-group", "--build"])
+                .arg(&root)
+                .arg(&path),
+        )?;
         Ok(path)
     }
 
     /// Makes the archive of the container image and returns its path.
-    fn image(&self, programs: &Path, target: &str, maintainer: &str, out: &Path) -> Result<PathBuf> {
+    fn image(
+        &self,
+        programs: &Path,
+        target: &str,
+        maintainer: &str,
+        out: &Path,
+    ) -> Result<PathBuf> {
         let draft = out.join("image");
         empty(&draft)?;
         let program = programs.join(self.name);
@@ -210,41 +259,77 @@ impl Package {
         self.document(target, maintainer, &draft)?;
         self.container_folder(&bytes, &draft, out)?;
         let path = out.join(format!("{}.tar", self.name));
-        image::build(&out.join("container").join(self.name), self.name, architecture_of(target)?, &draft, &path)?;
+        image::build(
+            &out.join("container").join(self.name),
+            self.name,
+            architecture_of(target)?,
+            &draft,
+            &path,
+        )?;
         empty(&draft).map(|()| path)
     }
 
     /// Adds the licences, and the files that Debian's policy asks for.
     fn document(&self, target: &str, maintainer: &str, root: &Path) -> Result<()> {
         let (name, licences) = (self.name, licences::of(self.source, target)?);
-        let time = std::env::var("SOURCE_DATE_EPOCH").map_or("now".to_owned(), |seconds| format!("@{seconds}"));
+        let time = std::env::var("SOURCE_DATE_EPOCH")
+            .map_or("now".to_owned(), |seconds| format!("@{seconds}"));
         let date = output(Command::new("date").args(["--utc", "-R", "--date", &time]))?;
         let changelog = format!(
-            "{name} ({VERSION}) unstable; urgency=medium\n\n  * Build version {VERSION}.\n\n -- {maintainer}  {date}"
+            "{name} ({VERSION}) unstable; urgency=medium\n\n  * Build version {VERSION}.\n\n -- \
+             {maintainer}  {date}"
         );
         let folder = root.join("usr/share/doc").join(name);
         write(&folder, "copyright", licences.copyright.as_bytes(), 0o644)?;
-        for (file, text) in [("changelog", changelog), ("third-party-notices", licences.texts)] {
+        for (file, text) in [
+            ("changelog", changelog),
+            ("third-party-notices", licences.texts),
+        ] {
             write(&folder, file, text.as_bytes(), 0o644)?;
-            output(Command::new("gzip").args(["--best", "--no-name"]).arg(folder.join(file)))?;
+            output(
+                Command::new("gzip")
+                    .args(["--best", "--no-name"])
+                    .arg(folder.join(file)),
+            )?;
         }
         let overrides = format!(include_str!("../debian/lintian-overrides"), name = name);
-        write(root, &format!("usr/share/lintian/overrides/{name}"), overrides.as_bytes(), 0o644)
+        write(
+            root,
+            &format!("usr/share/lintian/overrides/{name}"),
+            overrides.as_bytes(),
+            0o644,
+        )
     }
 
     /// Adds the completion scripts and the manual pages.
     fn describe(&self, program: &Path, root: &Path) -> Result<()> {
         let name = self.name;
         for (shell, path) in [
-            ("bash", format!("usr/share/bash-completion/completions/{name}")),
+            (
+                "bash",
+                format!("usr/share/bash-completion/completions/{name}"),
+            ),
             ("zsh", format!("usr/share/zsh/vendor-completions/_{name}")),
-            ("fish", format!("usr/share/fish/vendor_completions.d/{name}.fish")),
+            (
+                "fish",
+                format!("usr/share/fish/vendor_completions.d/{name}.fish"),
+            ),
         ] {
-            write(root, &path, output(Command::new(program).args(["completion", shell]))?.as_bytes(), 0o644)?;
+            write(
+                root,
+                &path,
+                output(Command::new(program).args(["completion", shell]))?.as_bytes(),
+                0o644,
+            )?;
         }
         let pages = root.join("usr/share/man/man1");
         output(Command::new(program).arg("man").arg(&pages))?;
-        output(Command::new("gzip").args(["--best", "--no-name", "--recursive"]).arg(&pages)).map(drop)
+        output(
+            Command::new("gzip")
+                .args(["--best", "--no-name", "--recursive"])
+                .arg(&pages),
+        )
+        .map(drop)
     }
 
     /// Writes the build context of the container image.
@@ -252,10 +337,16 @@ impl Package {
         let folder = out.join("container").join(self.name);
         write(&folder, "Containerfile", self.container.as_bytes(), 0o644)?;
         write(&folder, self.name, program, 0o755)?;
-        output(Command::new("cp").arg("-rT").arg(root.join("usr/share/doc")).arg(folder.join("doc")))?;
+        output(
+            Command::new("cp")
+                .arg("-rT")
+                .arg(root.join("usr/share/doc"))
+                .arg(folder.join("doc")),
+        )?;
         if !self.data.is_empty() {
             // An empty image has no program that could create it.
-            fs::create_dir_all(folder.join("data")).context("creating the data directory of the image")?;
+            fs::create_dir_all(folder.join("data"))
+                .context("creating the data directory of the image")?;
         }
         Ok(())
     }
@@ -263,7 +354,8 @@ impl Package {
 
 fn empty(directory: &Path) -> Result<()> {
     if directory.exists() {
-        fs::remove_dir_all(directory).with_context(|| format!("emptying {}", directory.display()))?;
+        fs::remove_dir_all(directory)
+            .with_context(|| format!("emptying {}", directory.display()))?;
     }
     Ok(())
 }
@@ -271,14 +363,24 @@ fn empty(directory: &Path) -> Result<()> {
 /// Writes a file of the package.
 fn write(root: &Path, path: &str, bytes: &[u8], mode: u32) -> Result<()> {
     let path = root.join(path);
-    let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, bytes));
+    let written = path
+        .parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| fs::write(&path, bytes));
     let written = written.and_then(|()| fs::set_permissions(&path, Permissions::from_mode(mode)));
     written.with_context(|| format!("writing {}", path.display()))
 }
 
 /// The standard output of a command that succeeds.
 fn output(command: &mut Command) -> Result<String> {
-    let output = command.stdin(Stdio::null()).output().with_context(|| format!("starting {command:?}"))?;
-    ensure!(output.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .with_context(|| format!("starting {command:?}"))?;
+    ensure!(
+        output.status.success(),
+        "{command:?} failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -10,7 +10,11 @@ use crate::output;
 /// The target of this machine.
 pub(crate) fn host() -> Result<String> {
     let version = output(Command::new("rustc").arg("-vV"))?;
-    Ok(version.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc names no host")?.to_owned())
+    Ok(version
+        .lines()
+        .find_map(|line| line.strip_prefix("host: "))
+        .context("rustc names no host")?
+        .to_owned())
 }
 
 /// Builds both binaries and returns their directory.
@@ -19,7 +23,10 @@ pub(crate) fn build(target: &str) -> Result<PathBuf> {
     compile("callboard-control", target)?;
     compile("callboard-sidecar", target)?;
     let directory = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    Ok(path::absolute(directory).context("finding the directory of the build")?.join(target).join("dist"))
+    Ok(path::absolute(directory)
+        .context("finding the directory of the build")?
+        .join(target)
+        .join("dist"))
 }
 
 /// The cargo that runs this program.
@@ -30,11 +37,17 @@ pub(crate) fn cargo() -> Command {
 fn compile(package: &str, target: &str) -> Result<()> {
     let mut command = cargo();
     command.args(["build", "--profile", "dist", "--bins", "--package", package]);
-    // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
-    command.args(["--target", target]).env("CARGO_ENCODED_RUSTFLAGS", flags(target).join("\x1f"));
-    // Cargo has set these for this program. Build scripts read them, so they would make other builds compile everything again.
+    // With an explicit target, the flags do not apply to build scripts and procedural macros, which
+    // must be dynamic.
+    command
+        .args(["--target", target])
+        .env("CARGO_ENCODED_RUSTFLAGS", flags(target).join("\x1f"));
+    // Cargo has set these for this program. Build scripts read them, so they would make other
+    // builds compile everything again.
     for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+        if name.to_str().is_some_and(|name| {
+            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+        }) {
             command.env_remove(name);
         }
     }
@@ -58,6 +71,14 @@ fn flags<'a>(target: &str) -> Vec<&'a str> {
 
 /// The number after "2." in the version of the GNU C library on this machine.
 fn glibc_minor() -> Option<u32> {
-    let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?;
-    String::from_utf8(output.stdout).ok()?.trim().strip_prefix("glibc 2.")?.parse().ok()
+    let output = Command::new("getconf")
+        .arg("GNU_LIBC_VERSION")
+        .output()
+        .ok()?;
+    String::from_utf8(output.stdout)
+        .ok()?
+        .trim()
+        .strip_prefix("glibc 2.")?
+        .parse()
+        .ok()
 }

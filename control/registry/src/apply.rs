@@ -7,24 +7,43 @@ use crate::topic::ChangedTopics;
 impl Registry {
     /// Applies one command. A command that changes nothing moves no index and reports no topic.
     pub fn apply(&mut self, command: Command, touched: &mut ChangedTopics) -> Outcome {
-        let mut change = Change { at: self.index.next(), changed: false, touched };
+        let mut change = Change {
+            at: self.index.next(),
+            changed: false,
+            touched,
+        };
         let facts = self.facts_at_stake(&command);
         let outcome = match command {
             Command::Register(registration) => self.register(*registration, &mut change),
             Command::DeregisterNode { node } => self.deregister_node(&node, &mut change),
-            Command::DeregisterInstance { node, id, prune, missing } => {
-                self.deregister_instance(&node, &id, prune, missing, &mut change)
+            Command::DeregisterInstance {
+                node,
+                id,
+                prune,
+                missing,
+            } => self.deregister_instance(&node, &id, prune, missing, &mut change),
+            Command::DeregisterCheck { node, id, missing } => {
+                self.deregister_check(&node, &id, missing, &mut change)
             }
-            Command::DeregisterCheck { node, id, missing } => self.deregister_check(&node, &id, missing, &mut change),
-            Command::UpdateCheck { node, id, status, output } => {
-                self.update_check(&node, &id, status, output, &mut change)
-            }
-            Command::KvSet { key, value, flags, condition } => self.kv_set(key, value, flags, condition, &mut change),
+            Command::UpdateCheck {
+                node,
+                id,
+                status,
+                output,
+            } => self.update_check(&node, &id, status, output, &mut change),
+            Command::KvSet {
+                key,
+                value,
+                flags,
+                condition,
+            } => self.kv_set(key, value, flags, condition, &mut change),
             Command::KvDelete { key, cas } => self.kv_delete(&key, cas, &mut change),
             Command::KvDeletePrefix { prefix } => self.kv_delete_prefix(&prefix, &mut change),
             Command::SessionCreate(session) => self.create_session(*session, &mut change),
             Command::ConfigSet { body, cas } => self.set_config(body, cas, &mut change),
-            Command::ConfigDelete { kind, name, cas } => self.delete_config(kind, &name, cas, &mut change),
+            Command::ConfigDelete { kind, name, cas } => {
+                self.delete_config(kind, &name, cas, &mut change)
+            }
             Command::Connect(command) => self.connect(command, &mut change),
             Command::SessionDestroy { id } => self.end_session(&id, &mut change),
             Command::Acl(command) => self.write_acl(command, &mut change),

@@ -14,11 +14,17 @@ impl Registry {
         self.autopilot.as_ref()
     }
 
-    pub(crate) fn apply_autopilot(&mut self, command: AutopilotCommand, change: &mut Change<'_>) -> Outcome {
+    pub(crate) fn apply_autopilot(
+        &mut self,
+        command: AutopilotCommand,
+        change: &mut Change<'_>,
+    ) -> Outcome {
         let known = self.autopilot.as_ref();
         let settings = match command {
             AutopilotCommand::Begin(_) if known.is_some() => return Outcome::ConditionMet(false),
-            AutopilotCommand::Set { cas: Some(cas), .. } if known.map_or(Index::ZERO, |row| row.modified) != cas => {
+            AutopilotCommand::Set { cas: Some(cas), .. }
+                if known.map_or(Index::ZERO, |row| row.modified) != cas =>
+            {
                 return Outcome::ConditionMet(false);
             }
             AutopilotCommand::Begin(settings) | AutopilotCommand::Set { settings, .. } => settings,
@@ -26,7 +32,11 @@ impl Registry {
         if known.is_none_or(|row| row.settings != settings) {
             let at = change.touch(Topic::Autopilot);
             let created = known.map_or(at, |row| row.created);
-            self.autopilot = Some(AutopilotRow { settings, created, modified: at });
+            self.autopilot = Some(AutopilotRow {
+                settings,
+                created,
+                modified: at,
+            });
         }
         Outcome::ConditionMet(true)
     }
@@ -34,6 +44,10 @@ impl Registry {
     /// The row's indexes are not in the future.
     pub(crate) fn verify_autopilot(&self) -> Result<(), String> {
         let fits = |row: &AutopilotRow| row.created <= row.modified && row.modified <= self.index;
-        if self.autopilot.as_ref().is_none_or(fits) { Ok(()) } else { Err("autopilot is past the index".to_owned()) }
+        if self.autopilot.as_ref().is_none_or(fits) {
+            Ok(())
+        } else {
+            Err("autopilot is past the index".to_owned())
+        }
     }
 }

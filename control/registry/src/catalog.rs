@@ -1,14 +1,17 @@
 //! Writes and reads instances and checks.
 //!
-//! The index of a service changes with its instances, their checks, and the rows and checks of their nodes. When the
-//! last instance is removed, the service's row is removed too and the extinction index applies.
+//! The index of a service changes with its instances, their checks, and the rows and checks of
+//! their nodes. When the last instance is removed, the service's row is removed too and the
+//! extinction index applies.
 
 use std::sync::Arc;
 
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::CheckOwner;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{
+    Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
+};
 
 use crate::command::{Missing, NodeUpdate, Outcome, Prune, Refusal, Registration};
 use crate::state::{Change, Registry};
@@ -16,8 +19,18 @@ use crate::table::ServiceRow;
 use crate::topic::Topic;
 
 impl Registry {
-    pub(crate) fn register(&mut self, registration: Registration, change: &mut Change<'_>) -> Outcome {
-        let Registration { node, node_update, instance, checks, checks_replace } = registration;
+    pub(crate) fn register(
+        &mut self,
+        registration: Registration,
+        change: &mut Change<'_>,
+    ) -> Outcome {
+        let Registration {
+            node,
+            node_update,
+            instance,
+            checks,
+            checks_replace,
+        } = registration;
         let key = node.name.folded();
         if let Err(refusal) = self.fits(&key, &node, node_update, instance.as_ref(), &checks) {
             return Outcome::Refused(refusal);
@@ -29,7 +42,9 @@ impl Registry {
                 }
                 self.put_node(&key, node, change);
             }
-            NodeUpdate::Ensure if !self.nodes.contains_key(&key) => self.put_node(&key, node, change),
+            NodeUpdate::Ensure if !self.nodes.contains_key(&key) => {
+                self.put_node(&key, node, change)
+            }
             NodeUpdate::Ensure | NodeUpdate::Skip => {}
         }
         if let Some(instance) = instance {
@@ -80,7 +95,12 @@ impl Registry {
     }
 
     /// Writes the row that callers see: the registered one, with what an operator decided about it.
-    pub(crate) fn publish_instance(&mut self, key: &NodeName, registered: Arc<Instance>, change: &mut Change<'_>) {
+    pub(crate) fn publish_instance(
+        &mut self,
+        key: &NodeName,
+        registered: Arc<Instance>,
+        change: &mut Change<'_>,
+    ) {
         let place = (key.clone(), registered.id.clone());
         let known = self.instances.get(&place).cloned();
         let instance = self.with_decided_weights(&place, registered, change);
@@ -91,7 +111,10 @@ impl Registry {
             self.leave_service(&known.service, &place, change);
         }
         let service = instance.service.folded();
-        let row = self.services.entry(service).or_insert_with(|| ServiceRow::new(instance.service.clone(), change.at));
+        let row = self
+            .services
+            .entry(service)
+            .or_insert_with(|| ServiceRow::new(instance.service.clone(), change.at));
         if row.members.insert(place.clone()).is_none() {
             self.slots.join(&instance.service.folded(), &place);
         }
@@ -100,14 +123,21 @@ impl Registry {
             self.mesh.leave(&place, known);
         }
         self.mesh.join(&place, &instance);
-        if known.is_some_and(|known| known.service != instance.service || known.tags != instance.tags) {
+        if known
+            .is_some_and(|known| known.service != instance.service || known.tags != instance.tags)
+        {
             self.relabel_checks(&place, &instance, change);
         }
         self.instances.insert(place.clone(), instance);
         self.restore_maintenance(&place, change);
     }
 
-    fn relabel_checks(&mut self, place: &(NodeName, InstanceId), instance: &Instance, change: &mut Change<'_>) {
+    fn relabel_checks(
+        &mut self,
+        place: &(NodeName, InstanceId),
+        instance: &Instance,
+        change: &mut Change<'_>,
+    ) {
         let checks: Vec<_> = self.checks_of(&place.0, &place.1).cloned().collect();
         for check in checks {
             let mut check = (*check).clone();
@@ -115,12 +145,18 @@ impl Registry {
             check.service_tags = instance.tags.clone();
             check.modified = change.touch_on(&place.0, Topic::Checks);
             self.table_indexes.checks = change.at;
-            self.checks.insert((place.0.clone(), place.1.clone(), check.id.clone()), Arc::new(check));
+            self.checks.insert(
+                (place.0.clone(), place.1.clone(), check.id.clone()),
+                Arc::new(check),
+            );
         }
     }
 
     pub(crate) fn put_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
-        let NewCheck { mut check, status_given } = new;
+        let NewCheck {
+            mut check,
+            status_given,
+        } = new;
         if self.contradicts_decision(key, &check) {
             return;
         }
@@ -146,17 +182,30 @@ impl Registry {
         check.modified = change.touch_on(key, Topic::Checks);
         self.table_indexes.checks = change.at;
         self.bump_for_check(key, &check, change);
-        self.check_owners.insert((key.clone(), check.id.clone()), check.instance.clone());
+        self.check_owners
+            .insert((key.clone(), check.id.clone()), check.instance.clone());
         if check.status == CheckStatus::Critical {
             self.end_sessions_of_check(key, &check.id, change);
         }
-        self.checks.insert((key.clone(), check.instance.clone(), check.id.clone()), Arc::new(check));
+        self.checks.insert(
+            (key.clone(), check.instance.clone(), check.id.clone()),
+            Arc::new(check),
+        );
     }
 
-    fn drop_unlisted_checks(&mut self, key: &NodeName, id: &InstanceId, listed: &[NewCheck], change: &mut Change<'_>) {
+    fn drop_unlisted_checks(
+        &mut self,
+        key: &NodeName,
+        id: &InstanceId,
+        listed: &[NewCheck],
+        change: &mut Change<'_>,
+    ) {
         let gone: Vec<CheckId> = self
             .checks_of(key, id)
-            .filter(|check| !listed.iter().any(|new| new.check.id == check.id) && !self.is_decided(key, &check.id))
+            .filter(|check| {
+                !listed.iter().any(|new| new.check.id == check.id)
+                    && !self.is_decided(key, &check.id)
+            })
             .map(|check| check.id.clone())
             .collect();
         for id in gone {
@@ -188,7 +237,10 @@ impl Registry {
         if status == CheckStatus::Critical {
             self.end_sessions_of_check(&key, id, change);
         }
-        self.checks.insert((key, check.instance.clone(), check.id.clone()), Arc::new(check));
+        self.checks.insert(
+            (key, check.instance.clone(), check.id.clone()),
+            Arc::new(check),
+        );
         Outcome::Done
     }
 
@@ -205,7 +257,9 @@ impl Registry {
             return Outcome::Refused(Refusal::UnknownInstance(id.clone()));
         }
         let empty = self.instances_on(&key).next().is_none()
-            && self.checks_on(&key).all(|check| self.is_decided(&key, &check.id));
+            && self
+                .checks_on(&key)
+                .all(|check| self.is_decided(&key, &check.id));
         if prune == Prune::EmptyNode && empty {
             return self.deregister_node(node, change);
         }
@@ -220,17 +274,28 @@ impl Registry {
         change: &mut Change<'_>,
     ) -> Outcome {
         let key = node.folded();
-        let existed = self.end_maintenance_of(&key, id, change) || self.remove_check(&key, id, change);
+        let existed =
+            self.end_maintenance_of(&key, id, change) || self.remove_check(&key, id, change);
         if !existed && missing == Missing::Refuse {
             return Outcome::Refused(Refusal::UnknownCheck(id.clone()));
         }
         Outcome::Done
     }
 
-    pub(crate) fn remove_instance(&mut self, key: &NodeName, id: &InstanceId, change: &mut Change<'_>) -> bool {
+    pub(crate) fn remove_instance(
+        &mut self,
+        key: &NodeName,
+        id: &InstanceId,
+        change: &mut Change<'_>,
+    ) -> bool {
         let place = (key.clone(), id.clone());
-        let Some(instance) = self.instances.remove(&place) else { return false };
-        let checks: Vec<_> = self.checks_of(key, id).map(|check| check.id.clone()).collect();
+        let Some(instance) = self.instances.remove(&place) else {
+            return false;
+        };
+        let checks: Vec<_> = self
+            .checks_of(key, id)
+            .map(|check| check.id.clone())
+            .collect();
         for check in checks {
             self.remove_check(key, &check, change);
         }
@@ -241,14 +306,21 @@ impl Registry {
         true
     }
 
-    pub(crate) fn remove_check(&mut self, key: &NodeName, id: &CheckId, change: &mut Change<'_>) -> bool {
+    pub(crate) fn remove_check(
+        &mut self,
+        key: &NodeName,
+        id: &CheckId,
+        change: &mut Change<'_>,
+    ) -> bool {
         self.end_sessions_of_check(key, id, change);
         self.take_check(key, id, change)
     }
 
     /// Removes a check without ending the sessions that depend on it.
     fn take_check(&mut self, key: &NodeName, id: &CheckId, change: &mut Change<'_>) -> bool {
-        let Some(instance) = self.check_owners.remove(&(key.clone(), id.clone())) else { return false };
+        let Some(instance) = self.check_owners.remove(&(key.clone(), id.clone())) else {
+            return false;
+        };
         if let Some(check) = self.checks.remove(&(key.clone(), instance, id.clone())) {
             self.bump_for_check(key, &check, change);
         }
@@ -256,12 +328,22 @@ impl Registry {
         true
     }
 
-    fn leave_service(&mut self, service: &ServiceName, place: &(NodeName, InstanceId), change: &mut Change<'_>) {
+    fn leave_service(
+        &mut self,
+        service: &ServiceName,
+        place: &(NodeName, InstanceId),
+        change: &mut Change<'_>,
+    ) {
         let folded = service.folded();
-        let Some(row) = self.services.get_mut(&folded) else { return };
+        let Some(row) = self.services.get_mut(&folded) else {
+            return;
+        };
         row.members.remove(place);
         self.slots.leave(&folded, place, change.at);
-        row.touch(change.at, self.nodes.get(&place.0).map(|node| (&node.name, &place.1)));
+        row.touch(
+            change.at,
+            self.nodes.get(&place.0).map(|node| (&node.name, &place.1)),
+        );
         if row.members.is_empty() {
             self.services.remove(&folded);
             self.table_indexes.extinction = change.at;
@@ -284,7 +366,10 @@ impl Registry {
     }
 
     pub(crate) fn bump_services_on(&mut self, key: &NodeName, change: &mut Change<'_>) {
-        let services: Vec<ServiceName> = self.instances_on(key).map(|instance| instance.service.clone()).collect();
+        let services: Vec<ServiceName> = self
+            .instances_on(key)
+            .map(|instance| instance.service.clone())
+            .collect();
         for service in services {
             self.bump_service(&service, None, change);
         }
@@ -317,22 +402,33 @@ impl Registry {
         &'a self,
         name: &ServiceName,
     ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + use<'a> {
-        self.service_row(name).into_iter().flat_map(|row| self.members(row))
+        self.service_row(name)
+            .into_iter()
+            .flat_map(|row| self.members(row))
     }
 
     /// The instances of a service with their nodes, from the row of the service.
-    pub fn members<'a>(&'a self, row: &'a ServiceRow) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> {
-        row.members.iter().filter_map(|place| Some((self.nodes.get(&place.0)?, self.instances.get(place)?)))
+    pub fn members<'a>(
+        &'a self,
+        row: &'a ServiceRow,
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> {
+        row.members
+            .iter()
+            .filter_map(|place| Some((self.nodes.get(&place.0)?, self.instances.get(place)?)))
     }
 
     /// One instance.
     #[must_use]
     pub fn instance(&self, node: &NodeName, id: &str) -> Option<&Arc<Instance>> {
-        self.instances.get(&(node.folded(), InstanceId::parse(id).ok()?))
+        self.instances
+            .get(&(node.folded(), InstanceId::parse(id).ok()?))
     }
 
     /// The instances on a node, by id.
-    pub fn instances_on<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
+    pub fn instances_on<'a>(
+        &'a self,
+        node: &NodeName,
+    ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
         let key = node.folded();
         self.instances
             .range((key.clone(), InstanceId::none())..)
@@ -362,17 +458,27 @@ impl Registry {
     }
 
     /// All checks on a node, by id.
-    pub fn checks_on<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+    pub fn checks_on<'a>(
+        &'a self,
+        node: &NodeName,
+    ) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
         let key = node.folded();
         let end = key.clone();
         self.check_owners
             .range((key, CheckId::none())..)
             .take_while(move |((node, _), _)| *node == end)
-            .filter_map(|((node, id), instance)| self.checks.get(&(node.clone(), instance.clone(), id.clone())))
+            .filter_map(|((node, id), instance)| {
+                self.checks
+                    .get(&(node.clone(), instance.clone(), id.clone()))
+            })
     }
 
-    /// All checks on a node, by instance and id. Faster than [`Self::checks_on`], which searches for each.
-    pub fn checks_by_instance<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+    /// All checks on a node, by instance and id. Faster than [`Self::checks_on`], which searches
+    /// for each.
+    pub fn checks_by_instance<'a>(
+        &'a self,
+        node: &NodeName,
+    ) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
         let key = node.folded();
         self.checks
             .range((key.clone(), InstanceId::none(), CheckId::none())..)
@@ -384,7 +490,10 @@ impl Registry {
     pub fn checks(&self) -> impl Iterator<Item = &Arc<Check>> {
         self.check_owners
             .iter()
-            .filter_map(|((node, id), instance)| self.checks.get(&(node.clone(), instance.clone(), id.clone())))
+            .filter_map(|((node, id), instance)| {
+                self.checks
+                    .get(&(node.clone(), instance.clone(), id.clone()))
+            })
     }
 
     /// The index of the last change of any instance.
@@ -405,7 +514,11 @@ impl Registry {
         match self.services.get(&name.folded()) {
             Some(row) => row.index,
             None if self.table_indexes.extinction > Index::ZERO => self.table_indexes.extinction,
-            None => self.table_indexes.nodes.max(self.table_indexes.services).max(self.table_indexes.checks),
+            None => self
+                .table_indexes
+                .nodes
+                .max(self.table_indexes.services)
+                .max(self.table_indexes.checks),
         }
     }
 }

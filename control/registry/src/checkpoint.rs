@@ -1,7 +1,8 @@
 //! A whole registry as bytes, and back.
 //!
-//! The bytes depend on the state only: two replicas at the same index write the same bytes. Only rows are written; indexes
-//! over them are rebuilt. The history follows the rows of any format, where earlier releases ignore it.
+//! The bytes depend on the state only: two replicas at the same index write the same bytes. Only
+//! rows are written; indexes over them are rebuilt. The history follows the rows of any format,
+//! where earlier releases ignore it.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -16,26 +17,28 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::command::{
-    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS,
-    value_bytes,
+    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, REPLICATION_COMMANDS,
+    RISING_INDEX_COMMANDS, SECRET_COMMANDS, value_bytes,
 };
 use crate::decoder::Decoder;
 use crate::size::key_size;
 use crate::state::Registry;
 use crate::table::{
-    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, DecisionRow, KvKey,
-    MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones,
-    folded,
+    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable,
+    DecisionRow, KvKey, MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow, SlotRows, SlotTable,
+    Staged, TableIndexes, Tombstones, folded,
 };
 
 /// The first byte: the format of the rest, [`CheckpointV1`].
 const FORMAT: u8 = 6;
-/// [`FORMAT`] followed by readable secrets: pairs of accessor and secret. Without such secrets, every release can read
-/// the state.
+/// [`FORMAT`] followed by readable secrets: pairs of accessor and secret. Without such secrets,
+/// every release can read the state.
 const FORMAT_WITH_SECRETS: u8 = 7;
-/// [`FORMAT_WITH_SECRETS`] followed by operators' decisions. Written only while there are decisions.
+/// [`FORMAT_WITH_SECRETS`] followed by operators' decisions. Written only while there are
+/// decisions.
 const FORMAT_WITH_DECISIONS: u8 = 8;
-/// [`FORMAT_WITH_DECISIONS`] followed by the row of the primary datacenter. Written only if there is one.
+/// [`FORMAT_WITH_DECISIONS`] followed by the row of the primary datacenter. Written only if there
+/// is one.
 const FORMAT_WITH_PRIMARY: u8 = 9;
 /// [`FORMAT_WITH_PRIMARY`] followed by the facts of the federation. Written only if there are some.
 const FORMAT_WITH_FACTS: u8 = 10;
@@ -51,7 +54,10 @@ pub enum CheckpointError {
     #[error("checkpoint bytes")]
     Io(#[from] std::io::Error),
     /// Another version wrote it.
-    #[error("checkpoint format {0} is unknown; this version reads formats {FORMAT} to {FORMAT_WITH_FACTS}")]
+    #[error(
+        "checkpoint format {0} is unknown; this version reads formats {FORMAT} to \
+         {FORMAT_WITH_FACTS}"
+    )]
     Format(u8),
     /// The bytes are damaged.
     #[error("checkpoint is damaged")]
@@ -61,8 +67,8 @@ pub enum CheckpointError {
     Inconsistent(String),
 }
 
-/// The rows of a registry in the released format. Postcard writes fields in their order without names, so their order and
-/// types are part of the format.
+/// The rows of a registry in the released format. Postcard writes fields in their order without
+/// names, so their order and types are part of the format.
 #[derive(Serialize)]
 struct CheckpointV1 {
     index: Index,
@@ -97,8 +103,24 @@ fn serialize_keys<S: Serializer>(entries: &Keys, to: S) -> Result<S::Ok, S::Erro
 
     let mut list = to.serialize_seq(Some(entries.len()))?;
     for entry in entries.values() {
-        let KvEntry { key, value, flags, session, lock_index, created, modified } = &**entry;
-        list.serialize_element(&(key, Value(value), flags, session, lock_index, created, modified))?;
+        let KvEntry {
+            key,
+            value,
+            flags,
+            session,
+            lock_index,
+            created,
+            modified,
+        } = &**entry;
+        list.serialize_element(&(
+            key,
+            Value(value),
+            flags,
+            session,
+            lock_index,
+            created,
+            modified,
+        ))?;
     }
     list.end()
 }
@@ -108,7 +130,15 @@ fn read_key(from: &mut Decoder<'_>) -> Result<KvEntry, CheckpointError> {
     struct Value(#[serde(deserialize_with = "value_bytes::deserialize")] Arc<[u8]>);
 
     let (key, Value(value), flags, session, lock_index, created, modified) = from.value()??;
-    Ok(KvEntry { key, value, flags, session, lock_index, created, modified })
+    Ok(KvEntry {
+        key,
+        value,
+        flags,
+        session,
+        lock_index,
+        created,
+        modified,
+    })
 }
 
 /// Reads keys as changes to the present ones, so that only the differences need memory.
@@ -143,8 +173,14 @@ fn skip_keys(from: &mut Decoder<'_>, _present: &Keys) -> Result<Keys, Checkpoint
 
 type KeyReader = fn(&mut Decoder<'_>, &Keys) -> Result<Keys, CheckpointError>;
 
-fn read_staged(from: &mut Decoder<'_>, present: &Registry) -> Result<Option<Staged>, CheckpointError> {
-    let Some((id, size, _length, pieces)) = from.value::<Option<(Text, u64, u64, usize)>>()?? else { return Ok(None) };
+fn read_staged(
+    from: &mut Decoder<'_>,
+    present: &Registry,
+) -> Result<Option<Staged>, CheckpointError> {
+    let Some((id, size, _length, pieces)) = from.value::<Option<(Text, u64, u64, usize)>>()??
+    else {
+        return Ok(None);
+    };
     let mut staged = Staged::new(id, size);
     for _ in 0..pieces {
         staged.push(from.value()??, present.spool.as_deref());
@@ -154,7 +190,11 @@ fn read_staged(from: &mut Decoder<'_>, present: &Registry) -> Result<Option<Stag
 
 impl CheckpointV1 {
     /// Reads the fields in the order of their declaration.
-    fn read(from: &mut Decoder<'_>, present: &Registry, keys: KeyReader) -> Result<CheckpointV1, CheckpointError> {
+    fn read(
+        from: &mut Decoder<'_>,
+        present: &Registry,
+        keys: KeyReader,
+    ) -> Result<CheckpointV1, CheckpointError> {
         Ok(CheckpointV1 {
             index: from.value()??,
             table_indexes: from.value()??,
@@ -185,17 +225,45 @@ impl CheckpointV1 {
             index: registry.index,
             table_indexes: registry.table_indexes,
             nodes: registry.nodes.values().cloned().collect(),
-            instances: registry.instances.iter().map(|((node, _), row)| (node.clone(), row.clone())).collect(),
-            services: registry.services.values().map(|row| (row.name.clone(), row.index)).collect(),
+            instances: registry
+                .instances
+                .iter()
+                .map(|((node, _), row)| (node.clone(), row.clone()))
+                .collect(),
+            services: registry
+                .services
+                .values()
+                .map(|row| (row.name.clone(), row.index))
+                .collect(),
             checks: registry.checks().cloned().collect(),
             kv: registry.kv.clone(),
-            tombstones: registry.tombstones.by_key.iter().map(|(key, index)| (key.clone(), *index)).collect(),
+            tombstones: registry
+                .tombstones
+                .by_key
+                .iter()
+                .map(|(key, index)| (key.clone(), *index))
+                .collect(),
             tombstones_floor: registry.tombstones.floor,
             sessions: registry.sessions.values().cloned().collect(),
-            config: registry.config.rows.values().map(|row| (row.body.clone(), row.created, row.modified)).collect(),
-            config_changed: registry.config.changed.iter().map(|(kind, index)| (*kind, *index)).collect(),
+            config: registry
+                .config
+                .rows
+                .values()
+                .map(|row| (row.body.clone(), row.created, row.modified))
+                .collect(),
+            config_changed: registry
+                .config
+                .changed
+                .iter()
+                .map(|(kind, index)| (*kind, *index))
+                .collect(),
             slots: registry.slots.rows(),
-            queries: registry.queries.rows.values().map(|row| (row.body.clone(), row.created, row.modified)).collect(),
+            queries: registry
+                .queries
+                .rows
+                .values()
+                .map(|row| (row.body.clone(), row.created, row.modified))
+                .collect(),
             queries_changed: registry.queries.changed,
             acl: registry.acl.rows(),
             connect: registry.connect.clone(),
@@ -221,24 +289,42 @@ impl CheckpointV1 {
         };
         registry.restore_catalog(self.nodes, self.services, self.instances, self.checks);
         let locked = self.kv.values().filter(|entry| !entry.session.is_empty());
-        registry.locks = locked.map(|entry| (entry.session.clone(), entry.key.clone())).collect();
+        registry.locks = locked
+            .map(|entry| (entry.session.clone(), entry.key.clone()))
+            .collect();
         registry.kv_bytes = self.kv.values().map(|entry| key_size(entry)).sum();
         registry.kv = self.kv;
         registry.tombstones = Tombstones {
-            by_index: self.tombstones.iter().map(|(key, index)| (*index, key.clone())).collect(),
+            by_index: self
+                .tombstones
+                .iter()
+                .map(|(key, index)| (*index, key.clone()))
+                .collect(),
             by_key: self.tombstones.into_iter().collect(),
             floor: self.tombstones_floor,
         };
-        registry.sessions_on =
-            self.sessions.iter().map(|session| (session.node.folded(), session.id.clone())).collect();
-        registry.sessions = self.sessions.into_iter().map(|session| (session.id.clone(), session)).collect();
+        registry.sessions_on = self
+            .sessions
+            .iter()
+            .map(|session| (session.node.folded(), session.id.clone()))
+            .collect();
+        registry.sessions = self
+            .sessions
+            .into_iter()
+            .map(|session| (session.id.clone(), session))
+            .collect();
         for (body, created, modified) in self.config {
             let row = ConfigRow::read(body, created, modified)?;
-            registry.config.rows.insert((row.entry.kind(), folded(row.entry.name())), row);
+            registry
+                .config
+                .rows
+                .insert((row.entry.kind(), folded(row.entry.name())), row);
         }
         registry.config.changed = self.config_changed.into_iter().collect();
         for (body, created, modified) in self.queries {
-            registry.queries.insert(QueryRow::read(body, created, modified)?);
+            registry
+                .queries
+                .insert(QueryRow::read(body, created, modified)?);
         }
         registry.queries.changed = self.queries_changed;
         registry.mesh = MeshTable::from_rows(self.mesh, registry.instances.iter())?;
@@ -277,12 +363,14 @@ impl Registry {
         let (limits, rows) = (self.history.limits, self.history.rows());
         if !rows.is_empty() || limits != HistoryLimits::default() {
             postcard::to_io(&(HISTORY_FORMAT, limits, rows.len()), &mut to)?;
-            rows.iter().try_for_each(|row| postcard::to_io(&row, &mut to).map(drop))?;
+            rows.iter()
+                .try_for_each(|row| postcard::to_io(&row, &mut to).map(drop))?;
         }
         Ok(())
     }
 
-    /// The number of the commands whose effects a written state contains; members that do not read them cannot read it.
+    /// The number of the commands whose effects a written state contains; members that do not read
+    /// them cannot read it.
     #[must_use]
     pub fn commands_in(state: &[u8]) -> u32 {
         match state.first() {
@@ -302,7 +390,8 @@ impl Registry {
         Registry::default().read_sharing(from)
     }
 
-    /// As [`Self::read_from`], with the same result, but keys that are equal in this state share their memory.
+    /// As [`Self::read_from`], with the same result, but keys that are equal in this state share
+    /// their memory.
     ///
     /// # Errors
     /// When [`Self::write_to`] did not write the bytes.
@@ -325,10 +414,19 @@ impl Registry {
             return Err(CheckpointError::Format(format));
         }
         let rows = CheckpointV1::read(&mut from, self, keys)?;
-        let secrets: Vec<(Text, Hidden)> = if format >= FORMAT_WITH_SECRETS { from.value()?? } else { Vec::new() };
-        let decisions: Vec<Arc<DecisionRow>> =
-            if format >= FORMAT_WITH_DECISIONS { from.value()?? } else { Vec::new() };
-        let mut registry = rows.into_registry().map_err(CheckpointError::Inconsistent)?;
+        let secrets: Vec<(Text, Hidden)> = if format >= FORMAT_WITH_SECRETS {
+            from.value()??
+        } else {
+            Vec::new()
+        };
+        let decisions: Vec<Arc<DecisionRow>> = if format >= FORMAT_WITH_DECISIONS {
+            from.value()??
+        } else {
+            Vec::new()
+        };
+        let mut registry = rows
+            .into_registry()
+            .map_err(CheckpointError::Inconsistent)?;
         registry.acl.secrets = secrets.into_iter().collect();
         registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
         if format >= FORMAT_WITH_PRIMARY {
@@ -356,8 +454,13 @@ impl Registry {
         checks: Vec<Arc<Check>>,
     ) {
         let ids = nodes.iter().filter(|node| !node.id.is_empty());
-        self.node_ids = ids.map(|node| (node.id.clone(), node.name.folded())).collect();
-        self.nodes = nodes.into_iter().map(|node| (node.name.folded(), node)).collect();
+        self.node_ids = ids
+            .map(|node| (node.id.clone(), node.name.folded()))
+            .collect();
+        self.nodes = nodes
+            .into_iter()
+            .map(|node| (node.name.folded(), node))
+            .collect();
         for (name, index) in services {
             let row = ServiceRow::new(name.clone(), index);
             self.services.insert(name.folded(), row);
@@ -371,8 +474,10 @@ impl Registry {
         }
         for check in checks {
             let node = check.node.folded();
-            self.check_owners.insert((node.clone(), check.id.clone()), check.instance.clone());
-            self.checks.insert((node, check.instance.clone(), check.id.clone()), check);
+            self.check_owners
+                .insert((node.clone(), check.id.clone()), check.instance.clone());
+            self.checks
+                .insert((node, check.instance.clone(), check.id.clone()), check);
         }
     }
 }

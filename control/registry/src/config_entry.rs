@@ -1,7 +1,8 @@
 //! Writes and reads config entries.
 //!
-//! An entry is stored as the canonical JSON that was accepted, and parsed once. A write or removal that would break
-//! another entry is refused: for example, routers and splitters require HTTP services.
+//! An entry is stored as the canonical JSON that was accepted, and parsed once. A write or removal
+//! that would break another entry is refused: for example, routers and splitters require HTTP
+//! services.
 
 use callboard_proto::Index;
 use callboard_proto::api::discovery_chain::Chain;
@@ -26,7 +27,12 @@ pub const CHAIN_KINDS: [EntryKind; 5] = [
 ];
 
 impl Registry {
-    pub(crate) fn set_config(&mut self, body: Text, cas: Option<Index>, change: &mut Change<'_>) -> Outcome {
+    pub(crate) fn set_config(
+        &mut self,
+        body: Text,
+        cas: Option<Index>,
+        change: &mut Change<'_>,
+    ) -> Outcome {
         let row = match ConfigRow::read(body, change.at, change.at) {
             Ok(row) => row,
             Err(reason) => return Outcome::Refused(Refusal::ConfigEntry(reason)),
@@ -41,7 +47,9 @@ impl Registry {
         }
         let created = known.map_or(change.at, |known| known.created);
         let mut config = self.config.clone();
-        config.rows.insert(place.clone(), ConfigRow { created, ..row });
+        config
+            .rows
+            .insert(place.clone(), ConfigRow { created, ..row });
         self.replace_config(config, place, change)
     }
 
@@ -73,7 +81,9 @@ impl Registry {
         if let Err(error) = config.check_change(&self.config, kind, &name) {
             return Outcome::Refused(Refusal::ConfigEntry(error.0));
         }
-        config.changed.insert(kind, change.touch(Topic::Config(kind)));
+        config
+            .changed
+            .insert(kind, change.touch(Topic::Config(kind)));
         self.config = config;
         Outcome::ConditionMet(true)
     }
@@ -94,20 +104,34 @@ impl Registry {
         compile(&self.config, asked)
     }
 
-    /// The intentions that can apply to calls to a service: its own, and those for every destination.
-    pub fn intentions_to<'a>(&'a self, service: &str) -> impl Iterator<Item = Intention<'a>> + use<'a> {
+    /// The intentions that can apply to calls to a service: its own, and those for every
+    /// destination.
+    pub fn intentions_to<'a>(
+        &'a self,
+        service: &str,
+    ) -> impl Iterator<Item = Intention<'a>> + use<'a> {
         let of = |name| match &*self.config(EntryKind::ServiceIntentions, name)?.entry {
             ConfigEntry::Intentions(entry) => Some(&**entry),
             _ => None,
         };
-        Intention::all(of(ANY).filter(|_| service != ANY).into_iter().chain(of(service)))
+        Intention::all(
+            of(ANY)
+                .filter(|_| service != ANY)
+                .into_iter()
+                .chain(of(service)),
+        )
     }
 
     /// The JSON web tokens that the entry of an intention requires of all its callers.
     #[must_use]
     pub fn required_jwt(&self, intention: &Intention<'_>) -> Option<&serde_json::Value> {
-        match &*self.config(EntryKind::ServiceIntentions, intention.destination)?.entry {
-            ConfigEntry::Intentions(entry) => entry.jwt.as_ref().filter(|field| requires_jwt(field)),
+        match &*self
+            .config(EntryKind::ServiceIntentions, intention.destination)?
+            .entry
+        {
+            ConfigEntry::Intentions(entry) => {
+                entry.jwt.as_ref().filter(|field| requires_jwt(field))
+            }
             _ => None,
         }
     }
@@ -115,7 +139,12 @@ impl Registry {
     /// Returns whether a service may connect to another, and the reason.
     #[must_use]
     pub fn authorize(&self, source: &str, destination: &str, default: Action) -> (bool, String) {
-        let verdict = decide(self.intentions_to(destination), source, destination, default);
+        let verdict = decide(
+            self.intentions_to(destination),
+            source,
+            destination,
+            default,
+        );
         match &verdict {
             Verdict::Matched(intention, _) if self.required_jwt(intention).is_some() => {
                 (false, format!("{}, which requires a JWT", verdict.reason()))

@@ -1,8 +1,9 @@
 //! The CA of the mesh: its roots, its settings, and issued serial numbers.
 //!
-//! The private key of the active root is an ordinary row, so that every control node can sign; it is never shown. When
-//! a root is replaced, its key is deleted, and its certificate is kept until the last certificate signed by it has
-//! expired. The proposer supplies that time, because the registry has no clock. `callboard_node::connect` signs.
+//! The private key of the active root is an ordinary row, so that every control node can sign; it
+//! is never shown. When a root is replaced, its key is deleted, and its certificate is kept until
+//! the last certificate signed by it has expired. The proposer supplies that time, because the
+//! registry has no clock. `callboard_node::connect` signs.
 
 use std::sync::Arc;
 
@@ -17,21 +18,37 @@ use crate::topic::Topic;
 impl Registry {
     pub(crate) fn connect(&mut self, command: ConnectCommand, change: &mut Change<'_>) -> Outcome {
         match command {
-            ConnectCommand::Begin { trust_domain, root, settings } => {
+            ConnectCommand::Begin {
+                trust_domain,
+                root,
+                settings,
+            } => {
                 if !self.connect.roots.is_empty() {
                     return Outcome::ConditionMet(false);
                 }
                 let at = change.touch(Topic::CaRoots);
                 self.connect.trust_domain = trust_domain;
                 self.connect.serial = self.connect.serial.max(root.serial);
-                self.connect.settings = CaSettings { created: at, modified: at, ..settings };
-                self.connect.roots.push_back(Arc::new(CaRoot { active: true, created: at, modified: at, ..*root }));
+                self.connect.settings = CaSettings {
+                    created: at,
+                    modified: at,
+                    ..settings
+                };
+                self.connect.roots.push_back(Arc::new(CaRoot {
+                    active: true,
+                    created: at,
+                    modified: at,
+                    ..*root
+                }));
                 self.connect.changed = at;
                 Outcome::ConditionMet(true)
             }
-            ConnectCommand::Configure { settings, root, kept_until, seen } => {
-                self.configure_connect(settings, root, kept_until, seen, change)
-            }
+            ConnectCommand::Configure {
+                settings,
+                root,
+                kept_until,
+                seen,
+            } => self.configure_connect(settings, root, kept_until, seen, change),
             ConnectCommand::Prune { now } => {
                 let over = |root: &Arc<CaRoot>| !root.active && root.kept_until <= now;
                 if self.connect.roots.iter().any(over) {
@@ -42,7 +59,10 @@ impl Registry {
             }
             ConnectCommand::NextSerial => {
                 self.connect.serial += 1;
-                Outcome::Serial { number: self.connect.serial, index: change.touch(Topic::CaSerial) }
+                Outcome::Serial {
+                    number: self.connect.serial,
+                    index: change.touch(Topic::CaSerial),
+                }
             }
         }
     }
@@ -59,8 +79,8 @@ impl Registry {
             return Outcome::Conflict;
         }
         let known = &self.connect.settings;
-        let same =
-            known.body == settings.body && known.force_without_cross_signing == settings.force_without_cross_signing;
+        let same = known.body == settings.body
+            && known.force_without_cross_signing == settings.force_without_cross_signing;
         if same && root.is_none() {
             return Outcome::ConditionMet(true);
         }
@@ -70,23 +90,37 @@ impl Registry {
         let at = change.touch(Topic::CaRoots);
         self.connect.changed = at;
         if !same {
-            self.connect.settings = CaSettings { created: known.created, modified: at, ..settings };
+            self.connect.settings = CaSettings {
+                created: known.created,
+                modified: at,
+                ..settings
+            };
         }
         if let Some(root) = root {
             // A root that becomes active again replaces its old row.
-            let kept = self.connect.roots.iter().filter(|known| known.id != root.id).map(|known| match known.active {
-                true => Arc::new(CaRoot {
-                    active: false,
-                    private_key: Hidden::default(),
-                    kept_until,
-                    modified: at,
-                    ..(**known).clone()
-                }),
-                false => known.clone(),
-            });
+            let kept = self
+                .connect
+                .roots
+                .iter()
+                .filter(|known| known.id != root.id)
+                .map(|known| match known.active {
+                    true => Arc::new(CaRoot {
+                        active: false,
+                        private_key: Hidden::default(),
+                        kept_until,
+                        modified: at,
+                        ..(**known).clone()
+                    }),
+                    false => known.clone(),
+                });
             let mut roots: Vector<Arc<CaRoot>> = kept.collect();
             self.connect.serial = self.connect.serial.max(root.serial);
-            roots.push_back(Arc::new(CaRoot { active: true, created: at, modified: at, ..*root }));
+            roots.push_back(Arc::new(CaRoot {
+                active: true,
+                created: at,
+                modified: at,
+                ..*root
+            }));
             self.connect.roots = roots;
         }
         Outcome::ConditionMet(true)
@@ -132,22 +166,48 @@ impl Registry {
 
     /// Exactly the active root has a private key, and no row is newer than the table.
     pub(crate) fn verify_connect(&self) -> Result<(), String> {
-        let fact = |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
+        let fact =
+            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
         let table = &self.connect;
         let active = table.roots.iter().filter(|root| root.active).count();
         let expected = usize::from(!table.roots.is_empty());
-        fact(active == expected, &|| format!("{active} roots of the mesh are active"))?;
-        fact(table.roots.is_empty() == table.trust_domain.is_empty(), &|| "roots without a trust domain".to_owned())?;
-        fact(table.roots.len() <= ROOTS_MAX, &|| format!("{} roots of the mesh", table.roots.len()))?;
-        fact(table.changed <= self.index, &|| "the mesh is past the index".to_owned())?;
+        fact(active == expected, &|| {
+            format!("{active} roots of the mesh are active")
+        })?;
+        fact(
+            table.roots.is_empty() == table.trust_domain.is_empty(),
+            &|| "roots without a trust domain".to_owned(),
+        )?;
+        fact(table.roots.len() <= ROOTS_MAX, &|| {
+            format!("{} roots of the mesh", table.roots.len())
+        })?;
+        fact(table.changed <= self.index, &|| {
+            "the mesh is past the index".to_owned()
+        })?;
         for root in &table.roots {
-            fact(root.modified <= table.changed, &|| format!("root {} is newer than its table", root.id))?;
-            fact(root.serial <= table.serial, &|| format!("root {} has a serial number of the future", root.id))?;
+            fact(root.modified <= table.changed, &|| {
+                format!("root {} is newer than its table", root.id)
+            })?;
+            fact(root.serial <= table.serial, &|| {
+                format!("root {} has a serial number of the future", root.id)
+            })?;
             let kept = root.private_key.reveal().is_empty() != root.active;
-            fact(kept, &|| format!("root {} has no key and signs, or has one and does not", root.id))?;
-            let alone = table.roots.iter().filter(|other| other.id == root.id).count() == 1;
+            fact(kept, &|| {
+                format!(
+                    "root {} has no key and signs, or has one and does not",
+                    root.id
+                )
+            })?;
+            let alone = table
+                .roots
+                .iter()
+                .filter(|other| other.id == root.id)
+                .count()
+                == 1;
             fact(alone, &|| format!("root {} is there twice", root.id))?;
         }
-        fact(table.settings.modified <= table.changed, &|| "the mesh's settings are newer than it".to_owned())
+        fact(table.settings.modified <= table.changed, &|| {
+            "the mesh's settings are newer than it".to_owned()
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! Writes and reads the network coordinates of nodes.
 //!
-//! Only existing nodes have a coordinate; it is removed with its node. Coordinates of unknown nodes are ignored,
-//! because the reporting nodes do not know the catalog.
+//! Only existing nodes have a coordinate; it is removed with its node. Coordinates of unknown nodes
+//! are ignored, because the reporting nodes do not know the catalog.
 
 use std::sync::Arc;
 
@@ -12,12 +12,21 @@ use crate::state::{Change, Registry};
 use crate::topic::Topic;
 
 impl Registry {
-    pub(crate) fn set_coordinates(&mut self, places: Vec<NodeCoordinate>, change: &mut Change<'_>) -> Outcome {
+    pub(crate) fn set_coordinates(
+        &mut self,
+        places: Vec<NodeCoordinate>,
+        change: &mut Change<'_>,
+    ) -> Outcome {
         for place in places {
             let key = place.node.folded();
             let known = self.coordinates.rows.get(&key);
-            let Some(node) = self.nodes.get(&key) else { continue };
-            let place = NodeCoordinate { node: node.name.clone(), ..place };
+            let Some(node) = self.nodes.get(&key) else {
+                continue;
+            };
+            let place = NodeCoordinate {
+                node: node.name.clone(),
+                ..place
+            };
             if known.is_none_or(|known| **known != place) {
                 self.coordinates.rows.insert(key, Arc::new(place));
                 self.coordinates.changed = change.touch(Topic::Coordinates);
@@ -46,11 +55,14 @@ impl Registry {
         self.coordinates.rows.get(&node.folded())
     }
 
-    /// Sorts rows by the distance of their nodes from a node: its own rows first, rows of nodes without a coordinate
-    /// last. Rows with the same distance keep their order, as do all rows if the node itself has no coordinate.
+    /// Sorts rows by the distance of their nodes from a node: its own rows first, rows of nodes
+    /// without a coordinate last. Rows with the same distance keep their order, as do all rows
+    /// if the node itself has no coordinate.
     pub fn sort_near<T>(&self, from: &NodeName, rows: &mut [T], node: impl Fn(&T) -> &NodeName) {
         let from = from.folded();
-        let Some(here) = self.coordinates.rows.get(&from) else { return };
+        let Some(here) = self.coordinates.rows.get(&from) else {
+            return;
+        };
         rows.sort_by_cached_key(|row| {
             let node = node(row).folded();
             match self.coordinates.rows.get(&node) {
@@ -70,11 +82,18 @@ impl Registry {
 
     /// Every coordinate belongs to a node.
     pub(crate) fn verify_coordinates(&self) -> Result<(), String> {
-        let fact = |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
-        fact(self.coordinates.changed <= self.index, &|| "places are past the index".to_owned())?;
+        let fact =
+            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
+        fact(self.coordinates.changed <= self.index, &|| {
+            "places are past the index".to_owned()
+        })?;
         for (key, place) in &self.coordinates.rows {
-            fact(*key == place.node.folded(), &|| format!("the place of {} stands under {key}", place.node))?;
-            fact(self.nodes.contains_key(key), &|| format!("a place of the unknown node {key}"))?;
+            fact(*key == place.node.folded(), &|| {
+                format!("the place of {} stands under {key}", place.node)
+            })?;
+            fact(self.nodes.contains_key(key), &|| {
+                format!("a place of the unknown node {key}")
+            })?;
         }
         Ok(())
     }

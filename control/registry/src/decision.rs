@@ -1,9 +1,11 @@
-//! Operators' decisions: maintenance and weights that outlast the registrations of an instance or a node.
+//! Operators' decisions: maintenance and weights that outlast the registrations of an instance or a
+//! node.
 //!
-//! A decision takes effect in the rows of the catalog, within the command that registers its subject: as Consul's
-//! maintenance check, and as the weights of the instance. So every read shows it, without special handling. An owner
-//! compares its definition with [`Registry::registration`]. Deregistering the maintenance check by its id ends the
-//! maintenance, as Consul's routes expect; no other write does.
+//! A decision takes effect in the rows of the catalog, within the command that registers its
+//! subject: as Consul's maintenance check, and as the weights of the instance. So every read shows
+//! it, without special handling. An owner compares its definition with [`Registry::registration`].
+//! Deregistering the maintenance check by its id ends the maintenance, as Consul's routes expect;
+//! no other write does.
 
 use std::sync::Arc;
 
@@ -19,28 +21,66 @@ use crate::topic::Topic;
 impl Registry {
     pub(crate) fn decide(&mut self, command: DecisionCommand, change: &mut Change<'_>) -> Outcome {
         let place = (command.node.folded(), command.instance);
-        let known = self.decisions.get(&place).map(|row| DecisionRow::clone(row));
+        let known = self
+            .decisions
+            .get(&place)
+            .map(|row| DecisionRow::clone(row));
         let row = match (command.verb, known) {
             (DecisionVerb::Maintain { check, .. }, _) if !is_maintenance_of(&check, &place) => {
                 Err(Refusal::UnknownCheck(check.id))
             }
-            (DecisionVerb::Maintain { check, forget_after }, _) => {
-                self.current(&place).map(|row| DecisionRow { maintenance: Some(check.into()), forget_after, ..row })
+            (
+                DecisionVerb::Maintain {
+                    check,
+                    forget_after,
+                },
+                _,
+            ) => self.current(&place).map(|row| DecisionRow {
+                maintenance: Some(check.into()),
+                forget_after,
+                ..row
+            }),
+            (DecisionVerb::Weigh { .. }, _) if place.1.is_none() => {
+                Err(Refusal::UnknownInstance(place.1))
             }
-            (DecisionVerb::Weigh { .. }, _) if place.1.is_none() => Err(Refusal::UnknownInstance(place.1)),
-            (DecisionVerb::Weigh { passing, warning, forget_after }, _) => self.current(&place).map(|row| {
-                DecisionRow { passing: Some(passing), warning: warning.or(row.warning), forget_after, ..row }
+            (
+                DecisionVerb::Weigh {
+                    passing,
+                    warning,
+                    forget_after,
+                },
+                _,
+            ) => self.current(&place).map(|row| DecisionRow {
+                passing: Some(passing),
+                warning: warning.or(row.warning),
+                forget_after,
+                ..row
             }),
             (DecisionVerb::EndMaintenance, Some(row)) if row.maintenance.is_some() => {
-                Ok(DecisionRow { maintenance: None, ..row })
+                Ok(DecisionRow {
+                    maintenance: None,
+                    ..row
+                })
             }
-            (DecisionVerb::ResetWeights, Some(row)) if row.passing.is_some() => {
-                Ok(DecisionRow { passing: None, warning: None, ..row })
-            }
+            (DecisionVerb::ResetWeights, Some(row)) if row.passing.is_some() => Ok(DecisionRow {
+                passing: None,
+                warning: None,
+                ..row
+            }),
             (DecisionVerb::Expire { gone }, Some(row)) if row.gone == Some(gone) => {
-                Ok(DecisionRow { maintenance: None, passing: None, warning: None, ..row })
+                Ok(DecisionRow {
+                    maintenance: None,
+                    passing: None,
+                    warning: None,
+                    ..row
+                })
             }
-            (DecisionVerb::EndMaintenance | DecisionVerb::ResetWeights | DecisionVerb::Expire { .. }, _) => {
+            (
+                DecisionVerb::EndMaintenance
+                | DecisionVerb::ResetWeights
+                | DecisionVerb::Expire { .. },
+                _,
+            ) => {
                 return Outcome::ConditionMet(false);
             }
         };
@@ -53,26 +93,48 @@ impl Registry {
 
     /// The decisions about what is registered at a place; an empty row if there are none.
     fn current(&self, place: &(NodeName, InstanceId)) -> Result<DecisionRow, Refusal> {
-        let (node, instance) = (self.nodes.get(&place.0).ok_or(Refusal::MissingNode)?.name.clone(), place.1.clone());
+        let (node, instance) = (
+            self.nodes
+                .get(&place.0)
+                .ok_or(Refusal::MissingNode)?
+                .name
+                .clone(),
+            place.1.clone(),
+        );
         let service = match self.instances.get(place) {
             Some(row) => row.service.clone(),
             None if instance.is_none() => ServiceName::none(),
             None => return Err(Refusal::UnknownInstance(instance)),
         };
-        let known = self.decisions.get(place).filter(|row| row.gone.is_none()).map(|row| DecisionRow::clone(row));
-        Ok(known.unwrap_or(DecisionRow { node, instance, service, ..DecisionRow::default() }))
+        let known = self
+            .decisions
+            .get(place)
+            .filter(|row| row.gone.is_none())
+            .map(|row| DecisionRow::clone(row));
+        Ok(known.unwrap_or(DecisionRow {
+            node,
+            instance,
+            service,
+            ..DecisionRow::default()
+        }))
     }
 
     /// Stores a row, and brings the catalog in line with it.
     fn change_decisions(&mut self, row: DecisionRow, change: &mut Change<'_>) {
         let place = row.key();
-        let before = self.decisions.get(&place).filter(|known| known.gone.is_none()).cloned().unwrap_or_default();
+        let before = self
+            .decisions
+            .get(&place)
+            .filter(|known| known.gone.is_none())
+            .cloned()
+            .unwrap_or_default();
         let registered = self.registration_at(&place).cloned();
         self.put_decisions(row.clone(), change);
         if row.gone.is_some() {
             return;
         }
-        if let Some(registered) = registered.filter(|_| (row.passing, row.warning) != (before.passing, before.warning))
+        if let Some(registered) =
+            registered.filter(|_| (row.passing, row.warning) != (before.passing, before.warning))
         {
             self.publish_instance(&place.0, registered, change);
         }
@@ -85,7 +147,11 @@ impl Registry {
 
     fn put_decisions(&mut self, row: DecisionRow, change: &mut Change<'_>) {
         let place = row.key();
-        if self.decisions.get(&place).is_some_and(|known| **known == row) {
+        if self
+            .decisions
+            .get(&place)
+            .is_some_and(|known| **known == row)
+        {
             return;
         }
         change.touch_on(&place.0, Topic::Decisions);
@@ -96,10 +162,18 @@ impl Registry {
     }
 
     fn put_maintenance(&mut self, key: &NodeName, check: &Check, change: &mut Change<'_>) {
-        self.put_check(key, NewCheck { check: check.clone(), status_given: true }, change);
+        self.put_check(
+            key,
+            NewCheck {
+                check: check.clone(),
+                status_given: true,
+            },
+            change,
+        );
     }
 
-    /// The row that the catalog shows for a registered instance. Call [`Self::restore_maintenance`] when it is written.
+    /// The row that the catalog shows for a registered instance. Call [`Self::restore_maintenance`]
+    /// when it is written.
     pub(crate) fn with_decided_weights(
         &mut self,
         place: &(NodeName, InstanceId),
@@ -111,7 +185,14 @@ impl Registry {
             Some(row) if row.is_about(&registered) => {
                 weights = row.weights(weights);
                 let registered = row.passing.map(|_| registered.clone());
-                self.put_decisions(DecisionRow { gone: None, registered, ..DecisionRow::clone(&row) }, change);
+                self.put_decisions(
+                    DecisionRow {
+                        gone: None,
+                        registered,
+                        ..DecisionRow::clone(&row)
+                    },
+                    change,
+                );
             }
             Some(row) if row.gone.is_none() => {
                 self.note_gone(&place.0, &place.1, change);
@@ -124,38 +205,80 @@ impl Registry {
         if (weights, change.at) == (registered.weights, registered.modified) {
             return registered;
         }
-        Arc::new(Instance { weights, modified: change.at, ..Instance::clone(&registered) })
+        Arc::new(Instance {
+            weights,
+            modified: change.at,
+            ..Instance::clone(&registered)
+        })
     }
 
     /// Records that a node was registered that the catalog did not have.
     pub(crate) fn note_node_returned(&mut self, key: &NodeName, change: &mut Change<'_>) {
         let place = (key.clone(), InstanceId::none());
         if let Some(row) = self.decisions.get(&place) {
-            self.put_decisions(DecisionRow { gone: None, ..DecisionRow::clone(row) }, change);
+            self.put_decisions(
+                DecisionRow {
+                    gone: None,
+                    ..DecisionRow::clone(row)
+                },
+                change,
+            );
             self.restore_maintenance(&place, change);
         }
     }
 
-    /// Writes the maintenance check of an instance or node that was just registered, unless it has one.
-    pub(crate) fn restore_maintenance(&mut self, place: &(NodeName, InstanceId), change: &mut Change<'_>) {
-        let Some(check) = self.decided_check(place).cloned() else { return };
-        if !self.check(&place.0, check.id.as_str()).is_some_and(|row| is_maintenance(row)) {
+    /// Writes the maintenance check of an instance or node that was just registered, unless it has
+    /// one.
+    pub(crate) fn restore_maintenance(
+        &mut self,
+        place: &(NodeName, InstanceId),
+        change: &mut Change<'_>,
+    ) {
+        let Some(check) = self.decided_check(place).cloned() else {
+            return;
+        };
+        if !self
+            .check(&place.0, check.id.as_str())
+            .is_some_and(|row| is_maintenance(row))
+        {
             self.put_maintenance(&place.0, &check, change);
         }
     }
 
     /// Records that an instance or node was deregistered.
     pub(crate) fn note_gone(&mut self, key: &NodeName, id: &InstanceId, change: &mut Change<'_>) {
-        if let Some(row) = self.decisions.get(&(key.clone(), id.clone())).filter(|row| row.gone.is_none()) {
-            let row = DecisionRow { gone: Some(change.at), registered: None, ..DecisionRow::clone(row) };
+        if let Some(row) = self
+            .decisions
+            .get(&(key.clone(), id.clone()))
+            .filter(|row| row.gone.is_none())
+        {
+            let row = DecisionRow {
+                gone: Some(change.at),
+                registered: None,
+                ..DecisionRow::clone(row)
+            };
             self.put_decisions(row, change);
         }
     }
 
-    /// Ends the maintenance that a check stands for, and removes the check. Returns false if it stands for no decision.
-    pub(crate) fn end_maintenance_of(&mut self, key: &NodeName, id: &CheckId, change: &mut Change<'_>) -> bool {
-        let Some(row) = self.decision_behind(key, id) else { return false };
-        self.change_decisions(DecisionRow { maintenance: None, ..row.clone() }, change);
+    /// Ends the maintenance that a check stands for, and removes the check. Returns false if it
+    /// stands for no decision.
+    pub(crate) fn end_maintenance_of(
+        &mut self,
+        key: &NodeName,
+        id: &CheckId,
+        change: &mut Change<'_>,
+    ) -> bool {
+        let Some(row) = self.decision_behind(key, id) else {
+            return false;
+        };
+        self.change_decisions(
+            DecisionRow {
+                maintenance: None,
+                ..row.clone()
+            },
+            change,
+        );
         true
     }
 
@@ -165,36 +288,58 @@ impl Registry {
     }
 
     pub(crate) fn registration_at(&self, place: &(NodeName, InstanceId)) -> Option<&Arc<Instance>> {
-        self.decisions.get(place).and_then(|row| row.registered.as_ref()).or_else(|| self.instances.get(place))
+        self.decisions
+            .get(place)
+            .and_then(|row| row.registered.as_ref())
+            .or_else(|| self.instances.get(place))
     }
 
     fn decided_check(&self, place: &(NodeName, InstanceId)) -> Option<&Arc<Check>> {
-        self.decisions.get(place).filter(|row| row.gone.is_none())?.maintenance.as_ref()
+        self.decisions
+            .get(place)
+            .filter(|row| row.gone.is_none())?
+            .maintenance
+            .as_ref()
     }
 
     fn decision_behind(&self, node: &NodeName, id: &CheckId) -> Option<&DecisionRow> {
         let instance = subject_of(id)?;
-        self.decision(node, &instance).filter(|row| row.gone.is_none() && row.maintenance.is_some())
+        self.decision(node, &instance)
+            .filter(|row| row.gone.is_none() && row.maintenance.is_some())
     }
 
-    /// Checks that every decision about a registered subject is in effect, and that all others are marked as gone.
+    /// Checks that every decision about a registered subject is in effect, and that all others are
+    /// marked as gone.
     pub(crate) fn verify_decisions(&self) -> Result<(), String> {
         for (place, row) in &self.decisions {
-            let shown = self.instances.get(place).filter(|instance| row.is_about(instance));
-            let is_registered = if place.1.is_none() { self.nodes.contains_key(&place.0) } else { shown.is_some() };
+            let shown = self
+                .instances
+                .get(place)
+                .filter(|instance| row.is_about(instance));
+            let is_registered = if place.1.is_none() {
+                self.nodes.contains_key(&place.0)
+            } else {
+                shown.is_some()
+            };
             let is_maintained = row.maintenance.as_ref().is_none_or(|check| {
-                let is_shown = self.check(&place.0, check.id.as_str()).is_some_and(|row| is_maintenance(row));
+                let is_shown = self
+                    .check(&place.0, check.id.as_str())
+                    .is_some_and(|row| is_maintenance(row));
                 is_maintenance_of(check, place) && (is_shown || !is_registered)
             });
             let is_weighed = match (&row.registered, shown.filter(|_| row.passing.is_some())) {
-                (Some(own), Some(shown)) => {
-                    shown.same_as(&Instance { weights: row.weights(own.weights), ..Instance::clone(own) })
-                }
+                (Some(own), Some(shown)) => shown.same_as(&Instance {
+                    weights: row.weights(own.weights),
+                    ..Instance::clone(own)
+                }),
                 (own, shown) => own.is_none() && shown.is_none(),
             };
             let is_placed = *place == row.key() && !row.is_empty();
             if !(is_placed && is_registered == row.gone.is_none() && is_maintained && is_weighed) {
-                return Err(format!("the decisions about {}/{} contradict the catalog", place.0, place.1));
+                return Err(format!(
+                    "the decisions about {}/{} contradict the catalog",
+                    place.0, place.1
+                ));
             }
         }
         Ok(())
@@ -209,16 +354,22 @@ impl Registry {
     }
 
     /// The decisions about a node and its instances.
-    pub fn decisions_on<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a Arc<DecisionRow>> + use<'a> {
+    pub fn decisions_on<'a>(
+        &'a self,
+        node: &NodeName,
+    ) -> impl Iterator<Item = &'a Arc<DecisionRow>> + use<'a> {
         let key = node.folded();
         let rows = self.decisions.range((key.clone(), InstanceId::none())..);
-        rows.take_while(move |((node, _), _)| *node == key).map(|(_, row)| row)
+        rows.take_while(move |((node, _), _)| *node == key)
+            .map(|(_, row)| row)
     }
 
     /// The decisions about an instance; those about the node itself when the instance is none.
     #[must_use]
     pub fn decision(&self, node: &NodeName, instance: &InstanceId) -> Option<&DecisionRow> {
-        self.decisions.get(&(node.folded(), instance.clone())).map(|row| &**row)
+        self.decisions
+            .get(&(node.folded(), instance.clone()))
+            .map(|row| &**row)
     }
 
     /// An instance as its owner registered it, whatever an operator decided.
@@ -227,7 +378,8 @@ impl Registry {
         self.registration_at(&(node.folded(), id.clone()))
     }
 
-    /// Whether a check stands for an operator's decision, so that deregistering it would end the decision.
+    /// Whether a check stands for an operator's decision, so that deregistering it would end the
+    /// decision.
     #[must_use]
     pub fn is_decided(&self, node: &NodeName, id: &CheckId) -> bool {
         self.decision_behind(node, id).is_some()
@@ -242,7 +394,8 @@ fn subject_of(id: &CheckId) -> Option<InstanceId> {
     }
 }
 
-/// Whether a check is a maintenance check: it keeps the subject that its id names out of use, and is not run.
+/// Whether a check is a maintenance check: it keeps the subject that its id names out of use, and
+/// is not run.
 fn is_maintenance(check: &Check) -> bool {
     check.status == CheckStatus::Critical
         && check.definition.is_none()

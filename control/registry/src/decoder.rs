@@ -16,7 +16,11 @@ pub(crate) struct Decoder<'r> {
 
 impl<'r> Decoder<'r> {
     pub(crate) fn new(from: &'r mut dyn Read) -> Decoder<'r> {
-        Decoder { from: BufReader::new(from), field: Vec::new(), failure: None }
+        Decoder {
+            from: BufReader::new(from),
+            field: Vec::new(),
+            failure: None,
+        }
     }
 
     /// Decodes the next value. The inner error is that of malformed or missing bytes.
@@ -42,7 +46,9 @@ impl<'de> Flavor<'de> for &'de mut Decoder<'_> {
 
     fn pop(&mut self) -> postcard::Result<u8> {
         let mut byte = [0];
-        self.from.read_exact(&mut byte).map_err(|error| self.failed(error))?;
+        self.from
+            .read_exact(&mut byte)
+            .map_err(|error| self.failed(error))?;
         Ok(byte[0])
     }
 
@@ -57,7 +63,9 @@ impl<'de> Flavor<'de> for &'de mut Decoder<'_> {
     {
         self.field.clear();
         // The buffer grows with the bytes that arrive, because the length may be damaged.
-        let read = (&mut self.from).take(length as u64).read_to_end(&mut self.field);
+        let read = (&mut self.from)
+            .take(length as u64)
+            .read_to_end(&mut self.field);
         if read.map_err(|error| self.failed(error))? < length {
             return Err(postcard::Error::DeserializeUnexpectedEnd);
         }

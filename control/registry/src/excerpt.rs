@@ -1,5 +1,5 @@
-//! The part of the registry that one client agent needs: the rows of its own node, the nodes that its alias checks follow,
-//! and the tokens that its clients use, with what these refer to.
+//! The part of the registry that one client agent needs: the rows of its own node, the nodes that
+//! its alias checks follow, and the tokens that its clients use, with what these refer to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,15 +13,18 @@ use serde::{Deserialize, Serialize};
 use crate::command::NodeCoordinate;
 use crate::state::Registry;
 use crate::table::{
-    AclChanged, AclRows, AclTables, CoordinateRows, CoordinateTable, DecisionRow, MeshRows, MeshTable, TableIndexes,
+    AclChanged, AclRows, AclTables, CoordinateRows, CoordinateTable, DecisionRow, MeshRows,
+    MeshTable, TableIndexes,
 };
 
-/// The rows. Their order is part of the format of the port between nodes; later releases append fields.
+/// The rows. Their order is part of the format of the port between nodes; later releases append
+/// fields.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Excerpt {
     nodes: Vec<Arc<Node>>,
-    /// With the folded name of the node, which the row does not contain. As they were registered: an agent that does not
-    /// know `decisions` would register an instance with other weights again and again.
+    /// With the folded name of the node, which the row does not contain. As they were registered:
+    /// an agent that does not know `decisions` would register an instance with other weights
+    /// again and again.
     instances: Vec<(NodeName, Arc<Instance>)>,
     checks: Vec<Arc<Check>>,
     coordinates: Vec<Arc<NodeCoordinate>>,
@@ -38,7 +41,8 @@ impl Excerpt {
     /// # Errors
     /// If the bytes are not an excerpt.
     pub fn decode(mut bytes: Vec<u8>) -> postcard::Result<Excerpt> {
-        // Appends an empty list of decisions for servers that send none; it is ignored if the server sent one.
+        // Appends an empty list of decisions for servers that send none; it is ignored if the
+        // server sent one.
         bytes.push(0);
         postcard::from_bytes(&bytes)
     }
@@ -48,24 +52,35 @@ impl Registry {
     /// The nodes whose rows an agent needs: its own, and those that its alias checks follow.
     #[must_use]
     pub fn nodes_for_agent(&self, own: &NodeName) -> BTreeSet<NodeName> {
-        self.checks_by_instance(own).filter_map(|check| followed_node(check)).chain([own.folded()]).collect()
+        self.checks_by_instance(own)
+            .filter_map(|check| followed_node(check))
+            .chain([own.folded()])
+            .collect()
     }
 
-    /// The rows that the agent of a node needs. Only tokens are included whose secrets it knows, by their hashes, or that its
-    /// alias checks read with.
+    /// The rows that the agent of a node needs. Only tokens are included whose secrets it knows, by
+    /// their hashes, or that its alias checks read with.
     #[must_use]
     pub fn excerpt(&self, own: &NodeName, secrets: &[SecretHash]) -> Excerpt {
         let nodes = self.nodes_for_agent(own);
         let mut excerpt = self.excerpt_frame(own, &nodes, self.checks_by_instance(own), secrets);
         for name in nodes {
-            let registered = self.instances_on(&name).filter_map(|instance| self.registration(&name, &instance.id));
-            excerpt.instances.extend(registered.map(|instance| (name.clone(), instance.clone())));
-            excerpt.checks.extend(self.checks_on(&name).map(|check| check_for_agent(check, own)));
+            let registered = self
+                .instances_on(&name)
+                .filter_map(|instance| self.registration(&name, &instance.id));
+            excerpt
+                .instances
+                .extend(registered.map(|instance| (name.clone(), instance.clone())));
+            excerpt.checks.extend(
+                self.checks_on(&name)
+                    .map(|check| check_for_agent(check, own)),
+            );
         }
         excerpt
     }
 
-    /// An excerpt without instances and checks. `readers` includes the agent's checks that read with a token.
+    /// An excerpt without instances and checks. `readers` includes the agent's checks that read
+    /// with a token.
     pub(crate) fn excerpt_frame<'a>(
         &self,
         own: &NodeName,
@@ -76,11 +91,20 @@ impl Registry {
         let mut excerpt = Excerpt::default();
         for name in nodes {
             excerpt.nodes.extend(self.node(name).cloned());
-            let shown = |row: &DecisionRow| row.registered.as_ref().and(self.instances.get(&row.key())).cloned();
+            let shown = |row: &DecisionRow| {
+                row.registered
+                    .as_ref()
+                    .and(self.instances.get(&row.key()))
+                    .cloned()
+            };
             let in_effect = self.decisions_on(name).filter(|row| row.gone.is_none());
-            excerpt.decisions.extend(in_effect.map(|row| (row.clone(), shown(row))));
+            excerpt
+                .decisions
+                .extend(in_effect.map(|row| (row.clone(), shown(row))));
         }
-        excerpt.coordinates.extend(self.coordinates.rows.get(&own.folded()).cloned());
+        excerpt
+            .coordinates
+            .extend(self.coordinates.rows.get(&own.folded()).cloned());
         let readers = readers.filter_map(|check| self.acl_token(check.reader()));
         let tokens: BTreeMap<&Text, &Arc<TokenRow>> = secrets
             .iter()
@@ -89,27 +113,50 @@ impl Registry {
             .map(|token| (&token.accessor, token))
             .collect();
         let roles: BTreeSet<&Text> = tokens.values().flat_map(|token| &token.roles).collect();
-        excerpt.roles = roles.into_iter().filter_map(|id| self.acl_role(id).cloned()).collect();
-        let sources = tokens.values().map(|token| &token.sources).chain(excerpt.roles.iter().map(|role| &role.sources));
+        excerpt.roles = roles
+            .into_iter()
+            .filter_map(|id| self.acl_role(id).cloned())
+            .collect();
+        let sources = tokens
+            .values()
+            .map(|token| &token.sources)
+            .chain(excerpt.roles.iter().map(|role| &role.sources));
         // With this policy, an agent knows that the cluster has access control.
         let always = [Text::from(MANAGEMENT)];
-        let policies: BTreeSet<&Text> = sources.flat_map(|Sources { policies, .. }| policies).chain(&always).collect();
-        excerpt.policies = policies.into_iter().filter_map(|id| self.acl_policy(id).cloned()).collect();
+        let policies: BTreeSet<&Text> = sources
+            .flat_map(|Sources { policies, .. }| policies)
+            .chain(&always)
+            .collect();
+        excerpt.policies = policies
+            .into_iter()
+            .filter_map(|id| self.acl_policy(id).cloned())
+            .collect();
         // The auth method of a login is of no use without the others, and its settings are secret.
         let without_method = |token: &&Arc<TokenRow>| match token.auth_method.is_empty() {
             true => Arc::clone(token),
-            false => Arc::new(TokenRow { auth_method: Text::default(), ..TokenRow::clone(token) }),
+            false => Arc::new(TokenRow {
+                auth_method: Text::default(),
+                ..TokenRow::clone(token)
+            }),
         };
         excerpt.tokens = tokens.values().map(without_method).collect();
         excerpt
     }
 }
 
-/// A check as an agent may see it. The probes of other nodes are left out, because they may contain credentials.
+/// A check as an agent may see it. The probes of other nodes are left out, because they may contain
+/// credentials.
 pub(crate) fn check_for_agent(check: &Arc<Check>, own: &NodeName) -> Arc<Check> {
-    let probes = check.definition.as_ref().is_some_and(|definition| !matches!(definition.probe, Probe::Alias { .. }));
+    let probes = check
+        .definition
+        .as_ref()
+        .is_some_and(|definition| !matches!(definition.probe, Probe::Alias { .. }));
     if probes && check.node.folded() != own.folded() {
-        return Arc::new(Check { definition: None, shown_definition: Text::default(), ..Check::clone(check) });
+        return Arc::new(Check {
+            definition: None,
+            shown_definition: Text::default(),
+            ..Check::clone(check)
+        });
     }
     check.clone()
 }
@@ -125,9 +172,22 @@ pub(crate) fn followed_node(check: &Check) -> Option<NodeName> {
 impl From<Excerpt> for Registry {
     /// A registry with these rows only.
     fn from(excerpt: Excerpt) -> Registry {
-        let Excerpt { nodes, mut instances, checks, coordinates, tokens, policies, roles, decisions } = excerpt;
+        let Excerpt {
+            nodes,
+            mut instances,
+            checks,
+            coordinates,
+            tokens,
+            policies,
+            roles,
+            decisions,
+        } = excerpt;
         // Of two rows with one id, the later one is kept.
-        instances.extend(decisions.iter().filter_map(|(row, shown)| Some((row.node.folded(), shown.clone()?))));
+        instances.extend(
+            decisions
+                .iter()
+                .filter_map(|(row, shown)| Some((row.node.folded(), shown.clone()?))),
+        );
         let last = |rows: &mut dyn Iterator<Item = Index>| rows.max().unwrap_or_default();
         let nodes_at = last(&mut nodes.iter().map(|row| row.modified));
         let services_at = last(&mut instances.iter().map(|(_, row)| row.modified));
@@ -138,21 +198,51 @@ impl From<Excerpt> for Registry {
             roles: last(&mut roles.iter().map(|row| row.modified)),
             ..AclChanged::default()
         };
-        let index = changed.all().into_iter().chain([nodes_at, services_at, checks_at]).max().unwrap_or_default();
-        let table_indexes =
-            TableIndexes { nodes: nodes_at, services: services_at, checks: checks_at, ..TableIndexes::default() };
-        let coordinates = CoordinateTable::from_rows(CoordinateRows { rows: coordinates, changed: index });
-        let acl = AclTables::from_rows(AclRows { tokens, policies, roles, changed, ..AclRows::default() });
-        let mut registry = Registry { index, table_indexes, coordinates, acl, ..Registry::default() };
-        let services: BTreeMap<_, _> =
-            instances.iter().map(|(_, row)| (row.service.folded(), (row.service.clone(), index))).collect();
+        let index = changed
+            .all()
+            .into_iter()
+            .chain([nodes_at, services_at, checks_at])
+            .max()
+            .unwrap_or_default();
+        let table_indexes = TableIndexes {
+            nodes: nodes_at,
+            services: services_at,
+            checks: checks_at,
+            ..TableIndexes::default()
+        };
+        let coordinates = CoordinateTable::from_rows(CoordinateRows {
+            rows: coordinates,
+            changed: index,
+        });
+        let acl = AclTables::from_rows(AclRows {
+            tokens,
+            policies,
+            roles,
+            changed,
+            ..AclRows::default()
+        });
+        let mut registry = Registry {
+            index,
+            table_indexes,
+            coordinates,
+            acl,
+            ..Registry::default()
+        };
+        let services: BTreeMap<_, _> = instances
+            .iter()
+            .map(|(_, row)| (row.service.folded(), (row.service.clone(), index)))
+            .collect();
         registry.restore_catalog(nodes, services.into_values().collect(), instances, checks);
-        registry.decisions = decisions.into_iter().map(|(row, _)| (row.key(), row)).collect();
+        registry.decisions = decisions
+            .into_iter()
+            .map(|(row, _)| (row.key(), row))
+            .collect();
         for (place, instance) in &registry.instances {
             registry.slots.join(&instance.service.folded(), place);
         }
         // Without stored numbers, no two services can have the same one.
-        registry.mesh = MeshTable::from_rows(MeshRows::default(), registry.instances.iter()).unwrap_or_default();
+        registry.mesh = MeshTable::from_rows(MeshRows::default(), registry.instances.iter())
+            .unwrap_or_default();
         registry
     }
 }

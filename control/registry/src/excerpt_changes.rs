@@ -1,7 +1,8 @@
 //! Brings a client agent's excerpt up to date without sending the instances and checks that it has.
 //!
-//! A server keeps nothing about the agent: it sends the rows that were modified after the agent's newest one, and a
-//! checksum of all rows. If the agent's rows do not match it afterwards, as after a restore, it asks for a whole excerpt.
+//! A server keeps nothing about the agent: it sends the rows that were modified after the agent's
+//! newest one, and a checksum of all rows. If the agent's rows do not match it afterwards, as after
+//! a restore, it asks for a whole excerpt.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ pub struct ExcerptVersion {
     rows: usize,
 }
 
-/// The difference to a version. The order of the fields is part of the format of the port between nodes.
+/// The difference to a version. The order of the fields is part of the format of the port between
+/// nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ExcerptChanges {
     /// As callers see them, with the folded name of the node.
@@ -40,12 +42,14 @@ impl ExcerptChanges {
     /// A hash of the whole excerpt, whatever version the changes refer to.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        let frame = postcard::to_allocvec(&self.frame).expect("rows are plain data and always encode");
+        let frame =
+            postcard::to_allocvec(&self.frame).expect("rows are plain data and always encode");
         XxHash3_64::oneshot(&frame).wrapping_add(self.checksum)
     }
 }
 
-/// Identifies one state of a row. `detail` tells instances from checks, and most rows of another history apart.
+/// Identifies one state of a row. `detail` tells instances from checks, and most rows of another
+/// history apart.
 fn hash(id: &str, modified: Index, detail: u32) -> u64 {
     XxHash3_64::oneshot_with_seed(modified.0 ^ (u64::from(detail) << 44), id.as_bytes())
 }
@@ -63,7 +67,10 @@ impl Registry {
     #[must_use]
     pub fn excerpt_version(&self) -> ExcerptVersion {
         let newest = self.table_indexes.services.max(self.table_indexes.checks);
-        ExcerptVersion { newest, rows: self.instances.len() + self.checks.len() }
+        ExcerptVersion {
+            newest,
+            rows: self.instances.len() + self.checks.len(),
+        }
     }
 
     /// What an agent with a version lacks of [`Self::excerpt`], and its [`Self::nodes_for_agent`].
@@ -83,9 +90,12 @@ impl Registry {
         let (own, mut readers) = (own.folded(), Vec::new());
         let (mut nodes, mut open) = (BTreeSet::from([own.clone()]), vec![own.clone()]);
         while let Some(name) = open.pop() {
-            let instances =
-                self.instances_on(&name).filter(|row| is_news(instance_hash(row), row.created, row.modified));
-            changes.instances.extend(instances.map(|row| (name.clone(), row.clone())));
+            let instances = self
+                .instances_on(&name)
+                .filter(|row| is_news(instance_hash(row), row.created, row.modified));
+            changes
+                .instances
+                .extend(instances.map(|row| (name.clone(), row.clone())));
             let is_own = name == own;
             for row in self.checks_by_instance(&name) {
                 if is_news(check_hash(row), row.created, row.modified) {
@@ -106,22 +116,51 @@ impl Registry {
         (changes, nodes)
     }
 
-    /// A registry that was made from an excerpt, after changes; `None` if they do not lead to the server's rows.
+    /// A registry that was made from an excerpt, after changes; `None` if they do not lead to the
+    /// server's rows.
     #[must_use]
     pub fn with_excerpt_changes(&self, changes: ExcerptChanges) -> Option<Registry> {
-        let Registry { instances, services, checks, check_owners, slots, mesh, .. } = self.clone();
-        let mut next = Registry { instances, services, checks, check_owners, slots, mesh, ..changes.frame.into() };
+        let Registry {
+            instances,
+            services,
+            checks,
+            check_owners,
+            slots,
+            mesh,
+            ..
+        } = self.clone();
+        let mut next = Registry {
+            instances,
+            services,
+            checks,
+            check_owners,
+            slots,
+            mesh,
+            ..changes.frame.into()
+        };
         if let Some(kept) = changes.kept {
             let is_gone = |hash| kept.binary_search(&hash).is_err();
-            for (place, _) in self.instances.iter().filter(|(_, row)| is_gone(instance_hash(row))) {
+            for (place, _) in self
+                .instances
+                .iter()
+                .filter(|(_, row)| is_gone(instance_hash(row)))
+            {
                 next.drop_instance_row(place);
             }
-            for ((node, _, id), _) in self.checks.iter().filter(|(_, row)| is_gone(check_hash(row))) {
+            for ((node, _, id), _) in self
+                .checks
+                .iter()
+                .filter(|(_, row)| is_gone(check_hash(row)))
+            {
                 next.drop_check_row(node, id);
             }
         }
         let mut indexes = (self.table_indexes.services, self.table_indexes.checks);
-        let mut touched: Vec<_> = changes.instances.iter().map(|(_, row)| row.service.folded()).collect();
+        let mut touched: Vec<_> = changes
+            .instances
+            .iter()
+            .map(|(_, row)| row.service.folded())
+            .collect();
         touched.extend(changes.checks.iter().map(|row| row.service.folded()));
         // The health of every service includes its node and the checks of that node.
         if next.nodes != self.nodes || changes.checks.iter().any(|row| row.instance.is_none()) {
@@ -135,8 +174,10 @@ impl Registry {
             indexes.1 = indexes.1.max(row.modified);
             let node = row.node.folded();
             next.drop_check_row(&node, &row.id);
-            next.check_owners.insert((node.clone(), row.id.clone()), row.instance.clone());
-            next.checks.insert((node, row.instance.clone(), row.id.clone()), row);
+            next.check_owners
+                .insert((node.clone(), row.id.clone()), row.instance.clone());
+            next.checks
+                .insert((node, row.instance.clone(), row.id.clone()), row);
         }
         (next.table_indexes.services, next.table_indexes.checks) = indexes;
         next.index = next.index.max(self.index).max(indexes.0).max(indexes.1);
@@ -146,21 +187,28 @@ impl Registry {
             }
         }
         let hashes = next.instances.values().map(|row| instance_hash(row));
-        let checksum = hashes.chain(next.checks.values().map(|row| check_hash(row))).fold(0, u64::wrapping_add);
+        let checksum = hashes
+            .chain(next.checks.values().map(|row| check_hash(row)))
+            .fold(0, u64::wrapping_add);
         (checksum == changes.checksum).then_some(next)
     }
 
     fn put_instance_row(&mut self, place: (NodeName, InstanceId), row: Arc<Instance>) {
         self.drop_instance_row(&place);
         let service = self.services.entry(row.service.folded());
-        service.or_insert_with(|| ServiceRow::new(row.service.clone(), row.modified)).members.insert(place.clone());
+        service
+            .or_insert_with(|| ServiceRow::new(row.service.clone(), row.modified))
+            .members
+            .insert(place.clone());
         self.slots.join(&row.service.folded(), &place);
         self.mesh.join(&place, &row);
         self.instances.insert(place, row);
     }
 
     fn drop_instance_row(&mut self, place: &(NodeName, InstanceId)) {
-        let Some(row) = self.instances.remove(place) else { return };
+        let Some(row) = self.instances.remove(place) else {
+            return;
+        };
         let name = row.service.folded();
         self.mesh.leave(place, &row);
         self.slots.leave(&name, place, row.modified);

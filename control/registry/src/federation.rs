@@ -1,8 +1,11 @@
-//! Records what takes rights away, and keeps it in effect when another primary or a snapshot replaces the global entries.
+//! Records what takes rights away, and keeps it in effect when another primary or a snapshot
+//! replaces the global entries.
 
 use callboard_proto::Index;
 use callboard_proto::acl::rows::MANAGEMENT;
-use callboard_proto::config_entry::{Action, ConfigEntry, EntryKind, ServiceIntentions, SourceIntention};
+use callboard_proto::config_entry::{
+    Action, ConfigEntry, EntryKind, ServiceIntentions, SourceIntention,
+};
 use callboard_proto::text::Text;
 
 use crate::command::{AclCommand, Command, FactKey, Federate, GlobalKey, Outcome, Refusal};
@@ -13,9 +16,16 @@ use crate::topic::{ChangedTopics, Topic};
 const INTENTIONS: EntryKind = EntryKind::ServiceIntentions;
 
 fn denials(row: &ConfigRow) -> Vec<FactKey> {
-    let ConfigEntry::Intentions(entry) = &*row.entry else { return Vec::new() };
-    let denied = entry.sources.iter().filter(|source| source.action == Some(Action::Deny));
-    denied.map(|source| FactKey::Denied(folded(&entry.name), folded(&source.name))).collect()
+    let ConfigEntry::Intentions(entry) = &*row.entry else {
+        return Vec::new();
+    };
+    let denied = entry
+        .sources
+        .iter()
+        .filter(|source| source.action == Some(Action::Deny));
+    denied
+        .map(|source| FactKey::Denied(folded(&entry.name), folded(&source.name)))
+        .collect()
 }
 
 impl Registry {
@@ -29,16 +39,23 @@ impl Registry {
     #[must_use]
     pub fn is_in_effect(&self, fact: &FactKey) -> bool {
         match fact {
-            FactKey::Deleted(GlobalKey::Token(id)) => self.acl_token(id).is_none_or(|token| token.local),
+            FactKey::Deleted(GlobalKey::Token(id)) => {
+                self.acl_token(id).is_none_or(|token| token.local)
+            }
             FactKey::Deleted(GlobalKey::Policy(id)) => self.acl_policy(id).is_none(),
             FactKey::Deleted(GlobalKey::Role(id)) => self.acl_role(id).is_none(),
-            FactKey::Denied(destination, source) => self.intentions_entry(destination).is_some_and(|entry| {
-                entry
-                    .sources
-                    .iter()
-                    .any(|known| known.action == Some(Action::Deny) && known.name.eq_ignore_ascii_case(source))
-            }),
-            FactKey::Deleted(_) | FactKey::Admitted(_) | FactKey::WasPrimary(_) | FactKey::Expelled(_) => true,
+            FactKey::Denied(destination, source) => {
+                self.intentions_entry(destination).is_some_and(|entry| {
+                    entry.sources.iter().any(|known| {
+                        known.action == Some(Action::Deny)
+                            && known.name.eq_ignore_ascii_case(source)
+                    })
+                })
+            }
+            FactKey::Deleted(_)
+            | FactKey::Admitted(_)
+            | FactKey::WasPrimary(_)
+            | FactKey::Expelled(_) => true,
         }
     }
 
@@ -55,13 +72,26 @@ impl Registry {
         if !self.federation.is_on() {
             return Vec::new();
         }
-        let stored = |name: &str| self.config(INTENTIONS, name).map(denials).unwrap_or_default();
+        let stored = |name: &str| {
+            self.config(INTENTIONS, name)
+                .map(denials)
+                .unwrap_or_default()
+        };
         let facts = match command {
-            Command::Acl(command) => self.rows_at_stake(command).into_iter().map(FactKey::Deleted).collect(),
-            Command::ConfigDelete { kind: INTENTIONS, name, .. } => stored(name),
+            Command::Acl(command) => self
+                .rows_at_stake(command)
+                .into_iter()
+                .map(FactKey::Deleted)
+                .collect(),
+            Command::ConfigDelete {
+                kind: INTENTIONS,
+                name,
+                ..
+            } => stored(name),
             Command::ConfigSet { body, .. } => {
                 let row = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO);
-                row.map(|row| [stored(row.entry.name()), denials(&row)].concat()).unwrap_or_default()
+                row.map(|row| [stored(row.entry.name()), denials(&row)].concat())
+                    .unwrap_or_default()
             }
             Command::Register(_)
             | Command::DeregisterNode { .. }
@@ -86,7 +116,10 @@ impl Registry {
             | Command::Federate(_)
             | Command::Noted(..) => Vec::new(),
         };
-        facts.into_iter().map(|fact| (fact.clone(), self.is_in_effect(&fact))).collect()
+        facts
+            .into_iter()
+            .map(|fact| (fact.clone(), self.is_in_effect(&fact)))
+            .collect()
     }
 
     fn rows_at_stake(&self, command: &AclCommand) -> Vec<GlobalKey> {
@@ -94,9 +127,14 @@ impl Registry {
         match command {
             AclCommand::TokensDelete { accessors } => accessors.iter().map(token).collect(),
             AclCommand::TokenPut { token: row, .. } => vec![token(&row.accessor)],
-            AclCommand::WithSecrets { secrets, .. } => secrets.iter().map(|(accessor, _)| token(accessor)).collect(),
+            AclCommand::WithSecrets { secrets, .. } => secrets
+                .iter()
+                .map(|(accessor, _)| token(accessor))
+                .collect(),
             AclCommand::AuthMethodDelete { name } => {
-                let logins = self.acl_tokens().filter(|row| row.auth_method.eq_ignore_ascii_case(name));
+                let logins = self
+                    .acl_tokens()
+                    .filter(|row| row.auth_method.eq_ignore_ascii_case(name));
                 logins.map(|row| token(&row.accessor)).collect()
             }
             AclCommand::PolicyPut { policy, .. } => vec![GlobalKey::Policy(policy.id.clone())],
@@ -112,8 +150,11 @@ impl Registry {
     }
 
     pub(crate) fn record_facts(&mut self, before: Vec<(FactKey, bool)>) {
-        let changed = before.into_iter().filter(|(fact, held)| self.is_in_effect(fact) != *held);
-        self.federation.state(changed.map(|(fact, held)| (fact, !held)).collect());
+        let changed = before
+            .into_iter()
+            .filter(|(fact, held)| self.is_in_effect(fact) != *held);
+        self.federation
+            .state(changed.map(|(fact, held)| (fact, !held)).collect());
     }
 
     pub(crate) fn federate(&mut self, command: Federate, change: &mut Change<'_>) -> Outcome {
@@ -123,13 +164,20 @@ impl Registry {
             Federate::Merge(facts) => self.federation.merge(facts),
             Federate::Followed(id) => self.federation.followed = id,
         }
-        self.enforce(change).map_or_else(|reason| Outcome::Refused(Refusal::ConfigEntry(reason)), |()| Outcome::Done)
+        self.enforce(change).map_or_else(
+            |reason| Outcome::Refused(Refusal::ConfigEntry(reason)),
+            |()| Outcome::Done,
+        )
     }
 
     /// The deletions and denials of a federation that these rows contradict.
     #[must_use]
     pub fn contradicted(&self, federation: &Federation) -> Vec<FactKey> {
-        federation.holding().filter(|fact| !self.is_in_effect(fact)).cloned().collect()
+        federation
+            .holding()
+            .filter(|fact| !self.is_in_effect(fact))
+            .cloned()
+            .collect()
     }
 
     fn enforce(&mut self, change: &mut Change<'_>) -> Result<(), String> {
@@ -143,34 +191,55 @@ impl Registry {
         Ok(())
     }
 
-    fn deny(&mut self, destination: &str, source: &str, change: &mut Change<'_>) -> Result<(), String> {
-        let new = || ServiceIntentions { name: destination.to_owned(), ..ServiceIntentions::default() };
-        let mut entry = self.intentions_entry(destination).cloned().unwrap_or_else(new);
-        entry.sources.retain(|known| !known.name.eq_ignore_ascii_case(source));
+    fn deny(
+        &mut self,
+        destination: &str,
+        source: &str,
+        change: &mut Change<'_>,
+    ) -> Result<(), String> {
+        let new = || ServiceIntentions {
+            name: destination.to_owned(),
+            ..ServiceIntentions::default()
+        };
+        let mut entry = self
+            .intentions_entry(destination)
+            .cloned()
+            .unwrap_or_else(new);
+        entry
+            .sources
+            .retain(|known| !known.name.eq_ignore_ascii_case(source));
         entry.sources.push(SourceIntention {
             name: source.to_owned(),
             action: Some(Action::Deny),
             ..SourceIntention::default()
         });
         entry.normalise();
-        let body =
-            serde_json::to_string(&ConfigEntry::Intentions(Box::new(entry))).map_err(|error| error.to_string())?;
+        let body = serde_json::to_string(&ConfigEntry::Intentions(Box::new(entry)))
+            .map_err(|error| error.to_string())?;
         match self.set_config(body.into(), None, change) {
             Outcome::Refused(refusal) => Err(refusal.to_string()),
             _ => Ok(()),
         }
     }
 
-    /// Whether a restore of this state over `present` stays in its federation, and so keeps its primary and its facts.
+    /// Whether a restore of this state over `present` stays in its federation, and so keeps its
+    /// primary and its facts.
     #[must_use]
     pub fn stays_federated_over(&self, present: &Registry) -> bool {
-        let is_foreign =
-            self.primary().zip(present.primary()).is_some_and(|(saved, own)| saved.federation != own.federation);
+        let is_foreign = self
+            .primary()
+            .zip(present.primary())
+            .is_some_and(|(saved, own)| saved.federation != own.federation);
         present.federation.is_on() && !is_foreign
     }
 
     /// Gives a restored state what must outlast the restore with this id.
-    pub(crate) fn keep_federation(&mut self, present: &Registry, id: Text, revives: bool) -> Result<(), String> {
+    pub(crate) fn keep_federation(
+        &mut self,
+        present: &Registry,
+        id: Text,
+        revives: bool,
+    ) -> Result<(), String> {
         if self.stays_federated_over(present) {
             self.primary = present.primary.clone().or(self.primary.take());
             let saved = std::mem::replace(&mut self.federation, present.federation.clone());
@@ -181,15 +250,29 @@ impl Registry {
         }
         self.federation.restored = id;
         if revives {
-            self.federation.state(self.contradicted(&self.federation).into_iter().map(|fact| (fact, false)).collect());
+            self.federation.state(
+                self.contradicted(&self.federation)
+                    .into_iter()
+                    .map(|fact| (fact, false))
+                    .collect(),
+            );
         }
         let is_managed = |state: &Registry| {
-            state.acl_tokens().any(|token| token.sources.policies.iter().any(|id| &**id == MANAGEMENT))
+            state
+                .acl_tokens()
+                .any(|token| token.sources.policies.iter().any(|id| &**id == MANAGEMENT))
         };
         let was_managed = is_managed(self);
-        self.enforce(&mut Change { at: self.index, changed: false, touched: &mut ChangedTopics::default() })?;
+        self.enforce(&mut Change {
+            at: self.index,
+            changed: false,
+            touched: &mut ChangedTopics::default(),
+        })?;
         if was_managed && !is_managed(self) {
-            return Err("all management tokens of the snapshot were deleted since; restore it with -revive".to_owned());
+            return Err(
+                "all management tokens of the snapshot were deleted since; restore it with -revive"
+                    .to_owned(),
+            );
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Reads and replaces the global entries: policies, roles, global tokens, config entries and the CA.
+//! Reads and replaces the global entries: policies, roles, global tokens, config entries and the
+//! CA.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +8,9 @@ use callboard_proto::Index;
 use callboard_proto::acl::rows::{PolicyRow, RoleRow, TokenRow};
 use callboard_proto::text::Text;
 
-use crate::command::{CaRoot, CaSettings, GlobalKey, GlobalRow, Hidden, Outcome, PrimaryRow, Refusal, Replicate};
+use crate::command::{
+    CaRoot, CaSettings, GlobalKey, GlobalRow, Hidden, Outcome, PrimaryRow, Refusal, Replicate,
+};
 use crate::state::{Change, Registry};
 use crate::table::{ConfigRow, ConnectTable, folded};
 use crate::topic::{AclTopic, ChangedTopics, Topic};
@@ -38,41 +41,90 @@ impl Registry {
         for (id, row) in &self.acl.policies {
             rows.insert(
                 GlobalKey::Policy(id.clone()),
-                GlobalRow::Policy(PolicyRow { created, modified, ..PolicyRow::clone(row) }),
+                GlobalRow::Policy(PolicyRow {
+                    created,
+                    modified,
+                    ..PolicyRow::clone(row)
+                }),
             );
         }
         for (id, row) in &self.acl.roles {
             rows.insert(
                 GlobalKey::Role(id.clone()),
-                GlobalRow::Role(RoleRow { created, modified, ..RoleRow::clone(row) }),
+                GlobalRow::Role(RoleRow {
+                    created,
+                    modified,
+                    ..RoleRow::clone(row)
+                }),
             );
         }
         for (id, row) in self.acl.tokens.iter().filter(|(_, row)| !row.local) {
-            let token = Box::new(TokenRow { created, modified, auth_method: Text::default(), ..TokenRow::clone(row) });
-            rows.insert(GlobalKey::Token(id.clone()), GlobalRow::Token(token, self.acl.secrets.get(id).cloned()));
+            let token = Box::new(TokenRow {
+                created,
+                modified,
+                auth_method: Text::default(),
+                ..TokenRow::clone(row)
+            });
+            rows.insert(
+                GlobalKey::Token(id.clone()),
+                GlobalRow::Token(token, self.acl.secrets.get(id).cloned()),
+            );
         }
         for ((kind, name), row) in &self.config.rows {
-            rows.insert(GlobalKey::Config(*kind, name.clone()), GlobalRow::Config(row.body.clone()));
+            rows.insert(
+                GlobalKey::Config(*kind, name.clone()),
+                GlobalRow::Config(row.body.clone()),
+            );
         }
-        let ConnectTable { trust_domain, roots, settings, .. } = &self.connect;
+        let ConnectTable {
+            trust_domain,
+            roots,
+            settings,
+            ..
+        } = &self.connect;
         if !roots.is_empty() {
-            let roots = roots.iter().map(|root| CaRoot { created, modified, ..CaRoot::clone(root) }).collect();
+            let roots = roots
+                .iter()
+                .map(|root| CaRoot {
+                    created,
+                    modified,
+                    ..CaRoot::clone(root)
+                })
+                .collect();
             rows.insert(
                 GlobalKey::Authority,
-                GlobalRow::Authority(trust_domain.clone(), roots, CaSettings { created, modified, ..settings.clone() }),
+                GlobalRow::Authority(
+                    trust_domain.clone(),
+                    roots,
+                    CaSettings {
+                        created,
+                        modified,
+                        ..settings.clone()
+                    },
+                ),
             );
         }
         rows
     }
 
     pub(crate) fn replicate(&mut self, command: Replicate, change: &mut Change<'_>) -> Outcome {
-        if self.primary != command.seen || self.primary.as_ref().is_some_and(|known| known.outranks(&command.primary)) {
+        if self.primary != command.seen
+            || self
+                .primary
+                .as_ref()
+                .is_some_and(|known| known.outranks(&command.primary))
+        {
             return Outcome::Conflict;
         }
         let (mut next, mut touched) = (self.clone(), ChangedTopics::default());
-        if let Err(reason) =
-            next.take_over(command, &mut Change { at: change.at, changed: false, touched: &mut touched })
-        {
+        if let Err(reason) = next.take_over(
+            command,
+            &mut Change {
+                at: change.at,
+                changed: false,
+                touched: &mut touched,
+            },
+        ) {
             return Outcome::Refused(Refusal::ConfigEntry(reason));
         }
         *self = next;
@@ -84,10 +136,19 @@ impl Registry {
     /// The rules between entries hold only at the end.
     fn take_over(
         &mut self,
-        Replicate { primary, removed, changed, .. }: Replicate,
+        Replicate {
+            primary,
+            removed,
+            changed,
+            ..
+        }: Replicate,
         change: &mut Change<'_>,
     ) -> Result<(), String> {
-        if self.primary.as_ref().is_none_or(|known| known.datacenter != primary.datacenter) {
+        if self
+            .primary
+            .as_ref()
+            .is_none_or(|known| known.datacenter != primary.datacenter)
+        {
             self.federation.restored = Text::default();
         }
         self.primary = Some(primary);
@@ -98,25 +159,47 @@ impl Registry {
         for row in changed {
             self.put_global(row, change)?;
         }
-        if change.touched.iter().any(|topic| matches!(topic, Topic::Acl(_))) {
+        if change
+            .touched
+            .iter()
+            .any(|topic| matches!(topic, Topic::Acl(_)))
+        {
             self.acl.verify(self.index)?;
         }
-        if change.touched.iter().any(|topic| matches!(topic, Topic::Config(_))) {
+        if change
+            .touched
+            .iter()
+            .any(|topic| matches!(topic, Topic::Config(_)))
+        {
             self.config.check().map_err(|error| error.0)?;
         }
         self.verify_connect()
     }
 
-    pub(crate) fn remove_global(&mut self, key: GlobalKey, change: &mut Change<'_>) -> Result<(), String> {
+    pub(crate) fn remove_global(
+        &mut self,
+        key: GlobalKey,
+        change: &mut Change<'_>,
+    ) -> Result<(), String> {
         match key {
-            GlobalKey::Policy(id) => self.acl_delete_policy(&id, change).map_err(|error| error.to_string())?,
-            GlobalKey::Role(id) => self.acl_delete_role(&id, change).map_err(|error| error.to_string())?,
-            GlobalKey::Token(id) => self.acl_delete_tokens(&[id], change).map_err(|error| error.to_string())?,
+            GlobalKey::Policy(id) => self
+                .acl_delete_policy(&id, change)
+                .map_err(|error| error.to_string())?,
+            GlobalKey::Role(id) => self
+                .acl_delete_role(&id, change)
+                .map_err(|error| error.to_string())?,
+            GlobalKey::Token(id) => self
+                .acl_delete_tokens(&[id], change)
+                .map_err(|error| error.to_string())?,
             GlobalKey::Config(kind, name) => {
                 self.config.rows.remove(&(kind, name));
-                self.config.changed.insert(kind, change.touch(Topic::Config(kind)));
+                self.config
+                    .changed
+                    .insert(kind, change.touch(Topic::Config(kind)));
             }
-            GlobalKey::Authority => self.put_authority(Text::default(), Vec::new(), CaSettings::default(), change),
+            GlobalKey::Authority => {
+                self.put_authority(Text::default(), Vec::new(), CaSettings::default(), change)
+            }
         }
         Ok(())
     }
@@ -129,15 +212,32 @@ impl Registry {
                 // Tokens show the names of their roles.
                 self.acl_touch(AclTopic::Tokens, change);
                 self.acl_touch(AclTopic::Roles, change);
-                let created = self.acl.roles.get(&role.id).map_or(modified, |known| known.created);
-                self.acl.roles.insert(role.id.clone(), Arc::new(RoleRow { created, modified, ..role }));
+                let created = self
+                    .acl
+                    .roles
+                    .get(&role.id)
+                    .map_or(modified, |known| known.created);
+                self.acl.roles.insert(
+                    role.id.clone(),
+                    Arc::new(RoleRow {
+                        created,
+                        modified,
+                        ..role
+                    }),
+                );
             }
             GlobalRow::Token(token, secret) => self.put_global_token(*token, secret, change),
             GlobalRow::Config(body) => {
                 let row = ConfigRow::read(body, modified, modified)?;
                 let place = (row.entry.kind(), folded(row.entry.name()));
-                let created = self.config.rows.get(&place).map_or(modified, |known| known.created);
-                self.config.changed.insert(place.0, change.touch(Topic::Config(place.0)));
+                let created = self
+                    .config
+                    .rows
+                    .get(&place)
+                    .map_or(modified, |known| known.created);
+                self.config
+                    .changed
+                    .insert(place.0, change.touch(Topic::Config(place.0)));
                 self.config.rows.insert(place, ConfigRow { created, ..row });
             }
             GlobalRow::Authority(trust_domain, roots, settings) => {
@@ -148,10 +248,24 @@ impl Registry {
     }
 
     /// Replaces the tokens with the same accessor or the same secret.
-    fn put_global_token(&mut self, token: TokenRow, secret: Option<Hidden>, change: &mut Change<'_>) {
+    fn put_global_token(
+        &mut self,
+        token: TokenRow,
+        secret: Option<Hidden>,
+        change: &mut Change<'_>,
+    ) {
         let (modified, acl) = (self.acl_touch(AclTopic::Tokens, change), &mut self.acl);
-        let created = acl.tokens.get(&token.accessor).map_or(modified, |known| known.created);
-        for accessor in acl.by_secret.get(&token.secret).cloned().iter().chain([&token.accessor]) {
+        let created = acl
+            .tokens
+            .get(&token.accessor)
+            .map_or(modified, |known| known.created);
+        for accessor in acl
+            .by_secret
+            .get(&token.secret)
+            .cloned()
+            .iter()
+            .chain([&token.accessor])
+        {
             if let Some(old) = acl.tokens.remove(accessor) {
                 acl.by_secret.remove(&old.secret);
                 acl.secrets.remove(accessor);
@@ -161,18 +275,48 @@ impl Registry {
         if acl.changed.bootstrapped == Index::ZERO {
             acl.changed.bootstrapped = modified;
         }
-        acl.secrets.extend(secret.map(|secret| (token.accessor.clone(), secret)));
+        acl.secrets
+            .extend(secret.map(|secret| (token.accessor.clone(), secret)));
         acl.by_secret.insert(token.secret, token.accessor.clone());
-        acl.tokens.insert(token.accessor.clone(), Arc::new(TokenRow { created, modified, ..token }));
+        acl.tokens.insert(
+            token.accessor.clone(),
+            Arc::new(TokenRow {
+                created,
+                modified,
+                ..token
+            }),
+        );
     }
 
-    fn put_authority(&mut self, trust_domain: Text, roots: Vec<CaRoot>, settings: CaSettings, change: &mut Change<'_>) {
+    fn put_authority(
+        &mut self,
+        trust_domain: Text,
+        roots: Vec<CaRoot>,
+        settings: CaSettings,
+        change: &mut Change<'_>,
+    ) {
         let at = change.touch(Topic::CaRoots);
         self.connect = ConnectTable {
             trust_domain,
-            serial: roots.iter().map(|root| root.serial).fold(self.connect.serial, Ord::max),
-            roots: roots.into_iter().map(|root| Arc::new(CaRoot { created: at, modified: at, ..root })).collect(),
-            settings: CaSettings { created: at, modified: at, ..settings },
+            serial: roots
+                .iter()
+                .map(|root| root.serial)
+                .fold(self.connect.serial, Ord::max),
+            roots: roots
+                .into_iter()
+                .map(|root| {
+                    Arc::new(CaRoot {
+                        created: at,
+                        modified: at,
+                        ..root
+                    })
+                })
+                .collect(),
+            settings: CaSettings {
+                created: at,
+                modified: at,
+                ..settings
+            },
             changed: at,
         };
     }

@@ -1,7 +1,8 @@
 //! Records and reads the versions of keys and config entries.
 //!
-//! A write without a note, such as that of an earlier release, is not recorded. Its result counts as a version without an
-//! author, so that the value before the first recorded write can be restored.
+//! A write without a note, such as that of an earlier release, is not recorded. Its result counts
+//! as a version without an author, so that the value before the first recorded write can be
+//! restored.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +12,9 @@ use callboard_proto::Index;
 use callboard_proto::kv::{LOCK_FLAGS, SEMAPHORE_FLAGS};
 use callboard_proto::text::Text;
 
-use crate::command::{Author, Command, GlobalKey, GlobalRow, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp};
+use crate::command::{
+    Author, Command, GlobalKey, GlobalRow, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp,
+};
 use crate::state::Registry;
 use crate::table::{ConfigRow, Content, HistoryRow, HistoryTable, ROW_OVERHEAD, Version};
 use crate::topic::{ChangedTopics, Topic};
@@ -35,17 +38,26 @@ impl Registry {
     /// The versions of a subject, oldest first. The last one is its present state.
     #[must_use]
     pub fn versions(&self, subject: &Subject) -> Vec<Arc<Version>> {
-        self.history_up_to(subject, self.live(subject).as_ref()).versions
+        self.history_up_to(subject, self.live(subject).as_ref())
+            .versions
     }
 
     /// The purges of a subject, oldest first. The value of each lists the purged versions.
     pub fn purges(&self, subject: &Subject) -> impl Iterator<Item = Arc<Version>> + use<> {
-        self.history.row(&subject.of_purges()).versions.into_iter().filter(|purge| purge.content.is_some())
+        self.history
+            .row(&subject.of_purges())
+            .versions
+            .into_iter()
+            .filter(|purge| purge.content.is_some())
     }
 
     /// The subjects with recorded versions whose names begin with that of `prefix`.
     pub fn history_under<'a>(&'a self, prefix: &'a Subject) -> impl Iterator<Item = &'a Subject> {
-        let from = self.history.rows().range(prefix.clone()..).map(|(subject, _)| subject);
+        let from = self
+            .history
+            .rows()
+            .range(prefix.clone()..)
+            .map(|(subject, _)| subject);
         from.take_while(move |subject| subject.starts_with(prefix))
             .filter(|subject| matches!(subject, Subject::Key(_)) || subject.entry().is_some())
     }
@@ -53,8 +65,13 @@ impl Registry {
     /// The number of subjects that still have their value from before a deletion.
     #[must_use]
     pub fn kept_of_deletion(&self, index: Index) -> usize {
-        let is_deletion = |version: &Arc<Version>| version.index == index && version.content.is_none();
-        self.history.rows().values().filter(|row| row.versions.iter().skip(1).any(is_deletion)).count()
+        let is_deletion =
+            |version: &Arc<Version>| version.index == index && version.content.is_none();
+        self.history
+            .rows()
+            .values()
+            .filter(|row| row.versions.iter().skip(1).any(is_deletion))
+            .count()
     }
 
     /// The limits that the leader has set.
@@ -69,31 +86,49 @@ impl Registry {
         self.history.bytes()
     }
 
-    /// The state that all servers agree on. Their histories differ in what was written while one ran an earlier release.
+    /// The state that all servers agree on. Their histories differ in what was written while one
+    /// ran an earlier release.
     #[must_use]
     pub fn without_history(&self) -> Registry {
-        Registry { history: HistoryTable::default(), ..self.clone() }
+        Registry {
+            history: HistoryTable::default(),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn before_write(&self, command: &Command) -> Before {
-        let tree = |prefix: &Text| self.kv_under(prefix).map(|entry| Subject::Key(entry.key.clone()));
+        let tree = |prefix: &Text| {
+            self.kv_under(prefix)
+                .map(|entry| Subject::Key(entry.key.clone()))
+        };
         let with_row = |subject: Subject| {
             let live = self.live(&subject);
             (subject, live)
         };
         match command {
-            Command::KvSet { key, .. } | Command::KvDelete { key, .. } => vec![with_row(Subject::Key(key.clone()))],
+            Command::KvSet { key, .. } | Command::KvDelete { key, .. } => {
+                vec![with_row(Subject::Key(key.clone()))]
+            }
             Command::KvDeletePrefix { prefix } => tree(prefix).map(with_row).collect(),
-            Command::ConfigDelete { kind, name, .. } => vec![with_row(Subject::config(*kind, name))],
+            Command::ConfigDelete { kind, name, .. } => {
+                vec![with_row(Subject::config(*kind, name))]
+            }
             Command::ConfigSet { body, .. } => subject_of(body).into_iter().map(with_row).collect(),
             Command::Replicate(write) => {
                 let removed = write.removed.iter().filter_map(|key| {
-                    if let GlobalKey::Config(kind, name) = key { Some(Subject::config(*kind, name)) } else { None }
+                    if let GlobalKey::Config(kind, name) = key {
+                        Some(Subject::config(*kind, name))
+                    } else {
+                        None
+                    }
                 });
-                let changed = write
-                    .changed
-                    .iter()
-                    .filter_map(|row| if let GlobalRow::Config(body) = row { subject_of(body) } else { None });
+                let changed = write.changed.iter().filter_map(|row| {
+                    if let GlobalRow::Config(body) = row {
+                        subject_of(body)
+                    } else {
+                        None
+                    }
+                });
                 removed.chain(changed).map(with_row).collect()
             }
             Command::Txn(ops) | Command::KeepAddresses(MeshWrite::Txn(ops)) => {
@@ -133,7 +168,12 @@ impl Registry {
             Note::Record(author) => return self.record(before, &author),
             Note::Trim { now, limits } => self.trim(now, limits),
             Note::Purge { subject, is_prefix } => self.purge(subject, is_prefix, &[], None),
-            Note::PurgeBy { subject, is_prefix, versions, author } => {
+            Note::PurgeBy {
+                subject,
+                is_prefix,
+                versions,
+                author,
+            } => {
                 self.purge(subject, is_prefix, &versions, Some(&author));
             }
         }
@@ -141,18 +181,38 @@ impl Registry {
         touched.add(Topic::History);
     }
 
-    fn purge(&mut self, subject: Subject, is_prefix: bool, only: &[Index], author: Option<&Arc<Author>>) {
-        let subjects = if is_prefix { self.history_under(&subject).cloned().collect() } else { vec![subject] };
+    fn purge(
+        &mut self,
+        subject: Subject,
+        is_prefix: bool,
+        only: &[Index],
+        author: Option<&Arc<Author>>,
+    ) {
+        let subjects = if is_prefix {
+            self.history_under(&subject).cloned().collect()
+        } else {
+            vec![subject]
+        };
         for subject in subjects {
             let mut row = self.history_up_to(&subject, self.live(&subject).as_ref());
             let old = ..row.versions.len().saturating_sub(1);
-            let purged = row.versions.extract_if(old, |version| only.is_empty() || only.contains(&version.index));
+            let purged = row.versions.extract_if(old, |version| {
+                only.is_empty() || only.contains(&version.index)
+            });
             let purged: Vec<String> = purged.map(|version| version.index.to_string()).collect();
             self.keep(&subject, row);
             if author.is_some() && !purged.is_empty() {
                 let mut purges = self.history.row(&subject.of_purges());
-                let content = Some(Content { value: purged.join(", ").as_bytes().into(), flags: 0 });
-                purges.push(Version { index: self.index, author: author.cloned(), content, deleted: 0 });
+                let content = Some(Content {
+                    value: purged.join(", ").as_bytes().into(),
+                    flags: 0,
+                });
+                purges.push(Version {
+                    index: self.index,
+                    author: author.cloned(),
+                    content,
+                    deleted: 0,
+                });
                 purges.keep_newest(self.history.limits.versions);
                 self.history.put(&subject.of_purges(), purges);
             }
@@ -162,7 +222,8 @@ impl Registry {
     fn record(&mut self, before: Before, author: &Arc<Author>) {
         let changes = before.into_iter().filter_map(|(subject, before)| {
             let after = self.live(&subject);
-            self.is_new_version(&subject, before.as_ref(), after.as_ref()).then_some((subject, before, after))
+            self.is_new_version(&subject, before.as_ref(), after.as_ref())
+                .then_some((subject, before, after))
         });
         let changes: Vec<_> = changes.collect();
         let deleted = changes.iter().filter(|(.., after)| after.is_none()).count();
@@ -170,7 +231,12 @@ impl Registry {
         for (subject, before, after) in changes {
             let mut row = self.history_up_to(&subject, before.as_ref());
             let content = after.map(|live| live.content);
-            row.push(Version { index: self.index, author: Some(author.clone()), content, deleted });
+            row.push(Version {
+                index: self.index,
+                author: Some(author.clone()),
+                content,
+                deleted,
+            });
             row.keep_newest(self.history.limits.versions);
             row.keep_share_of(&subject, self.history.limits.bytes);
             self.history.put(&subject, row);
@@ -183,7 +249,12 @@ impl Registry {
         self.history.fit();
     }
 
-    fn is_new_version(&self, subject: &Subject, before: Option<&Live>, after: Option<&Live>) -> bool {
+    fn is_new_version(
+        &self,
+        subject: &Subject,
+        before: Option<&Live>,
+        after: Option<&Live>,
+    ) -> bool {
         let is_only_lock = match (before, after) {
             (None, None) => return false,
             (Some(before), Some(after)) if before.content == after.content => return false,
@@ -197,15 +268,28 @@ impl Registry {
 
     fn trim(&mut self, now: Duration, limits: HistoryLimits) {
         self.history.limits = limits;
-        let is_old = |version: &Arc<Version>| version.time().is_some_and(|time| now.saturating_sub(time) > limits.age);
+        let is_old = |version: &Arc<Version>| {
+            version
+                .time()
+                .is_some_and(|time| now.saturating_sub(time) > limits.age)
+        };
         for subject in self.history.rows().clone().keys() {
             let mut row = self.history_up_to(subject, self.live(subject).as_ref());
-            let is_forgotten = row.early_end(subject).is_some_and(|end| now.saturating_sub(end) > SHORT_LIVED_KEPT);
+            let is_forgotten = row
+                .early_end(subject)
+                .is_some_and(|end| now.saturating_sub(end) > SHORT_LIVED_KEPT);
             let versions = &row.versions;
-            // The newest old version has replaced all before it. An unrecorded write is as old as the one before it.
+            // The newest old version has replaced all before it. An unrecorded write is as old as
+            // the one before it.
             let expired = match versions.iter().rposition(is_old) {
                 _ if is_forgotten => versions.len(),
-                Some(at) if versions[at + 1..].iter().all(|later| later.author.is_none()) => versions.len() - 1,
+                Some(at)
+                    if versions[at + 1..]
+                        .iter()
+                        .all(|later| later.author.is_none()) =>
+                {
+                    versions.len() - 1
+                }
                 at => at.unwrap_or(0),
             };
             let kept = (versions.len() - expired).min(limits.versions);
@@ -230,9 +314,18 @@ impl Registry {
         let last = row.versions.last();
         let content = live.map(|live| &live.content);
         if last.and_then(|last| last.content.as_ref()) != content {
-            // The index of a deletion is not known, but the next one lies between the versions around it.
-            let index = live.map(|live| live.modified).or(last.map(|last| last.index.next())).unwrap_or_default();
-            row.push(Version { index, author: None, content: content.cloned(), deleted: 0 });
+            // The index of a deletion is not known, but the next one lies between the versions
+            // around it.
+            let index = live
+                .map(|live| live.modified)
+                .or(last.map(|last| last.index.next()))
+                .unwrap_or_default();
+            row.push(Version {
+                index,
+                author: None,
+                content: content.cloned(),
+                deleted: 0,
+            });
         }
         row
     }
@@ -241,16 +334,28 @@ impl Registry {
         if let Subject::Key(key) = subject {
             let entry = self.kv_get(key)?;
             return Some(Live {
-                content: Content { value: entry.value.clone(), flags: entry.flags },
+                content: Content {
+                    value: entry.value.clone(),
+                    flags: entry.flags,
+                },
                 modified: entry.modified,
-                is_lock: !entry.session.is_empty() || matches!(entry.flags, LOCK_FLAGS | SEMAPHORE_FLAGS),
+                is_lock: !entry.session.is_empty()
+                    || matches!(entry.flags, LOCK_FLAGS | SEMAPHORE_FLAGS),
                 was_ever_locked: entry.lock_index > 0,
             });
         }
         let (kind, name) = subject.entry()?;
         let row = self.config(kind, name)?;
-        let content = Content { value: row.body.clone().into(), flags: 0 };
-        Some(Live { content, modified: row.modified, is_lock: false, was_ever_locked: false })
+        let content = Content {
+            value: row.body.clone().into(),
+            flags: 0,
+        };
+        Some(Live {
+            content,
+            modified: row.modified,
+            is_lock: false,
+            was_ever_locked: false,
+        })
     }
 
     /// Adds a row of a checkpoint. Its current value shares the memory of the live one.

@@ -1,8 +1,9 @@
 //! Writes and reads keys.
 //!
-//! A deleted key leaves a tombstone with the index of its deletion, so that the index of a prefix never decreases. The
-//! number of tombstones is limited. When the oldest is discarded, its index becomes the minimum for every prefix: a
-//! reader may then wake without a change, but never miss one.
+//! A deleted key leaves a tombstone with the index of its deletion, so that the index of a prefix
+//! never decreases. The number of tombstones is limited. When the oldest is discarded, its index
+//! becomes the minimum for every prefix: a reader may then wake without a change, but never miss
+//! one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +41,9 @@ impl Registry {
                 return Outcome::Refused(Refusal::InvalidSession(session));
             }
             KvCondition::Acquire { session, .. } if holder == session => {}
-            KvCondition::Acquire { .. } if !holder.is_empty() => return Outcome::ConditionMet(false),
+            KvCondition::Acquire { .. } if !holder.is_empty() => {
+                return Outcome::ConditionMet(false);
+            }
             KvCondition::Acquire { session, seen } => {
                 if self.kv_changed(&key) > seen {
                     return Outcome::Conflict;
@@ -53,7 +56,9 @@ impl Registry {
             }
             KvCondition::Release(_) => holder = Text::default(),
         }
-        if known.is_some_and(|known| known.value == value && known.flags == flags && known.session == holder) {
+        if known.is_some_and(|known| {
+            known.value == value && known.flags == flags && known.session == holder
+        }) {
             return Outcome::ConditionMet(true);
         }
         let entry = KvEntry {
@@ -77,7 +82,8 @@ impl Registry {
     fn put_entry(&mut self, entry: KvEntry) {
         let lock = (!entry.session.is_empty()).then(|| (entry.session.clone(), entry.key.clone()));
         self.kv_bytes += key_size(&entry);
-        self.recent_keys.record(entry.key.clone(), entry.modified, self.kv.len());
+        self.recent_keys
+            .record(entry.key.clone(), entry.modified, self.kv.len());
         if let Some(known) = self.kv.insert(KvKey::from(&entry.key), Arc::new(entry)) {
             self.forget_entry(&known);
         }
@@ -88,19 +94,33 @@ impl Registry {
     fn forget_entry(&mut self, entry: &KvEntry) {
         self.kv_bytes -= key_size(entry);
         if !entry.session.is_empty() {
-            self.locks.remove(&(entry.session.clone(), entry.key.clone()));
+            self.locks
+                .remove(&(entry.session.clone(), entry.key.clone()));
         }
     }
 
     /// Releases the lock on a key.
     pub(crate) fn unlock(&mut self, key: &Text, change: &mut Change<'_>) {
-        let Some(known) = self.kv_get(key).cloned() else { return };
+        let Some(known) = self.kv_get(key).cloned() else {
+            return;
+        };
         self.table_indexes.kv = change.touch(Topic::Key(key.clone()));
-        self.put_entry(KvEntry { session: Text::default(), modified: change.at, ..(*known).clone() });
+        self.put_entry(KvEntry {
+            session: Text::default(),
+            modified: change.at,
+            ..(*known).clone()
+        });
     }
 
-    pub(crate) fn kv_delete(&mut self, key: &Text, cas: Option<Index>, change: &mut Change<'_>) -> Outcome {
-        let Some(known) = self.kv_get(key) else { return Outcome::ConditionMet(true) };
+    pub(crate) fn kv_delete(
+        &mut self,
+        key: &Text,
+        cas: Option<Index>,
+        change: &mut Change<'_>,
+    ) -> Outcome {
+        let Some(known) = self.kv_get(key) else {
+            return Outcome::ConditionMet(true);
+        };
         if cas.is_some_and(|index| index != known.modified) {
             return Outcome::ConditionMet(false);
         }
@@ -109,7 +129,10 @@ impl Registry {
     }
 
     pub(crate) fn kv_delete_prefix(&mut self, prefix: &Text, change: &mut Change<'_>) -> Outcome {
-        let keys: Vec<Text> = self.kv_under(prefix).map(|entry| entry.key.clone()).collect();
+        let keys: Vec<Text> = self
+            .kv_under(prefix)
+            .map(|entry| entry.key.clone())
+            .collect();
         for key in keys {
             self.delete_key(&key, change);
         }
@@ -121,7 +144,8 @@ impl Registry {
         if let Some(known) = self.kv.remove(&KvKey::from(key)) {
             self.forget_entry(&known);
         }
-        self.recent_keys.record(key.clone(), change.at, self.kv.len());
+        self.recent_keys
+            .record(key.clone(), change.at, self.kv.len());
         self.table_indexes.kv = change.touch(Topic::Key(key.clone()));
         self.tombstones.record(key.clone(), change.at);
     }
@@ -134,36 +158,59 @@ impl Registry {
 
     /// The index of a key's last change or deletion, as far as it is remembered.
     pub(crate) fn kv_changed(&self, key: &str) -> Index {
-        self.kv_get(key).map_or_else(|| self.tombstones.deleted_at(key), |known| known.modified)
+        self.kv_get(key)
+            .map_or_else(|| self.tombstones.deleted_at(key), |known| known.modified)
     }
 
     /// The keys with a prefix, bytewise.
-    pub fn kv_under<'a>(&'a self, prefix: &str) -> impl Iterator<Item = &'a Arc<KvEntry>> + use<'a> {
+    pub fn kv_under<'a>(
+        &'a self,
+        prefix: &str,
+    ) -> impl Iterator<Item = &'a Arc<KvEntry>> + use<'a> {
         let prefix = Text::from(prefix);
-        let from = self.kv.range(KvKey::from(&prefix)..).map(|(_, entry)| entry);
+        let from = self
+            .kv
+            .range(KvKey::from(&prefix)..)
+            .map(|(_, entry)| entry);
         from.take_while(move |entry| entry.key.starts_with(&*prefix))
     }
 
-    /// The longest beginning of a prefix that some key has, too: the whole prefix if there are keys below it.
+    /// The longest beginning of a prefix that some key has, too: the whole prefix if there are keys
+    /// below it.
     #[must_use]
     pub fn kv_shared_prefix<'a>(&self, prefix: &'a str) -> &'a str {
         let start = KvKey::from(prefix);
         let next = self.kv.range(start.clone()..).next();
         let last = self.kv.range(..start).next_back();
         let shared = |key: &str| {
-            let same = prefix.bytes().zip(key.bytes()).take_while(|(one, other)| one == other).count();
-            (0..=same).rev().find(|end| prefix.is_char_boundary(*end)).unwrap_or(0)
+            let same = prefix
+                .bytes()
+                .zip(key.bytes())
+                .take_while(|(one, other)| one == other)
+                .count();
+            (0..=same)
+                .rev()
+                .find(|end| prefix.is_char_boundary(*end))
+                .unwrap_or(0)
         };
-        let longest = next.into_iter().chain(last).map(|(_, entry)| shared(&entry.key)).max();
+        let longest = next
+            .into_iter()
+            .chain(last)
+            .map(|(_, entry)| shared(&entry.key))
+            .max();
         &prefix[..longest.unwrap_or(0)]
     }
 
-    /// The keys below a prefix that were written or deleted after an index; `None` if that is not known, or if looking
-    /// at all keys below the prefix is less work.
+    /// The keys below a prefix that were written or deleted after an index; `None` if that is not
+    /// known, or if looking at all keys below the prefix is less work.
     #[must_use]
     pub fn kv_changed_since(&self, prefix: &str, index: Index) -> Option<BTreeSet<&Text>> {
         let (mut all, mut changed) = (self.kv_under(prefix), BTreeSet::new());
-        for (_, key) in self.recent_keys.newest_first().take_while(|(at, _)| *at > index) {
+        for (_, key) in self
+            .recent_keys
+            .newest_first()
+            .take_while(|(at, _)| *at > index)
+        {
             all.next()?;
             if key.starts_with(prefix) {
                 changed.insert(key);
@@ -178,8 +225,8 @@ impl Registry {
         self.table_indexes.kv
     }
 
-    /// The index of the last change or deletion below a prefix; the index of the whole table if the prefix never had a
-    /// key.
+    /// The index of the last change or deletion below a prefix; the index of the whole table if the
+    /// prefix never had a key.
     #[must_use]
     pub fn kv_index_under(&self, prefix: &str) -> Index {
         if prefix.is_empty() {
@@ -187,7 +234,11 @@ impl Registry {
         }
         // Two searches run in step, so that the cost is that of the shorter one.
         let (mut recent, mut newest) = (self.recent_keys.newest_first(), Index::ZERO);
-        for index in self.kv_under(prefix).map(|entry| entry.modified).chain(self.tombstones.under(prefix)) {
+        for index in self
+            .kv_under(prefix)
+            .map(|entry| entry.modified)
+            .chain(self.tombstones.under(prefix))
+        {
             if let Some((at, _)) = recent.next().filter(|(_, key)| key.starts_with(prefix)) {
                 newest = *at;
                 break;

@@ -1,10 +1,12 @@
 //! The registry: a deterministic state machine, driven by commands.
 //!
-//! `apply` is the only way to change it. It uses no clock, no random numbers and no settings, so replicas that apply
-//! the same commands have identical state. Rows are in persistent maps: cloning is cheap, and a reader keeps the state
-//! that it started with. `callboard-cluster` applies the commands; all other crates read.
+//! `apply` is the only way to change it. It uses no clock, no random numbers and no settings, so
+//! replicas that apply the same commands have identical state. Rows are in persistent maps: cloning
+//! is cheap, and a reader keeps the state that it started with. `callboard-cluster` applies the
+//! commands; all other crates read.
 //!
-//! [`prepared_query`] evaluates prepared queries, and [`snapshot`] reads and writes archives of a registry.
+//! [`prepared_query`] evaluates prepared queries, and [`snapshot`] reads and writes archives of a
+//! registry.
 
 mod acl;
 mod apply;
@@ -46,13 +48,14 @@ mod tests;
 
 pub use checkpoint::CheckpointError;
 pub use command::{
-    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, CaRoot, CaSettings, Command,
-    CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, Fact, FactKey, Federate,
-    GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
-    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
-    REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration, Replicate,
-    RestoreCommand, RowVerb, SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
-    known_entry,
+    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, CaRoot,
+    CaSettings, Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand,
+    DecisionVerb, Fact, FactKey, Federate, GlobalKey, GlobalRow, Hidden, HistoryLimits,
+    KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate,
+    NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
+    REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration,
+    Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome,
+    TxnRow, Write, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
@@ -63,6 +66,7 @@ pub use session::SessionChange;
 pub use size::SizeMeter;
 pub use state::Registry;
 pub use table::{
-    AutopilotRow, ConfigRow, Content, DecisionRow, Federation, QueryRow, ServiceRow, Spool, StoredPiece, Version,
+    AutopilotRow, ConfigRow, Content, DecisionRow, Federation, QueryRow, ServiceRow, Spool,
+    StoredPiece, Version,
 };
 pub use topic::{AclTopic, ChangedTopics, Topic};

@@ -1,10 +1,11 @@
 //! Mesh instances of services, and the virtual address of each such service.
 //!
-//! The members are derived from the rows of instances. A service gets the lowest free address of 240.0.0.0/4, which is
-//! reserved (RFC 1112, section 4), and keeps it while it has mesh instances.
+//! The members are derived from the rows of instances. A service gets the lowest free address of
+//! 240.0.0.0/4, which is reserved (RFC 1112, section 4), and keeps it while it has mesh instances.
 //!
-//! That holds for writes in `Command::KeepAddresses`. A plain command that replaces the only mesh instance assigns the
-//! lowest free address again, because stored logs and members of release 0.3.0 must reach the same state.
+//! That holds for writes in `Command::KeepAddresses`. A plain command that replaces the only mesh
+//! instance assigns the lowest free address again, because stored logs and members of release 0.3.0
+//! must reach the same state.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -25,7 +26,12 @@ impl Registry {
         &'a self,
         name: &ServiceName,
     ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + use<'a> {
-        let members = self.mesh.services.get(&name.folded()).into_iter().flat_map(|speakers| &speakers.members);
+        let members = self
+            .mesh
+            .services
+            .get(&name.folded())
+            .into_iter()
+            .flat_map(|speakers| &speakers.members);
         members.filter_map(|place| Some((self.nodes.get(&place.0)?, self.instances.get(place)?)))
     }
 
@@ -33,8 +39,13 @@ impl Registry {
     #[must_use]
     pub fn mesh_index(&self, name: &ServiceName) -> Index {
         // Proxies are instances of other services, whose index counts their checks.
-        let proxies = self.mesh_service(name).map(|(_, instance)| self.service_index(&instance.service));
-        proxies.fold(self.service_index(name).max(self.services_index()), Ord::max)
+        let proxies = self
+            .mesh_service(name)
+            .map(|(_, instance)| self.service_index(&instance.service));
+        proxies.fold(
+            self.service_index(name).max(self.services_index()),
+            Ord::max,
+        )
     }
 
     /// The virtual address of a service; none without mesh instances.
@@ -48,21 +59,37 @@ impl Registry {
     pub(crate) fn verify_mesh(&self) -> Result<(), String> {
         let mut speaking = 0;
         for (place, instance) in &self.instances {
-            let Some(service) = instance.mesh_service() else { continue };
+            let Some(service) = instance.mesh_service() else {
+                continue;
+            };
             speaking += 1;
-            let noted = self.mesh.services.get(&service.folded()).is_some_and(|row| row.members.contains(place));
+            let noted = self
+                .mesh
+                .services
+                .get(&service.folded())
+                .is_some_and(|row| row.members.contains(place));
             if !noted {
-                return Err(format!("instance {} is missing from the mesh of {service}", place.1));
+                return Err(format!(
+                    "instance {} is missing from the mesh of {service}",
+                    place.1
+                ));
             }
         }
         let members = |row: &MeshMembers| row.members.len();
         if self.mesh.services.values().map(members).sum::<usize>() != speaking {
             return Err("the mesh has members that are not mesh instances".to_owned());
         }
-        if self.mesh.services.values().any(|row| row.members.is_empty()) {
+        if self
+            .mesh
+            .services
+            .values()
+            .any(|row| row.members.is_empty())
+        {
             return Err("a service without mesh instances has a virtual address".to_owned());
         }
         let used = self.mesh.services.values().map(|row| row.number).collect();
-        IdAllocator::with_used(used).map(drop).ok_or_else(|| "two services have one virtual address".to_owned())
+        IdAllocator::with_used(used)
+            .map(drop)
+            .ok_or_else(|| "two services have one virtual address".to_owned())
     }
 }

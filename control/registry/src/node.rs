@@ -1,7 +1,7 @@
 //! Writes, reads, renames and removes nodes.
 //!
-//! A name stays reserved for its node while that node is alive. An id belongs to one node: a registration of the same
-//! id under another name replaces the old node and everything on it.
+//! A name stays reserved for its node while that node is alive. An id belongs to one node: a
+//! registration of the same id under another name replaces the old node and everything on it.
 
 use std::sync::Arc;
 
@@ -18,14 +18,23 @@ impl Registry {
     pub fn node_by_id(&self, prefix: &str) -> Option<&Arc<Node>> {
         let prefix = prefix.to_ascii_lowercase();
         let digits = prefix.bytes().filter(u8::is_ascii_hexdigit).count();
-        let from = self.node_ids.range((prefix.as_str().into(), NodeName::none())..);
+        let from = self
+            .node_ids
+            .range((prefix.as_str().into(), NodeName::none())..);
         let mut found = from.take_while(|(id, _)| id.starts_with(&prefix));
-        let (_, name) = found.next().filter(|_| digits > 0 && digits % 2 == 0 && found.next().is_none())?;
+        let (_, name) = found
+            .next()
+            .filter(|_| digits > 0 && digits % 2 == 0 && found.next().is_none())?;
         self.nodes.get(name)
     }
 
     /// Returns whether a node may be written under its name.
-    pub(crate) fn fits_node(&self, key: &NodeName, node: &Node, update: NodeUpdate) -> Result<(), Refusal> {
+    pub(crate) fn fits_node(
+        &self,
+        key: &NodeName,
+        node: &Node,
+        update: NodeUpdate,
+    ) -> Result<(), Refusal> {
         let known = self.nodes.get(key);
         match update {
             NodeUpdate::Skip if known.is_none() => return Err(Refusal::MissingNode),
@@ -37,7 +46,12 @@ impl Registry {
             let name = name.clone();
             let holder = by.id.clone();
             let address = by.address.clone();
-            Err(Refusal::NameReserved { id, name, holder, address })
+            Err(Refusal::NameReserved {
+                id,
+                name,
+                holder,
+                address,
+            })
         };
         if let Some(known) = known
             && !node.id.is_empty()
@@ -58,13 +72,19 @@ impl Registry {
         if node.id.is_empty() {
             return None;
         }
-        let same = self.node_ids.range((node.id.clone(), NodeName::none())..).take_while(|(id, _)| *id == node.id);
-        same.map(|(_, other)| other).find(|other| *other != key).and_then(|other| self.nodes.get(other))
+        let same = self
+            .node_ids
+            .range((node.id.clone(), NodeName::none())..)
+            .take_while(|(id, _)| *id == node.id);
+        same.map(|(_, other)| other)
+            .find(|other| *other != key)
+            .and_then(|other| self.nodes.get(other))
     }
 
     /// Returns whether the cluster members see the node as alive.
     fn is_alive(&self, key: &NodeName) -> bool {
-        self.check(key, SERF_HEALTH).is_some_and(|check| check.status != CheckStatus::Critical)
+        self.check(key, SERF_HEALTH)
+            .is_some_and(|check| check.status != CheckStatus::Critical)
     }
 
     pub(crate) fn put_node(&mut self, key: &NodeName, mut node: Node, change: &mut Change<'_>) {
@@ -95,7 +115,10 @@ impl Registry {
         }
         // First, so that removed checks need not search for dependent sessions.
         self.end_sessions_on(&key, change);
-        let instances: Vec<_> = self.instances_on(&key).map(|instance| instance.id.clone()).collect();
+        let instances: Vec<_> = self
+            .instances_on(&key)
+            .map(|instance| instance.id.clone())
+            .collect();
         for id in instances {
             self.remove_instance(&key, &id, change);
         }

@@ -1,8 +1,9 @@
 //! Writes prepared queries, and resolves their names.
 //!
-//! A query is stored as the JSON that was accepted, and parsed once. Names are unique without regard to case. The name
-//! of a template is a prefix; the longest matching prefix applies, unless a query has the exact name. A query may be
-//! bound to a session, whose end deletes it. Queries are executed elsewhere.
+//! A query is stored as the JSON that was accepted, and parsed once. Names are unique without
+//! regard to case. The name of a template is a prefix; the longest matching prefix applies, unless
+//! a query has the exact name. A query may be bound to a session, whose end deletes it. Queries are
+//! executed elsewhere.
 
 use std::sync::Arc;
 
@@ -25,7 +26,11 @@ pub struct Resolved<'a> {
 }
 
 impl Registry {
-    pub(crate) fn apply_query(&mut self, command: QueryCommand, change: &mut Change<'_>) -> Outcome {
+    pub(crate) fn apply_query(
+        &mut self,
+        command: QueryCommand,
+        change: &mut Change<'_>,
+    ) -> Outcome {
         let (body, is_new) = match command {
             QueryCommand::Create(body) => (body, true),
             QueryCommand::Update(body) => (body, false),
@@ -52,10 +57,14 @@ impl Registry {
             return refuse(Refusal::InvalidSession(definition.session.as_str().into()));
         }
         if self.queries.has_name(&definition) {
-            return refuse(Refusal::Query(format!("query name {name:?} aliases an existing query name")));
+            return refuse(Refusal::Query(format!(
+                "query name {name:?} aliases an existing query name"
+            )));
         }
         if uuid_form(name).is_some_and(|id| self.queries.rows.contains_key(&*id)) {
-            return refuse(Refusal::Query(format!("query name {name:?} aliases an existing query ID")));
+            return refuse(Refusal::Query(format!(
+                "query name {name:?} aliases an existing query ID"
+            )));
         }
         let created = known.map_or(change.at, |known| known.created);
         self.queries.insert(QueryRow { created, ..row });
@@ -73,8 +82,13 @@ impl Registry {
 
     /// Removes the queries bound to a session.
     pub(crate) fn end_queries_of(&mut self, session: &Text, change: &mut Change<'_>) {
-        let bound = self.queries.bound.range((session.clone(), Text::default())..);
-        let bound = bound.take_while(|((other, _), ())| other == session).map(|((_, id), ())| id.clone());
+        let bound = self
+            .queries
+            .bound
+            .range((session.clone(), Text::default())..);
+        let bound = bound
+            .take_while(|((other, _), ())| other == session)
+            .map(|((_, id), ())| id.clone());
         for id in bound.collect::<Vec<_>>() {
             self.delete_query(&id, change);
         }
@@ -109,36 +123,63 @@ impl Registry {
                 let text = "prepared query templates can only be resolved up by name, not by ID";
                 return Err(InvalidQuery(text.to_owned()));
             }
-            return Ok(Some(Resolved { row, query: row.definition.clone() }));
+            return Ok(Some(Resolved {
+                row,
+                query: row.definition.clone(),
+            }));
         }
         let name = folded(id_or_name);
         let of = |id: &Text| self.queries.rows.get(id);
         if let Some(row) = self.queries.names.get(&name).and_then(of) {
-            return Ok(Some(Resolved { row, query: row.definition.clone() }));
+            return Ok(Some(Resolved {
+                row,
+                query: row.definition.clone(),
+            }));
         }
-        let cuts = (0..=name.len()).rev().filter(|place| name.is_char_boundary(*place));
-        let Some(row) = cuts.filter_map(|place| self.queries.templates.get(&name[..place])).find_map(of) else {
+        let cuts = (0..=name.len())
+            .rev()
+            .filter(|place| name.is_char_boundary(*place));
+        let Some(row) = cuts
+            .filter_map(|place| self.queries.templates.get(&name[..place]))
+            .find_map(of)
+        else {
             return Ok(None);
         };
         let query = row.pattern.render(&row.definition, id_or_name)?;
-        Ok(Some(Resolved { row, query: Arc::new(query) }))
+        Ok(Some(Resolved {
+            row,
+            query: Arc::new(query),
+        }))
     }
 
     /// Every query has the right key, and its session exists.
     pub(crate) fn verify_queries(&self) -> Result<(), String> {
-        let fact = |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
+        let fact =
+            |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
         let table = &self.queries;
-        fact(table.changed <= self.index, &|| "queries are past the index".to_owned())?;
+        fact(table.changed <= self.index, &|| {
+            "queries are past the index".to_owned()
+        })?;
         let (mut named, mut bound) = (0, 0);
         for (id, row) in &table.rows {
             let definition = &row.definition;
-            fact(**id == *definition.id, &|| format!("query {} stands under {id}", definition.id))?;
-            fact(row.modified <= table.changed, &|| format!("query {id} is newer than its table"))?;
-            let names = if definition.is_template() { &table.templates } else { &table.names };
+            fact(**id == *definition.id, &|| {
+                format!("query {} stands under {id}", definition.id)
+            })?;
+            fact(row.modified <= table.changed, &|| {
+                format!("query {id} is newer than its table")
+            })?;
+            let names = if definition.is_template() {
+                &table.templates
+            } else {
+                &table.names
+            };
             if definition.is_template() || !definition.name.is_empty() {
                 named += 1;
                 let found = names.get(&folded(&definition.name));
-                fact(found == Some(id), &|| format!("query {id} is missing under its name"))?;
+                fact(found == Some(id), &|| {
+                    format!("query {id} is missing under its name")
+                })?;
             }
             if !definition.session.is_empty() {
                 bound += 1;
@@ -146,7 +187,11 @@ impl Registry {
                 fact(lives, &|| format!("query {id} is bound to no session"))?;
             }
         }
-        fact(named == table.names.len() + table.templates.len(), &|| "a name of no query".to_owned())?;
-        fact(bound == table.bound.len(), &|| "a session is bound to no query".to_owned())
+        fact(named == table.names.len() + table.templates.len(), &|| {
+            "a name of no query".to_owned()
+        })?;
+        fact(bound == table.bound.len(), &|| {
+            "a session is bound to no query".to_owned()
+        })
     }
 }

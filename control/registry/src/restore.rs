@@ -1,53 +1,68 @@
 //! Replaces the whole state with one from a backup.
 //!
-//! A state is larger than a log entry, so it arrives in pieces, which are stored here (and in checkpoints) until the
-//! last one has arrived. Then it is parsed and replaces everything at once. A new restore discards the pieces of an
-//! unfinished one. An invalid state is refused without other changes.
+//! A state is larger than a log entry, so it arrives in pieces, which are stored here (and in
+//! checkpoints) until the last one has arrived. Then it is parsed and replaces everything at once.
+//! A new restore discards the pieces of an unfinished one. An invalid state is refused without
+//! other changes.
 
 use std::sync::Arc;
 
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 
-use crate::command::{ADDRESS_COMMANDS, Outcome, RESTORE_MAX, RESTORE_RELEASED_MAX, Refusal, RestoreCommand};
+use crate::command::{
+    ADDRESS_COMMANDS, Outcome, RESTORE_MAX, RESTORE_RELEASED_MAX, Refusal, RestoreCommand,
+};
 use crate::state::Registry;
 use crate::table::{RecentKeys, Staged, TableIndexes};
 use crate::topic::ChangedTopics;
 
 impl Registry {
-    /// A copy without the pieces of an unfinished restore, whose space a reader must not keep from being freed.
+    /// A copy without the pieces of an unfinished restore, whose space a reader must not keep from
+    /// being freed.
     #[must_use]
     pub fn for_readers(&self) -> Registry {
-        Registry { staged: self.staged.as_ref().map(Staged::without_pieces), ..self.clone() }
+        Registry {
+            staged: self.staged.as_ref().map(Staged::without_pieces),
+            ..self.clone()
+        }
     }
 
     /// The id of the unfinished restore, and how many of its bytes have arrived.
     #[must_use]
     pub fn restore_progress(&self) -> Option<(Text, u64)> {
-        self.staged.as_ref().map(|staged| (staged.id.clone(), staged.length))
+        self.staged
+            .as_ref()
+            .map(|staged| (staged.id.clone(), staged.length))
     }
 
-    /// The number of the commands that members must read to restore a state with these first bytes and this size.
+    /// The number of the commands that members must read to restore a state with these first bytes
+    /// and this size.
     #[must_use]
     pub fn commands_to_restore(beginning: &[u8], size: u64) -> u32 {
-        Registry::commands_in(beginning).max(if size > RESTORE_RELEASED_MAX { ADDRESS_COMMANDS } else { 0 })
+        Registry::commands_in(beginning).max(if size > RESTORE_RELEASED_MAX {
+            ADDRESS_COMMANDS
+        } else {
+            0
+        })
     }
 
-    /// Makes the restore of this state one change after `present`: watchers notice it, no index is given out twice, and a
-    /// check-and-set from before fails. Rows that `present` has too, or that are newer than all of it, keep their index.
+    /// Makes the restore of this state one change after `present`: watchers notice it, no index is
+    /// given out twice, and a check-and-set from before fails. Rows that `present` has too, or
+    /// that are newer than all of it, keep their index.
     fn rise_above(&mut self, present: &Registry) {
         let at = self.index.max(present.index).next();
         // Only the reads of a key and of a config entry have the index of their row.
-        let reverted = self
-            .kv
-            .iter()
-            .filter(|(key, entry)| entry.modified <= present.kv_index() && present.kv.get(*key) != Some(*entry));
+        let reverted = self.kv.iter().filter(|(key, entry)| {
+            entry.modified <= present.kv_index() && present.kv.get(*key) != Some(*entry)
+        });
         for key in reverted.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             Arc::make_mut(&mut self.kv[&key]).modified = at;
         }
         for (key, row) in self.config.rows.clone() {
             let known = present.config.rows.get(&key);
-            let is_same = known.is_some_and(|known| (&known.body, known.modified) == (&row.body, row.modified));
+            let is_same = known
+                .is_some_and(|known| (&known.body, known.modified) == (&row.body, row.modified));
             if row.modified <= present.config_index(key.0) && !is_same {
                 self.config.rows[&key].modified = at;
             }
@@ -56,21 +71,36 @@ impl Registry {
             self.services[name].index = at;
         }
         self.config.changed = EntryKind::ALL.into_iter().map(|kind| (kind, at)).collect();
-        self.table_indexes = TableIndexes { nodes: at, services: at, checks: at, kv: at, sessions: at, extinction: at };
+        self.table_indexes = TableIndexes {
+            nodes: at,
+            services: at,
+            checks: at,
+            kv: at,
+            sessions: at,
+            extinction: at,
+        };
         let acl = &mut self.acl.changed;
         [acl.tokens, acl.policies, acl.roles, acl.methods, acl.rules] = [at; 5];
-        [self.connect.changed, self.queries.changed, self.coordinates.changed] = [at; 3];
+        [
+            self.connect.changed,
+            self.queries.changed,
+            self.coordinates.changed,
+        ] = [at; 3];
         (self.tombstones.floor, self.recent_keys, self.index) = (at, RecentKeys::starting(at), at);
     }
 
-    pub(crate) fn apply_restore(&mut self, command: RestoreCommand, touched: &mut ChangedTopics) -> Outcome {
+    pub(crate) fn apply_restore(
+        &mut self,
+        command: RestoreCommand,
+        touched: &mut ChangedTopics,
+    ) -> Outcome {
         let refuse = |text: String| Outcome::Refused(Refusal::Restore(text));
         let revives = matches!(command, RestoreCommand::FinishReviving { .. });
         let rises = revives || matches!(command, RestoreCommand::FinishAbove { .. });
         match command {
-            RestoreCommand::Begin { size, .. } if size > RESTORE_MAX => {
-                refuse(format!("a state of {size} bytes; at most {RESTORE_MAX} are accepted"))
-            }
+            RestoreCommand::Begin { size, .. } if size > RESTORE_MAX => refuse(format!(
+                "a state of {size} bytes; at most {RESTORE_MAX} are accepted"
+            )),
             RestoreCommand::Begin { id, size } => {
                 self.staged = Some(Staged::new(id, size));
                 Outcome::Done
@@ -84,21 +114,29 @@ impl Registry {
             },
             RestoreCommand::Finish { id }
             | RestoreCommand::FinishAbove { id }
-            | RestoreCommand::FinishReviving { id } => match self.staged.take_if(|staged| staged.id == id) {
-                Some(staged) if staged.length == staged.size => match self.read_sharing(&mut staged.into_reader()) {
-                    Ok(mut restored) => {
-                        if rises {
-                            restored.rise_above(self);
-                            if let Err(reason) = restored.keep_federation(self, id, revives) {
-                                return refuse(reason);
+            | RestoreCommand::FinishReviving { id } => match self
+                .staged
+                .take_if(|staged| staged.id == id)
+            {
+                Some(staged) if staged.length == staged.size => {
+                    match self.read_sharing(&mut staged.into_reader()) {
+                        Ok(mut restored) => {
+                            if rises {
+                                restored.rise_above(self);
+                                if let Err(reason) = restored.keep_federation(self, id, revives) {
+                                    return refuse(reason);
+                                }
                             }
+                            *self = Registry {
+                                staged: None,
+                                ..restored.replacing(self)
+                            };
+                            touched.replace();
+                            Outcome::Done
                         }
-                        *self = Registry { staged: None, ..restored.replacing(self) };
-                        touched.replace();
-                        Outcome::Done
+                        Err(error) => refuse(error.to_string()),
                     }
-                    Err(error) => refuse(error.to_string()),
-                },
+                }
                 Some(staged) => refuse(format!("{} of {} bytes came", staged.length, staged.size)),
                 None => refuse("another restore began".to_owned()),
             },

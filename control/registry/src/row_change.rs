@@ -34,18 +34,25 @@ fn since<'a, K: Ord, T: PartialEq>(
 ) -> impl Iterator<Item = (&'a K, RowChange<'a, T>)> {
     earlier.diff(now).map(|item| match item {
         DiffItem::Add(key, row) => (key, RowChange::Added(row)),
-        DiffItem::Update { old: (_, before), new: (key, after) } => (key, RowChange::Updated { before, after }),
+        DiffItem::Update {
+            old: (_, before),
+            new: (key, after),
+        } => (key, RowChange::Updated { before, after }),
         DiffItem::Remove(key, row) => (key, RowChange::Removed(row)),
     })
 }
 
 impl Registry {
     /// The nodes that differ from those of an earlier state.
-    pub fn nodes_since<'a>(&'a self, earlier: &'a Registry) -> impl Iterator<Item = RowChange<'a, Node>> {
+    pub fn nodes_since<'a>(
+        &'a self,
+        earlier: &'a Registry,
+    ) -> impl Iterator<Item = RowChange<'a, Node>> {
         since(&earlier.nodes, &self.nodes).map(|(_, change)| change)
     }
 
-    /// The instances that differ from those of an earlier state, each with the folded name of its node.
+    /// The instances that differ from those of an earlier state, each with the folded name of its
+    /// node.
     pub fn instances_since<'a>(
         &'a self,
         earlier: &'a Registry,
@@ -54,12 +61,18 @@ impl Registry {
     }
 
     /// The checks that differ from those of an earlier state.
-    pub fn checks_since<'a>(&'a self, earlier: &'a Registry) -> impl Iterator<Item = CheckChange<'a>> {
+    pub fn checks_since<'a>(
+        &'a self,
+        earlier: &'a Registry,
+    ) -> impl Iterator<Item = CheckChange<'a>> {
         since(&earlier.checks, &self.checks).map(|(_, change)| change)
     }
 
     /// The keys that differ from those of an earlier state.
-    pub fn keys_since<'a>(&'a self, earlier: &'a Registry) -> impl Iterator<Item = RowChange<'a, KvEntry>> {
+    pub fn keys_since<'a>(
+        &'a self,
+        earlier: &'a Registry,
+    ) -> impl Iterator<Item = RowChange<'a, KvEntry>> {
         since(&earlier.kv, &self.kv).map(|(_, change)| change)
     }
 }

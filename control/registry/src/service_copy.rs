@@ -15,7 +15,8 @@ use crate::table::{MeshRows, MeshTable, TableIndexes};
 /// The folded name of a node, and an instance on it.
 pub type RowKey = (NodeName, InstanceId);
 
-/// An instance with its node and the checks of both. The order of the fields is part of the format of links.
+/// An instance with its node and the checks of both. The order of the fields is part of the format
+/// of links.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CopiedRow {
     node: Arc<Node>,
@@ -36,20 +37,26 @@ impl CopiedRow {
         &self.instance.service
     }
 
-    /// The row without how its checks are run, which no response shows and which may contain credentials.
+    /// The row without how its checks are run, which no response shows and which may contain
+    /// credentials.
     #[must_use]
     pub fn without_probes(&self) -> CopiedRow {
         let shown = |check: &Arc<Check>| {
             let mut check = Check::clone(check);
             if let Some(definition) = &mut check.definition {
-                definition.probe = Probe::Ttl { ttl: std::time::Duration::ZERO };
+                definition.probe = Probe::Ttl {
+                    ttl: std::time::Duration::ZERO,
+                };
             }
             if check.owner == CheckOwner::Agent {
                 check.shown_definition = Text::default();
             }
             Arc::new(check)
         };
-        CopiedRow { checks: self.checks.iter().map(shown).collect(), ..self.clone() }
+        CopiedRow {
+            checks: self.checks.iter().map(shown).collect(),
+            ..self.clone()
+        }
     }
 }
 
@@ -57,28 +64,55 @@ impl Registry {
     /// The instances of a service and its proxies.
     #[must_use]
     pub fn rows_to_copy(&self, name: &ServiceName) -> BTreeMap<RowKey, CopiedRow> {
-        let rows = self.service(name).chain(self.mesh_service(name)).map(|(node, instance)| {
-            let checks =
-                self.checks_of(&node.name, &InstanceId::none()).chain(self.checks_of(&node.name, &instance.id));
-            CopiedRow { node: node.clone(), instance: instance.clone(), checks: checks.cloned().collect() }
-        });
+        let rows = self
+            .service(name)
+            .chain(self.mesh_service(name))
+            .map(|(node, instance)| {
+                let checks = self
+                    .checks_of(&node.name, &InstanceId::none())
+                    .chain(self.checks_of(&node.name, &instance.id));
+                CopiedRow {
+                    node: node.clone(),
+                    instance: instance.clone(),
+                    checks: checks.cloned().collect(),
+                }
+            });
         rows.map(|row| (row.key(), row)).collect()
     }
 
-    /// A registry with these rows only, in which their service has the origin's [`Self::service_index`] and
-    /// [`Self::mesh_index`].
+    /// A registry with these rows only, in which their service has the origin's
+    /// [`Self::service_index`] and [`Self::mesh_index`].
     #[must_use]
-    pub fn of_copied_rows(rows: &BTreeMap<RowKey, CopiedRow>, index: Index, mesh_index: Index) -> Registry {
-        let table_indexes = TableIndexes { services: mesh_index, extinction: index, ..TableIndexes::default() };
-        let mut registry = Registry { index: mesh_index, table_indexes, ..Registry::default() };
+    pub fn of_copied_rows(
+        rows: &BTreeMap<RowKey, CopiedRow>,
+        index: Index,
+        mesh_index: Index,
+    ) -> Registry {
+        let table_indexes = TableIndexes {
+            services: mesh_index,
+            extinction: index,
+            ..TableIndexes::default()
+        };
+        let mut registry = Registry {
+            index: mesh_index,
+            table_indexes,
+            ..Registry::default()
+        };
         registry.restore_catalog(
             rows.values().map(|row| row.node.clone()).collect(),
-            rows.values().map(|row| (row.service().clone(), index)).collect(),
-            rows.iter().map(|((node, _), row)| (node.clone(), row.instance.clone())).collect(),
-            rows.values().flat_map(|row| row.checks.iter().cloned()).collect(),
+            rows.values()
+                .map(|row| (row.service().clone(), index))
+                .collect(),
+            rows.iter()
+                .map(|((node, _), row)| (node.clone(), row.instance.clone()))
+                .collect(),
+            rows.values()
+                .flat_map(|row| row.checks.iter().cloned())
+                .collect(),
         );
         // Without stored numbers, no two services can have the same one.
-        registry.mesh = MeshTable::from_rows(MeshRows::default(), registry.instances.iter()).unwrap_or_default();
+        registry.mesh = MeshTable::from_rows(MeshRows::default(), registry.instances.iter())
+            .unwrap_or_default();
         registry
     }
 }

@@ -1,8 +1,9 @@
 //! Sessions and their locks.
 //!
-//! A session ends when it is destroyed (by its owner, or by the leader after its TTL), when its node is removed, or
-//! when a check that it depends on is removed or becomes critical. The session and all its locks end at the same index.
-//! TTLs and lock delays are enforced elsewhere, because the registry has no clock.
+//! A session ends when it is destroyed (by its owner, or by the leader after its TTL), when its
+//! node is removed, or when a check that it depends on is removed or becomes critical. The session
+//! and all its locks end at the same index. TTLs and lock delays are enforced elsewhere, because
+//! the registry has no clock.
 
 use std::sync::Arc;
 
@@ -25,7 +26,11 @@ pub enum SessionChange<'a> {
 }
 
 impl Registry {
-    pub(crate) fn create_session(&mut self, mut session: SessionRow, change: &mut Change<'_>) -> Outcome {
+    pub(crate) fn create_session(
+        &mut self,
+        mut session: SessionRow,
+        change: &mut Change<'_>,
+    ) -> Outcome {
         let node = session.node.folded();
         if self.sessions.contains_key(&session.id) {
             return Outcome::Refused(Refusal::DuplicateSession(session.id));
@@ -52,8 +57,11 @@ impl Registry {
 
     /// Ends a session and releases its locks. An unknown session has already ended.
     pub(crate) fn end_session(&mut self, id: &Text, change: &mut Change<'_>) -> Outcome {
-        let Some(session) = self.sessions.remove(id) else { return Outcome::Done };
-        self.sessions_on.remove(&(session.node.folded(), id.clone()));
+        let Some(session) = self.sessions.remove(id) else {
+            return Outcome::Done;
+        };
+        self.sessions_on
+            .remove(&(session.node.folded(), id.clone()));
         self.table_indexes.sessions = change.touch(Topic::Sessions);
         self.end_queries_of(id, change);
         let held: Vec<Text> = self.locked_by(id).cloned().collect();
@@ -71,14 +79,22 @@ impl Registry {
 
     /// Ends the sessions of a node that is removed.
     pub(crate) fn end_sessions_on(&mut self, node: &NodeName, change: &mut Change<'_>) {
-        let ended: Vec<Text> = self.sessions_on(node).map(|session| session.id.clone()).collect();
+        let ended: Vec<Text> = self
+            .sessions_on(node)
+            .map(|session| session.id.clone())
+            .collect();
         for id in ended {
             self.end_session(&id, change);
         }
     }
 
     /// Ends the sessions that depend on a check that was removed or became critical.
-    pub(crate) fn end_sessions_of_check(&mut self, node: &NodeName, check: &CheckId, change: &mut Change<'_>) {
+    pub(crate) fn end_sessions_of_check(
+        &mut self,
+        node: &NodeName,
+        check: &CheckId,
+        change: &mut Change<'_>,
+    ) {
         let ended: Vec<Text> = self
             .sessions_on(node)
             .filter(|session| session.depends_on(check))
@@ -103,7 +119,10 @@ impl Registry {
     }
 
     /// The sessions that depend on a node, by id.
-    pub fn sessions_on<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a Arc<SessionRow>> + use<'a> {
+    pub fn sessions_on<'a>(
+        &'a self,
+        node: &NodeName,
+    ) -> impl Iterator<Item = &'a Arc<SessionRow>> + use<'a> {
         let key = node.folded();
         self.sessions_on
             .range((key.clone(), Text::default())..)
@@ -121,11 +140,20 @@ impl Registry {
     }
 
     /// The differences from the sessions of an earlier state.
-    pub fn sessions_since<'a>(&'a self, earlier: &'a Registry) -> impl Iterator<Item = SessionChange<'a>> {
-        earlier.sessions.diff(&self.sessions).map(|item| match item {
-            DiffItem::Add(_, session) | DiffItem::Update { new: (_, session), .. } => SessionChange::Put(session),
-            DiffItem::Remove(_, session) => SessionChange::Removed(session),
-        })
+    pub fn sessions_since<'a>(
+        &'a self,
+        earlier: &'a Registry,
+    ) -> impl Iterator<Item = SessionChange<'a>> {
+        earlier
+            .sessions
+            .diff(&self.sessions)
+            .map(|item| match item {
+                DiffItem::Add(_, session)
+                | DiffItem::Update {
+                    new: (_, session), ..
+                } => SessionChange::Put(session),
+                DiffItem::Remove(_, session) => SessionChange::Removed(session),
+            })
     }
 
     /// The index of the last start or end of any session.

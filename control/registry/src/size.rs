@@ -1,4 +1,5 @@
-//! The size of the registry, and which commands add to it. The leader's quota uses both; applying a command does not.
+//! The size of the registry, and which commands add to it. The leader's quota uses both; applying a
+//! command does not.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use imbl::ordmap::DiffItem;
 use serde::Serialize;
 
 use crate::command::{
-    AclCommand, Command, KvCondition, KvVerb, MeshWrite, NewTokens, QueryCommand, Registration, RowVerb, TxnOp, Write,
+    AclCommand, Command, KvCondition, KvVerb, MeshWrite, NewTokens, QueryCommand, Registration,
+    RowVerb, TxnOp, Write,
 };
 use crate::state::Registry;
 use crate::table::ConfigRow;
@@ -35,8 +37,12 @@ impl SizeMeter {
         track(bytes, &mut seen.checks, &now.checks, encoded);
         track(bytes, &mut seen.decisions, &now.decisions, encoded);
         track(bytes, &mut seen.sessions, &now.sessions, encoded);
-        track(bytes, &mut seen.config.rows, &now.config.rows, |row| encoded(&row.body));
-        track(bytes, &mut seen.queries.rows, &now.queries.rows, |row| encoded(&row.body));
+        track(bytes, &mut seen.config.rows, &now.config.rows, |row| {
+            encoded(&row.body)
+        });
+        track(bytes, &mut seen.queries.rows, &now.queries.rows, |row| {
+            encoded(&row.body)
+        });
         track(bytes, &mut seen.acl.tokens, &now.acl.tokens, encoded);
         track(bytes, &mut seen.acl.policies, &now.acl.policies, encoded);
         track(bytes, &mut seen.acl.roles, &now.acl.roles, encoded);
@@ -67,7 +73,8 @@ fn track<K: Ord + Clone, V: PartialEq + Clone>(
 }
 
 fn encoded<T: Serialize>(row: &T) -> u64 {
-    let size: postcard::Result<usize> = postcard::serialize_with_flavor(row, postcard::ser_flavors::Size::default());
+    let size: postcard::Result<usize> =
+        postcard::serialize_with_flavor(row, postcard::ser_flavors::Size::default());
     ROW_OVERHEAD + size.expect("rows are plain data and always encode") as u64
 }
 
@@ -86,37 +93,73 @@ impl Registry {
         self.kv_bytes
     }
 
-    /// Whether a command adds a row, or enlarges a key, an instance or a config entry. Health, maintenance, the release
-    /// of a lock, and what the cluster needs for itself do not count.
+    /// Whether a command adds a row, or enlarges a key, an instance or a config entry. Health,
+    /// maintenance, the release of a lock, and what the cluster needs for itself do not count.
     #[must_use]
     pub fn grows_by(&self, command: &Command) -> bool {
         match command.plain() {
-            Command::KvSet { key, value, condition, .. } => self.grows_by_key(key, value, condition),
-            Command::Register(registration) | Command::KeepAddresses(MeshWrite::Register(registration)) => {
+            Command::KvSet {
+                key,
+                value,
+                condition,
+                ..
+            } => self.grows_by_key(key, value, condition),
+            Command::Register(registration)
+            | Command::KeepAddresses(MeshWrite::Register(registration)) => {
                 self.grows_by_registration(registration)
             }
-            Command::Txn(ops) | Command::KeepAddresses(MeshWrite::Txn(ops)) => ops.iter().any(|op| match op {
-                TxnOp::Kv(key, KvVerb::Set { value, condition, .. }) => self.grows_by_key(key, value, condition),
-                TxnOp::Node(node, RowVerb::Set(..)) => self.node(node).is_none(),
-                TxnOp::Instance(node, _, RowVerb::Set(instance, _)) => self.grows_by_instance(node, instance),
-                TxnOp::Check(node, _, RowVerb::Set(new, _)) => self.grows_by_check(node, &new.check),
-                _ => false,
-            }),
+            Command::Txn(ops) | Command::KeepAddresses(MeshWrite::Txn(ops)) => {
+                ops.iter().any(|op| match op {
+                    TxnOp::Kv(
+                        key,
+                        KvVerb::Set {
+                            value, condition, ..
+                        },
+                    ) => self.grows_by_key(key, value, condition),
+                    TxnOp::Node(node, RowVerb::Set(..)) => self.node(node).is_none(),
+                    TxnOp::Instance(node, _, RowVerb::Set(instance, _)) => {
+                        self.grows_by_instance(node, instance)
+                    }
+                    TxnOp::Check(node, _, RowVerb::Set(new, _)) => {
+                        self.grows_by_check(node, &new.check)
+                    }
+                    _ => false,
+                })
+            }
             // Deleting one of several intentions writes a shorter entry.
             Command::ConfigSet { body, .. } => {
                 ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO).is_ok_and(|row| {
-                    self.config(row.entry.kind(), row.entry.name()).is_none_or(|known| body.len() > known.body.len())
+                    self.config(row.entry.kind(), row.entry.name())
+                        .is_none_or(|known| body.len() > known.body.len())
                 })
             }
             Command::SessionCreate(_)
             | Command::Query(QueryCommand::Create(_))
             | Command::Acl(
-                AclCommand::TokenPut { write: Write::Create, .. }
-                | AclCommand::PolicyPut { write: Write::Create, .. }
-                | AclCommand::RolePut { write: Write::Create, .. }
-                | AclCommand::AuthMethodPut { write: Write::Create, .. }
-                | AclCommand::BindingRulePut { write: Write::Create, .. }
-                | AclCommand::WithSecrets { write: NewTokens::Create(_), .. },
+                AclCommand::TokenPut {
+                    write: Write::Create,
+                    ..
+                }
+                | AclCommand::PolicyPut {
+                    write: Write::Create,
+                    ..
+                }
+                | AclCommand::RolePut {
+                    write: Write::Create,
+                    ..
+                }
+                | AclCommand::AuthMethodPut {
+                    write: Write::Create,
+                    ..
+                }
+                | AclCommand::BindingRulePut {
+                    write: Write::Create,
+                    ..
+                }
+                | AclCommand::WithSecrets {
+                    write: NewTokens::Create(_),
+                    ..
+                },
             ) => true,
             Command::DeregisterNode { .. }
             | Command::DeregisterInstance { .. }
@@ -142,22 +185,38 @@ impl Registry {
 
     fn grows_by_key(&self, key: &str, value: &[u8], condition: &KvCondition) -> bool {
         !matches!(condition, KvCondition::Release(_))
-            && self.kv_get(key).is_none_or(|known| value.len() > known.value.len())
+            && self
+                .kv_get(key)
+                .is_none_or(|known| value.len() > known.value.len())
     }
 
     fn grows_by_registration(&self, registration: &Registration) -> bool {
-        let Registration { node, instance, checks, .. } = registration;
+        let Registration {
+            node,
+            instance,
+            checks,
+            ..
+        } = registration;
         self.node(&node.name).is_none()
-            || instance.as_ref().is_some_and(|instance| self.grows_by_instance(&node.name, instance))
-            || checks.iter().any(|new| self.grows_by_check(&node.name, &new.check))
+            || instance
+                .as_ref()
+                .is_some_and(|instance| self.grows_by_instance(&node.name, instance))
+            || checks
+                .iter()
+                .any(|new| self.grows_by_check(&node.name, &new.check))
     }
 
     fn grows_by_instance(&self, node: &NodeName, instance: &Instance) -> bool {
-        exceeds(instance, self.instances.get(&(node.folded(), instance.id.clone())))
+        exceeds(
+            instance,
+            self.instances.get(&(node.folded(), instance.id.clone())),
+        )
     }
 
     fn grows_by_check(&self, node: &NodeName, check: &Check) -> bool {
         let id = check.id.as_str();
-        id != NODE_MAINTENANCE && !id.starts_with(SERVICE_MAINTENANCE) && self.check(node, id).is_none()
+        id != NODE_MAINTENANCE
+            && !id.starts_with(SERVICE_MAINTENANCE)
+            && self.check(node, id).is_none()
     }
 }

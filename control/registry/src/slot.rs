@@ -8,6 +8,7 @@ impl Registry {
     /// The slot of an instance within its service.
     #[must_use]
     pub fn slot(&self, node: &NodeName, instance: &Instance) -> Option<u32> {
-        self.slots.get(&instance.service, &(node.folded(), instance.id.clone()))
+        self.slots
+            .get(&instance.service, &(node.folded(), instance.id.clone()))
     }
 }

@@ -1,7 +1,8 @@
-//! Reads and writes snapshots: a registry as a gzipped tar of `meta.json`, `state.bin` and `SHA256SUMS`.
+//! Reads and writes snapshots: a registry as a gzipped tar of `meta.json`, `state.bin` and
+//! `SHA256SUMS`.
 //!
-//! Both directions are streamed. The checksums come last, so a reader must not act on the state before [`read`] has
-//! returned. How a snapshot replaces the present state is decided elsewhere.
+//! Both directions are streamed. The checksums come last, so a reader must not act on the state
+//! before [`read`] has returned. How a snapshot replaces the present state is decided elsewhere.
 
 use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -72,7 +73,8 @@ pub enum SnapshotError {
     State(#[from] CheckpointError),
 }
 
-/// Writes a state as an archive, without the pieces of an unfinished restore. Equal states give equal bytes.
+/// Writes a state as an archive, without the pieces of an unfinished restore. Equal states give
+/// equal bytes.
 ///
 /// # Errors
 /// When writing fails.
@@ -80,11 +82,16 @@ pub fn write(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(
     write_with(registry, version, to, serde_json::to_vec)
 }
 
-/// As [`write()`], for `consul snapshot`. It needs a number as `Version`, where earlier releases need a string.
+/// As [`write()`], for `consul snapshot`. It needs a number as `Version`, where earlier releases
+/// need a string.
 ///
 /// # Errors
 /// When writing fails.
-pub fn write_for_consul(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(), SnapshotError> {
+pub fn write_for_consul(
+    registry: &Registry,
+    version: &str,
+    to: &mut dyn Write,
+) -> Result<(), SnapshotError> {
     write_with(registry, version, to, |meta| {
         let mut meta = serde_json::to_value(meta)?;
         meta[API_VERSION] = std::mem::replace(&mut meta["Version"], 1.into());
@@ -107,12 +114,25 @@ fn write_with(
     to: &mut dyn Write,
     encode: fn(&SnapshotMeta) -> serde_json::Result<Vec<u8>>,
 ) -> Result<(), SnapshotError> {
-    let registry = Registry { staged: None, ..registry.clone() };
+    let registry = Registry {
+        staged: None,
+        ..registry.clone()
+    };
     // The length precedes the state, so the state is encoded twice.
     let mut measured = Measured::default();
     registry.write_to(&mut measured)?;
-    let (index, size, format) = (registry.index().0, measured.size, measured.format.unwrap_or_default());
-    let meta = SnapshotMeta { id: format!("callboard-{index}"), index, size, format, version: version.to_owned() };
+    let (index, size, format) = (
+        registry.index().0,
+        measured.size,
+        measured.format.unwrap_or_default(),
+    );
+    let meta = SnapshotMeta {
+        id: format!("callboard-{index}"),
+        index,
+        size,
+        format,
+        version: version.to_owned(),
+    };
     let meta = encode(&meta)?;
     let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
     tar.append(&header(META, meta.len() as u64)?, meta.as_slice())?;
@@ -120,14 +140,26 @@ fn write_with(
     tar.get_mut().write_all(header(STATE, size)?.as_bytes())?;
     let mut state = BufWriter::with_capacity(BUFFER, Summed::new(tar.get_mut()));
     registry.write_to(&mut state)?;
-    let state = state.into_inner().map_err(io::IntoInnerError::into_error)?.sum.finish();
-    io::copy(&mut io::repeat(0).take(size.next_multiple_of(BLOCK) - size), tar.get_mut())?;
-    let sums = format!("{}  {META}\n{}  {STATE}\n", hex(digest(&SHA256, &meta)), hex(state));
+    let state = state
+        .into_inner()
+        .map_err(io::IntoInnerError::into_error)?
+        .sum
+        .finish();
+    io::copy(
+        &mut io::repeat(0).take(size.next_multiple_of(BLOCK) - size),
+        tar.get_mut(),
+    )?;
+    let sums = format!(
+        "{}  {META}\n{}  {STATE}\n",
+        hex(digest(&SHA256, &meta)),
+        hex(state)
+    );
     tar.append(&header(SUMS, sums.len() as u64)?, sums.as_bytes())?;
     Ok(tar.into_inner()?.finish()?.flush()?)
 }
 
-/// Reads an archive and compares its checksums. `take_state` gets the size of the state and its unverified bytes.
+/// Reads an archive and compares its checksums. `take_state` gets the size of the state and its
+/// unverified bytes.
 ///
 /// # Errors
 /// Says what is wrong with the archive, or is the error of `take_state`.
@@ -137,17 +169,29 @@ pub fn read<E: From<SnapshotError>>(
 ) -> Result<SnapshotMeta, E> {
     let left = Cell::new(ENVELOPE_MAX);
     let mut unpacked = GzDecoder::new(BufReader::with_capacity(BUFFER, archive));
-    let mut tar = tar::Archive::new(Bounded { from: &mut unpacked, left: &left });
+    let mut tar = tar::Archive::new(Bounded {
+        from: &mut unpacked,
+        left: &left,
+    });
     let (mut meta, mut state, mut sums) = (None, None, None);
     for entry in tar.entries().map_err(SnapshotError::Read)? {
         let mut entry = entry.map_err(SnapshotError::Read)?;
-        let (path, size) = (String::from_utf8_lossy(&entry.path_bytes()).into_owned(), entry.size());
+        let (path, size) = (
+            String::from_utf8_lossy(&entry.path_bytes()).into_owned(),
+            entry.size(),
+        );
         let read = match path.as_str() {
-            META if meta.is_none() => entry.take(ENVELOPE_MAX).read_to_end(meta.insert(Vec::new())).map(drop),
-            SUMS if sums.is_none() => entry.take(ENVELOPE_MAX).read_to_end(sums.insert(Vec::new())).map(drop),
+            META if meta.is_none() => entry
+                .take(ENVELOPE_MAX)
+                .read_to_end(meta.insert(Vec::new()))
+                .map(drop),
+            SUMS if sums.is_none() => entry
+                .take(ENVELOPE_MAX)
+                .read_to_end(sums.insert(Vec::new()))
+                .map(drop),
             STATE if meta.as_deref().is_some_and(is_of_consul) => Err(io::Error::other(
-                "it is a snapshot of Consul; restore it into a Consul server, and copy the data from there with \
-                 `callboard import consul -from ADDRESS`",
+                "it is a snapshot of Consul; restore it into a Consul server, and copy the data \
+                 from there with `callboard import consul -from ADDRESS`",
             )),
             STATE if size > RESTORE_MAX => return Err(SnapshotError::TooLarge.into()),
             STATE if state.is_none() => {
@@ -162,7 +206,12 @@ pub fn read<E: From<SnapshotError>>(
     }
     // Read to the very end, where gzip's own checksum is.
     io::copy(&mut tar.into_inner(), &mut io::sink()).map_err(SnapshotError::Read)?;
-    if unpacked.into_inner().read(&mut [0]).map_err(SnapshotError::Read)? > 0 {
+    if unpacked
+        .into_inner()
+        .read(&mut [0])
+        .map_err(SnapshotError::Read)?
+        > 0
+    {
         return Err(SnapshotError::Trailing.into());
     }
     let meta = meta.ok_or(SnapshotError::Missing(META))?;
@@ -170,7 +219,10 @@ pub fn read<E: From<SnapshotError>>(
     let sums = sums.ok_or(SnapshotError::Missing(SUMS))?;
     let sums = String::from_utf8_lossy(&sums);
     for (name, sum) in [(META, digest(&SHA256, &meta)), (STATE, state)] {
-        let listed = sums.lines().filter_map(|line| line.split_once("  ")).find(|(_, of)| *of == name);
+        let listed = sums
+            .lines()
+            .filter_map(|line| line.split_once("  "))
+            .find(|(_, of)| *of == name);
         if listed.is_none_or(|(listed, _)| listed != hex(sum)) {
             return Err(SnapshotError::Sum(name).into());
         }
@@ -213,7 +265,10 @@ fn header(name: &str, size: u64) -> io::Result<tar::Header> {
 }
 
 fn hex(sum: Digest) -> String {
-    sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    sum.as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// The length and the first byte of a written state.
@@ -243,19 +298,26 @@ struct Summed<T> {
 
 impl<T> Summed<T> {
     fn new(inner: T) -> Summed<T> {
-        Summed { inner, sum: Context::new(&SHA256) }
+        Summed {
+            inner,
+            sum: Context::new(&SHA256),
+        }
     }
 }
 
 impl<T: Read> Read for Summed<T> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        self.inner.read(to).inspect(|read| self.sum.update(&to[..*read]))
+        self.inner
+            .read(to)
+            .inspect(|read| self.sum.update(&to[..*read]))
     }
 }
 
 impl<T: Write> Write for Summed<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.inner.write(bytes).inspect(|written| self.sum.update(&bytes[..*written]))
+        self.inner
+            .write(bytes)
+            .inspect(|written| self.sum.update(&bytes[..*written]))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -272,8 +334,17 @@ struct Bounded<'a> {
 impl Read for Bounded<'_> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
         let read = self.from.read(to)?;
-        let excess = || io::Error::other(format!("it has more than {ENVELOPE_MAX} bytes besides the state"));
-        self.left.set(self.left.get().checked_sub(read as u64).ok_or_else(excess)?);
+        let excess = || {
+            io::Error::other(format!(
+                "it has more than {ENVELOPE_MAX} bytes besides the state"
+            ))
+        };
+        self.left.set(
+            self.left
+                .get()
+                .checked_sub(read as u64)
+                .ok_or_else(excess)?,
+        );
         Ok(read)
     }
 }
@@ -291,7 +362,12 @@ mod tests {
         let mut registry = Registry::default();
         for n in 0..50_u8 {
             let (key, value) = (format!("key/{n}").into(), Arc::from([n; 32]));
-            let command = Command::KvSet { key, value, flags: 0, condition: KvCondition::Always };
+            let command = Command::KvSet {
+                key,
+                value,
+                flags: 0,
+                condition: KvCondition::Always,
+            };
             registry.apply(command, &mut ChangedTopics::default());
         }
         registry
@@ -315,8 +391,11 @@ mod tests {
 
     fn read(mut archive: &[u8]) -> Result<Unpacked, SnapshotError> {
         let mut state = Vec::new();
-        let meta =
-            super::read(&mut archive, |_, from| from.read_to_end(&mut state).map(drop).map_err(SnapshotError::Read))?;
+        let meta = super::read(&mut archive, |_, from| {
+            from.read_to_end(&mut state)
+                .map(drop)
+                .map_err(SnapshotError::Read)
+        })?;
         Ok(Unpacked { meta, state })
     }
 
@@ -328,7 +407,10 @@ mod tests {
         assert_eq!(archive, write(&registry, "1.2.3").unwrap());
         let unpacked = read(&archive).unwrap();
         assert_eq!(unpacked.state, state(&registry));
-        assert_eq!((unpacked.meta.index, &*unpacked.meta.version), (50, "1.2.3"));
+        assert_eq!(
+            (unpacked.meta.index, &*unpacked.meta.version),
+            (50, "1.2.3")
+        );
     }
 
     #[test]

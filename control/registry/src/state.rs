@@ -10,8 +10,9 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::command::PrimaryRow;
 use crate::table::{
-    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, Federation, HistoryTable, KvKey,
-    MeshTable, QueryTable, RecentKeys, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
+    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, Federation,
+    HistoryTable, KvKey, MeshTable, QueryTable, RecentKeys, ServiceRow, SlotTable, Spool, Staged,
+    TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -55,7 +56,8 @@ pub struct Registry {
     /// Where this process keeps staged pieces; without one, in memory. Not part of the state.
     pub(crate) spool: Option<Arc<dyn Spool>>,
     pub(crate) table_indexes: TableIndexes,
-    /// How often this process has replaced the whole state. Not part of the state, and never written.
+    /// How often this process has replaced the whole state. Not part of the state, and never
+    /// written.
     pub(crate) restore_generation: u64,
 }
 
@@ -85,16 +87,24 @@ impl Registry {
     /// An empty registry that keeps the pieces of a restore in a spool.
     #[must_use]
     pub fn with_spool(spool: Arc<dyn Spool>) -> Registry {
-        Registry { spool: Some(spool), ..Registry::default() }
+        Registry {
+            spool: Some(spool),
+            ..Registry::default()
+        }
     }
 
     /// Marks this state as the replacement of another one.
     #[must_use]
     pub fn replacing(self, other: &Registry) -> Registry {
-        Registry { restore_generation: other.restore_generation + 1, spool: other.spool.clone(), ..self }
+        Registry {
+            restore_generation: other.restore_generation + 1,
+            spool: other.spool.clone(),
+            ..self
+        }
     }
 
-    /// The number of complete replacements before this state. Indexes of different generations cannot be compared.
+    /// The number of complete replacements before this state. Indexes of different generations
+    /// cannot be compared.
     #[must_use]
     pub fn restore_generation(&self) -> u64 {
         self.restore_generation

@@ -50,15 +50,19 @@ pub enum Topic {
 
 impl Topic {
     /// The topics that can change the permissions of a token.
-    pub const PERMISSIONS: [Topic; 3] =
-        [Topic::Acl(AclTopic::Tokens), Topic::Acl(AclTopic::Roles), Topic::Acl(AclTopic::Policies)];
+    pub const PERMISSIONS: [Topic; 3] = [
+        Topic::Acl(AclTopic::Tokens),
+        Topic::Acl(AclTopic::Roles),
+        Topic::Acl(AclTopic::Policies),
+    ];
 }
 
 /// The topics changed by a batch of commands, and the locks lost when their sessions ended.
 #[derive(Debug, Clone, Default)]
 pub struct ChangedTopics {
     topics: BTreeSet<Topic>,
-    /// The topics of single keys. They seldom repeat, so sorting them would cost more than it saves.
+    /// The topics of single keys. They seldom repeat, so sorting them would cost more than it
+    /// saves.
     keys: Vec<Topic>,
     lost: Vec<(Text, Duration)>,
     replaced: bool,

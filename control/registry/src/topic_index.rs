@@ -14,7 +14,9 @@ impl Registry {
             Topic::Services => self.services_index(),
             Topic::Checks => self.checks_index(),
             Topic::Service(name) => self.service_index(name),
-            Topic::Key(key) => self.kv_get(key).map_or_else(|| self.kv_index(), |entry| entry.modified),
+            Topic::Key(key) => self
+                .kv_get(key)
+                .map_or_else(|| self.kv_index(), |entry| entry.modified),
             Topic::KeyPrefix(prefix) => self.kv_index_under(prefix),
             Topic::Config(kind) => self.config_index(*kind),
             Topic::CaRoots => self.ca_index(),

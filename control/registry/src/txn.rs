@@ -1,8 +1,9 @@
 //! Transactions: several operations at one index, or none of them.
 //!
-//! They run on a copy, which is cheap with persistent maps, so that each operation sees the effects of the previous
-//! ones and a failure leaves no trace. Every failed operation is reported with its position. A read-only transaction is
-//! executed by [`Registry::transact`] without the log; one that writes is a command.
+//! They run on a copy, which is cheap with persistent maps, so that each operation sees the effects
+//! of the previous ones and a failure leaves no trace. Every failed operation is reported with its
+//! position. A read-only transaction is executed by [`Registry::transact`] without the log; one
+//! that writes is a command.
 
 use std::sync::Arc;
 
@@ -12,8 +13,8 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckId, Index, Instance, InstanceId, Node, NodeName};
 
 use crate::command::{
-    KvCondition, KvVerb, Missing, NodeUpdate, Outcome, Prune, Registration, RowVerb, TxnFault, TxnOp, TxnOutcome,
-    TxnRow,
+    KvCondition, KvVerb, Missing, NodeUpdate, Outcome, Prune, Registration, RowVerb, TxnFault,
+    TxnOp, TxnOutcome, TxnRow,
 };
 use crate::state::{Change, Registry};
 use crate::topic::ChangedTopics;
@@ -28,14 +29,25 @@ impl Registry {
     /// Every failed operation. Nothing is written in any case.
     pub fn transact(&self, ops: &[TxnOp]) -> TxnOutcome {
         let mut touched = ChangedTopics::default();
-        let mut change = Change { at: self.index.next(), changed: false, touched: &mut touched };
+        let mut change = Change {
+            at: self.index.next(),
+            changed: false,
+            touched: &mut touched,
+        };
         self.clone().run(ops, &mut change)
     }
 
     /// Applies all operations or none.
     pub(crate) fn apply_txn(&mut self, mut ops: Vec<TxnOp>, change: &mut Change<'_>) -> Outcome {
         for op in &mut ops {
-            if let TxnOp::Kv(key, KvVerb::Set { condition: KvCondition::Acquire { seen, .. }, .. }) = op {
+            if let TxnOp::Kv(
+                key,
+                KvVerb::Set {
+                    condition: KvCondition::Acquire { seen, .. },
+                    ..
+                },
+            ) = op
+            {
                 if self.kv_changed(key) > *seen {
                     return Outcome::Conflict;
                 }
@@ -45,7 +57,11 @@ impl Registry {
         }
         let mut draft = self.clone();
         let mut touched = ChangedTopics::default();
-        let mut inner = Change { at: change.at, changed: false, touched: &mut touched };
+        let mut inner = Change {
+            at: change.at,
+            changed: false,
+            touched: &mut touched,
+        };
         let outcome = draft.run(&ops, &mut inner);
         if outcome.is_ok() {
             change.changed |= inner.changed;
@@ -68,10 +84,19 @@ impl Registry {
                 return Err(vec![TxnFault { op, what }]);
             }
         }
-        if faults.is_empty() { Ok(rows) } else { Err(faults) }
+        if faults.is_empty() {
+            Ok(rows)
+        } else {
+            Err(faults)
+        }
     }
 
-    fn run_one(&mut self, op: &TxnOp, rows: &mut Vec<TxnRow>, change: &mut Change<'_>) -> Result<(), String> {
+    fn run_one(
+        &mut self,
+        op: &TxnOp,
+        rows: &mut Vec<TxnRow>,
+        change: &mut Change<'_>,
+    ) -> Result<(), String> {
         match op {
             TxnOp::Kv(key, verb) => self.run_kv(key, verb, rows, change),
             TxnOp::Node(name, verb) => self.run_node(name, verb, rows, change),
@@ -90,19 +115,38 @@ impl Registry {
     ) -> Result<(), String> {
         let known = self.kv_get(key).cloned();
         let row = match verb {
-            KvVerb::Get => known.ok_or_else(|| format!("key {key:?} doesn't exist")).map(Some)?,
-            KvVerb::GetOrEmpty => Some(known.unwrap_or_else(|| Arc::new(KvEntry::absent(key.clone())))),
+            KvVerb::Get => known
+                .ok_or_else(|| format!("key {key:?} doesn't exist"))
+                .map(Some)?,
+            KvVerb::GetOrEmpty => {
+                Some(known.unwrap_or_else(|| Arc::new(KvEntry::absent(key.clone()))))
+            }
             KvVerb::GetTree => {
                 rows.extend(self.kv_under(key).map(|entry| TxnRow::Kv(entry.clone())));
                 None
             }
-            KvVerb::Set { value, flags, condition } => {
-                let outcome = self.kv_set(key.clone(), value.clone(), *flags, condition.clone(), change);
+            KvVerb::Set {
+                value,
+                flags,
+                condition,
+            } => {
+                let outcome = self.kv_set(
+                    key.clone(),
+                    value.clone(),
+                    *flags,
+                    condition.clone(),
+                    change,
+                );
                 if !done(outcome)? {
                     return Err(match condition {
-                        KvCondition::Acquire { .. } => format!("failed to lock key {key:?}, lock is already held"),
+                        KvCondition::Acquire { .. } => {
+                            format!("failed to lock key {key:?}, lock is already held")
+                        }
                         KvCondition::Release(_) => {
-                            format!("failed to unlock key {key:?}, lock isn't held, or is held by another session")
+                            format!(
+                                "failed to unlock key {key:?}, lock isn't held, or is held by \
+                                 another session"
+                            )
                         }
                         KvCondition::Always | KvCondition::Cas(_) => {
                             format!("failed to set key {key:?}, index is stale")
@@ -116,7 +160,8 @@ impl Registry {
                 if known.modified != *index {
                     let current = known.modified;
                     return Err(format!(
-                        "failed index check for key {key:?}, current modify index {current} != {index}"
+                        "failed index check for key {key:?}, current modify index {current} != \
+                         {index}"
                     ));
                 }
                 Some(known.without_value())
@@ -125,8 +170,10 @@ impl Registry {
                 let known = known.ok_or_else(|| format!("key {key:?} doesn't exist"))?;
                 if known.session != *session {
                     let current = &known.session;
-                    let text =
-                        format!("failed session check for key {key:?}, current session {current:?} != {session:?}");
+                    let text = format!(
+                        "failed session check for key {key:?}, current session {current:?} != \
+                         {session:?}"
+                    );
                     return Err(text);
                 }
                 Some(known.without_value())
@@ -183,14 +230,25 @@ impl Registry {
             RowVerb::Get => {}
             RowVerb::Set(instance, _) => {
                 let instance = Some(Instance::clone(instance));
-                done(self.register(Registration { instance, ..on(node) }, change))?;
+                done(self.register(
+                    Registration {
+                        instance,
+                        ..on(node)
+                    },
+                    change,
+                ))?;
             }
             RowVerb::Delete(_) => {
-                let outcome = self.deregister_instance(node, id, Prune::Keep, Missing::Ignore, change);
+                let outcome =
+                    self.deregister_instance(node, id, Prune::Keep, Missing::Ignore, change);
                 return done(outcome).map(|_| ());
             }
         }
-        rows.extend(self.instance(node, id.as_str()).cloned().map(TxnRow::Instance));
+        rows.extend(
+            self.instance(node, id.as_str())
+                .cloned()
+                .map(TxnRow::Instance),
+        );
         Ok(())
     }
 
@@ -256,9 +314,21 @@ fn done(outcome: Outcome) -> Result<bool, String> {
 
 /// A registration on an existing node, which is not changed.
 fn on(node: &NodeName) -> Registration {
-    only(Node { name: node.clone(), ..Node::default() }, NodeUpdate::Skip)
+    only(
+        Node {
+            name: node.clone(),
+            ..Node::default()
+        },
+        NodeUpdate::Skip,
+    )
 }
 
 fn only(node: Node, node_update: NodeUpdate) -> Registration {
-    Registration { node, node_update, instance: None, checks: Vec::new(), checks_replace: false }
+    Registration {
+        node,
+        node_update,
+        instance: None,
+        checks: Vec::new(),
+        checks_replace: false,
+    }
 }

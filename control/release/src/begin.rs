@@ -11,7 +11,8 @@ use crate::plan::ReleasePlan;
 use crate::release::{Release, ReleaseState};
 use crate::rules::{Rules, both};
 
-/// `state` is prepared or running. A request that repeats an earlier one returns the present release.
+/// `state` is prepared or running. A request that repeats an earlier one returns the present
+/// release.
 pub(crate) fn begin(
     registry: &Registry,
     rules: &Rules,
@@ -22,14 +23,20 @@ pub(crate) fn begin(
     let service = rules.service();
     let name = ServiceName::parse(service).map_err(|error| Error::Invalid(error.to_string()))?;
     plan.validate(service)?;
-    let refuse = |cause: &str| Err(Error::Conflict(format!("{service} cannot be released: {cause}")));
+    let refuse = |cause: &str| {
+        Err(Error::Conflict(format!(
+            "{service} cannot be released: {cause}"
+        )))
+    };
     let last = rules.release();
     if let Some(last) = &last {
         let is_same = last.plan.selector() == plan.selector();
         match last.state {
             Promoted if is_same => return Ok(last.clone()),
             Prepared if state == Prepared && last.plan == plan => return Ok(last.clone()),
-            Running | Paused | Held if last.plan == plan || is_same && state == Prepared => return Ok(last.clone()),
+            Running | Paused | Held if last.plan == plan || is_same && state == Prepared => {
+                return Ok(last.clone());
+            }
             Running | Paused | Held | Stopped => {
                 return refuse(&format!(
                     "the release of {} is {}; promote or abort it first",
@@ -48,21 +55,43 @@ pub(crate) fn begin(
     }
     let protocol = match missing_protocol(registry, rules, &name) {
         Ok(Some(protocol)) => protocol.to_owned(),
-        Ok(None) => last.as_ref().map(|last| last.protocol.clone()).unwrap_or_default(),
+        Ok(None) => last
+            .as_ref()
+            .map(|last| last.protocol.clone())
+            .unwrap_or_default(),
         Err(cause) => return refuse(cause),
     };
     let old = old_filter(registry, service, &plan.selector(), last.as_ref());
     let reason = "the new instances get no calls yet".to_owned();
-    let release = Release { id: registry.index().0, plan, state, reason, old, protocol, ..Release::default() };
+    let release = Release {
+        id: registry.index().0,
+        plan,
+        state,
+        reason,
+        old,
+        protocol,
+        ..Release::default()
+    };
     let fleet = Fleet::read(registry, rules, &release);
     if fleet.old.usable == 0 {
-        return refuse("the primary datacenter has no usable instance of an old version to compare with");
+        return refuse(
+            "the primary datacenter has no usable instance of an old version to compare with",
+        );
     }
-    if fleet.new.registered == 0 && Group::read(registry, service, &release.plan.selector()).registered > 0 {
-        return refuse("the DefaultSubset of its resolver excludes the new instances; remove it first");
+    if fleet.new.registered == 0
+        && Group::read(registry, service, &release.plan.selector()).registered > 0
+    {
+        return refuse(
+            "the DefaultSubset of its resolver excludes the new instances; remove it first",
+        );
     }
     // The first step must not be the one to find that the service cannot have a split.
-    rules.with(&Release { percent: 1, ..release.clone() }).commands(registry)?;
+    rules
+        .with(&Release {
+            percent: 1,
+            ..release.clone()
+        })
+        .commands(registry)?;
     Ok(release)
 }
 
@@ -73,9 +102,19 @@ fn missing_protocol(
     name: &ServiceName,
 ) -> Result<Option<&'static str>, &'static str> {
     let entry = ConfigEntry::Defaults(rules.defaults.clone().into());
-    let entries = ChainChange { registry, kind: EntryKind::ServiceDefaults, name: name.as_str(), entry: Some(&entry) };
+    let entries = ChainChange {
+        registry,
+        kind: EntryKind::ServiceDefaults,
+        name: name.as_str(),
+        entry: Some(&entry),
+    };
     let is_registered = |protocol: &&str| {
-        registry.service(name).any(|(_, instance)| instance.meta.get("protocol").is_some_and(|own| **own == **protocol))
+        registry.service(name).any(|(_, instance)| {
+            instance
+                .meta
+                .get("protocol")
+                .is_some_and(|own| **own == **protocol)
+        })
     };
     if rules.defaults.protocol == "tcp" || is_registered(&"tcp") {
         return Err("its protocol is tcp, and a split needs http, http2 or grpc");
@@ -83,13 +122,25 @@ fn missing_protocol(
     if chain::protocol(&entries, name.as_str()) != "tcp" {
         return Ok(None);
     }
-    if registry.mesh_service(name).any(|(_, instance)| &*instance.kind == "connect-proxy") {
-        return Err("its proxies treat it as tcp; set Protocol in its service-defaults to http, http2 or grpc");
+    if registry
+        .mesh_service(name)
+        .any(|(_, instance)| &*instance.kind == "connect-proxy")
+    {
+        return Err(
+            "its proxies treat it as tcp; set Protocol in its service-defaults to http, http2 or \
+             grpc",
+        );
     }
-    Ok(Some(["grpc", "http2"].into_iter().find(is_registered).unwrap_or("http")))
+    Ok(Some(
+        ["grpc", "http2"]
+            .into_iter()
+            .find(is_registered)
+            .unwrap_or("http"),
+    ))
 }
 
-/// The old instances are all but the new ones. Those that the last release has left without calls stay so.
+/// The old instances are all but the new ones. Those that the last release has left without calls
+/// stay so.
 fn old_filter(registry: &Registry, service: &str, new: &str, last: Option<&Release>) -> String {
     let not_new = format!("not ({new})");
     let serving = match last {
@@ -99,5 +150,9 @@ fn old_filter(registry: &Registry, service: &str, new: &str, last: Option<&Relea
         Some(last) => format!("{} and {not_new}", last.old),
     };
     let count = |filter| Group::read(registry, service, filter).registered;
-    if count(&serving) == count(&not_new) { not_new } else { serving }
+    if count(&serving) == count(&not_new) {
+        not_new
+    } else {
+        serving
+    }
 }

@@ -1,4 +1,5 @@
-//! The calls to both versions, in windows of time. Only calls of one window are compared with each other.
+//! The calls to both versions, in windows of time. Only calls of one window are compared with each
+//! other.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -26,7 +27,11 @@ impl Calls {
     pub(crate) fn of(row: &EndpointCalls) -> Self {
         let failed = row.errors.saturating_add(row.unanswered) as f64;
         // A call may begin in one summary and fail in the next.
-        let mut calls = Self { all: (row.calls as f64).max(failed), failed, ..Self::default() };
+        let mut calls = Self {
+            all: (row.calls as f64).max(failed),
+            failed,
+            ..Self::default()
+        };
         if let Some(micros) = row.typical_us {
             calls.timed = calls.good();
             calls.logarithms = calls.timed * (f64::from(micros.max(1)) / 1000.0).ln();
@@ -58,7 +63,8 @@ impl Calls {
 impl fmt::Display for Calls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} calls failed", self.failed, self.all)?;
-        self.latency_ms().map_or(Ok(()), |latency| write!(f, ", {latency:.1} ms"))
+        self.latency_ms()
+            .map_or(Ok(()), |latency| write!(f, ", {latency:.1} ms"))
     }
 }
 
@@ -94,7 +100,12 @@ pub(crate) struct Evidence {
 
 impl Evidence {
     pub(crate) fn new(now: Instant) -> Self {
-        Self { windows: [Window::default()].into(), window_began: now, step: Window::default(), step_began: now }
+        Self {
+            windows: [Window::default()].into(),
+            window_began: now,
+            step: Window::default(),
+            step_began: now,
+        }
     }
 
     /// Adds the calls of one summary.

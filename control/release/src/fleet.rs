@@ -27,12 +27,17 @@ impl Group {
     /// An invalid name or filter matches nothing.
     pub(crate) fn read(registry: &Registry, service: &str, filter: &str) -> Self {
         let mut group = Self::default();
-        let (Ok(name), Ok(filter)) = (ServiceName::parse(service), Filter::<ServiceEntry>::parse(filter)) else {
+        let (Ok(name), Ok(filter)) = (
+            ServiceName::parse(service),
+            Filter::<ServiceEntry>::parse(filter),
+        ) else {
             return group;
         };
         for (node, instance) in registry.service(&name).chain(registry.mesh_service(&name)) {
             if filter.matches(&service_entry(registry, node, instance, &Text::default()))
-                && group.places.insert((node.name.to_string(), instance.id.to_string()))
+                && group
+                    .places
+                    .insert((node.name.to_string(), instance.id.to_string()))
                 && instance.service.folded() == name.folded()
             {
                 group.registered += 1;
@@ -54,9 +59,14 @@ pub(crate) struct Fleet {
 impl Fleet {
     pub(crate) fn read(registry: &Registry, rules: &Rules, release: &Release) -> Self {
         let subsets = rules.with(release).resolver.subsets;
-        let [old, new] = [OLD, NEW].map(|name| Group::read(registry, rules.service(), &subsets[name].filter));
-        let scope = subsets.get(&release.scope).map_or("", |subset| &subset.filter);
-        let others = Group::read(registry, rules.service(), scope).registered.saturating_sub(new.registered);
+        let [old, new] =
+            [OLD, NEW].map(|name| Group::read(registry, rules.service(), &subsets[name].filter));
+        let scope = subsets
+            .get(&release.scope)
+            .map_or("", |subset| &subset.filter);
+        let others = Group::read(registry, rules.service(), scope)
+            .registered
+            .saturating_sub(new.registered);
         Self { old, new, others }
     }
 }

@@ -43,24 +43,37 @@ impl Releases {
     /// Starts without evidence.
     #[must_use]
     pub fn new(cluster: Cluster) -> Self {
-        Self { cluster, watched: Mutex::default(), turn: tokio::sync::Mutex::default() }
+        Self {
+            cluster,
+            watched: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+        }
     }
 
     /// The services whose rules have a release.
     #[must_use]
     pub fn services(&self) -> Vec<String> {
-        let has_release =
-            |entry: &&ConfigEntry| matches!(entry, ConfigEntry::Resolver(it) if Release::read(&it.meta).is_some());
+        let has_release = |entry: &&ConfigEntry| matches!(entry, ConfigEntry::Resolver(it) if Release::read(&it.meta).is_some());
         let registry = self.cluster.registry();
-        let resolvers = registry.configs(EntryKind::ServiceResolver).map(|row| &*row.entry);
-        resolvers.filter(has_release).map(|entry| entry.name().to_owned()).collect()
+        let resolvers = registry
+            .configs(EntryKind::ServiceResolver)
+            .map(|row| &*row.entry);
+        resolvers
+            .filter(has_release)
+            .map(|entry| entry.name().to_owned())
+            .collect()
     }
 
     /// Counts the calls of a traffic summary.
     pub fn observe(&self, calls: &ServiceCalls) {
         let mut watched = self.watched.lock();
         let found = watched.get_mut(ports::split(&calls.service.to_ascii_lowercase()).0);
-        let Some(Watched { fleet, evidence, .. }) = found.filter(|it| it.is_measured()) else { return };
+        let Some(Watched {
+            fleet, evidence, ..
+        }) = found.filter(|it| it.is_measured())
+        else {
+            return;
+        };
         let mut window = Window::default();
         for row in &calls.endpoints {
             let place = (row.node.clone(), row.id.clone());
@@ -78,26 +91,40 @@ impl Releases {
     pub fn report(&self, service: &str) -> Option<ReleaseReport> {
         let now = Instant::now();
         let watched = self.watched.lock();
-        let evidence = watched.get(&service.to_ascii_lowercase()).map(|it| &it.evidence);
-        ReleaseReport::new(&self.cluster.registry(), service, evidence.unwrap_or(&Evidence::new(now)), now)
+        let evidence = watched
+            .get(&service.to_ascii_lowercase())
+            .map(|it| &it.evidence);
+        ReleaseReport::new(
+            &self.cluster.registry(),
+            service,
+            evidence.unwrap_or(&Evidence::new(now)),
+            now,
+        )
     }
 
     /// Carries out a request.
     ///
     /// # Errors
     /// When the request is refused, or this node does not lead.
-    pub async fn act(&self, service: &str, action: Action, author: Option<Arc<Author>>) -> Result<(), Error> {
+    pub async fn act(
+        &self,
+        service: &str,
+        action: Action,
+        author: Option<Arc<Author>>,
+    ) -> Result<(), Error> {
         let _turn = self.turn.lock().await;
         let registry = self.cluster.query(Consistency::Leader).await?.registry;
         // A script that runs twice finds its release complete.
-        if let (Action::Prepare(plan) | Action::Start(plan), Some(last)) = (&action, self.report(service))
+        if let (Action::Prepare(plan) | Action::Start(plan), Some(last)) =
+            (&action, self.report(service))
             && last.current.state == ReleaseState::Promoted
             && last.plan.selector() == plan.selector()
             && last.old.instances == 0
         {
             return Ok(());
         }
-        self.write(&registry, &act(&registry, service, action)?, author).await
+        self.write(&registry, &act(&registry, service, action)?, author)
+            .await
     }
 
     /// Advances the release of a service by at most one decision, and returns that in a few words.
@@ -109,33 +136,77 @@ impl Releases {
         let registry = self.cluster.query(Consistency::Leader).await?.registry;
         let rules = Rules::read(&registry, service);
         self.follow(&registry, &rules);
-        let decide = |it: &Watched| advance(&registry, &rules, &it.release, &it.fleet, &it.evidence, Instant::now());
-        let Some(next) = self.watched.lock().get(&service.to_ascii_lowercase()).and_then(decide) else {
+        let decide = |it: &Watched| {
+            advance(
+                &registry,
+                &rules,
+                &it.release,
+                &it.fleet,
+                &it.evidence,
+                Instant::now(),
+            )
+        };
+        let Some(next) = self
+            .watched
+            .lock()
+            .get(&service.to_ascii_lowercase())
+            .and_then(decide)
+        else {
             return Ok(None);
         };
         let time = Duration::from_secs(callboard_cluster::acl::now().as_secs());
-        let author = Author { time, description: "the release".into(), ..Author::default() };
-        self.write(&registry, &next, registry.history_limits().is_enabled().then(|| author.into())).await?;
-        Ok(Some(next.release().map_or_else(|| "cleared".to_owned(), |it| format!("{} {} %", it.state, it.percent))))
+        let author = Author {
+            time,
+            description: "the release".into(),
+            ..Author::default()
+        };
+        self.write(
+            &registry,
+            &next,
+            registry
+                .history_limits()
+                .is_enabled()
+                .then(|| author.into()),
+        )
+        .await?;
+        Ok(Some(next.release().map_or_else(
+            || "cleared".to_owned(),
+            |it| format!("{} {} %", it.state, it.percent),
+        )))
     }
 
     /// Drops the evidence of all services but these.
     pub fn retain(&self, services: &[String]) {
-        self.watched.lock().retain(|name, _| services.iter().any(|service| service.eq_ignore_ascii_case(name)));
+        self.watched.lock().retain(|name, _| {
+            services
+                .iter()
+                .any(|service| service.eq_ignore_ascii_case(name))
+        });
     }
 
-    /// Writes the entries in one log entry. If another writer came first, the release stops at its next turn.
-    async fn write(&self, registry: &Registry, rules: &Rules, author: Option<Arc<Author>>) -> Result<(), Error> {
+    /// Writes the entries in one log entry. If another writer came first, the release stops at its
+    /// next turn.
+    async fn write(
+        &self,
+        registry: &Registry,
+        rules: &Rules,
+        author: Option<Arc<Author>>,
+    ) -> Result<(), Error> {
         let service = rules.service();
-        let commands: Vec<_> =
-            rules.commands(registry)?.into_iter().map(|command| command.by(author.clone())).collect();
+        let commands: Vec<_> = rules
+            .commands(registry)?
+            .into_iter()
+            .map(|command| command.by(author.clone()))
+            .collect();
         if commands.is_empty() {
             return Ok(());
         }
         self.cluster.propose_as_leader(&commands).await?;
         let after = self.cluster.query(Consistency::Consistent).await?.registry;
         if Rules::read(&after, service).release() != rules.release() {
-            return Err(Error::Conflict(format!("another writer has changed the rules of {service} meanwhile")));
+            return Err(Error::Conflict(format!(
+                "another writer has changed the rules of {service} meanwhile"
+            )));
         }
         self.follow(&after, rules);
         match rules.release() {
@@ -148,7 +219,12 @@ impl Releases {
             }) => {
                 warn!(service, %state, reason, "a release did not succeed");
             }
-            Some(Release { state, percent, reason, .. }) => {
+            Some(Release {
+                state,
+                percent,
+                reason,
+                ..
+            }) => {
                 info!(service, %state, percent, reason, "a release has changed");
             }
         }
@@ -157,12 +233,15 @@ impl Releases {
 
     /// Brings the memory up to date with the rules and the instances.
     fn follow(&self, registry: &Registry, rules: &Rules) {
-        let Some(release) = rules.release() else { return };
+        let Some(release) = rules.release() else {
+            return;
+        };
         let fleet = Fleet::read(registry, rules, &release);
         let (key, now) = (rules.service().to_ascii_lowercase(), Instant::now());
         let mut watched = self.watched.lock();
         let continues = |last: &Watched| {
-            last.release.id == release.id && last.release.state.is_guarded() == release.state.is_guarded()
+            last.release.id == release.id
+                && last.release.state.is_guarded() == release.state.is_guarded()
         };
         let mut evidence = Evidence::new(now);
         if let Some(last) = watched.remove(&key).filter(continues) {
@@ -171,12 +250,20 @@ impl Releases {
                 evidence.begin_step(now);
             }
         }
-        watched.insert(key, Watched { release, fleet, evidence });
+        watched.insert(
+            key,
+            Watched {
+                release,
+                fleet,
+                evidence,
+            },
+        );
     }
 }
 
 impl Watched {
     fn is_measured(&self) -> bool {
-        self.release.percent > 0 && (self.release.state.is_guarded() || self.release.state == ReleaseState::Held)
+        self.release.percent > 0
+            && (self.release.state.is_guarded() || self.release.state == ReleaseState::Held)
     }
 }

@@ -1,8 +1,10 @@
-//! Releases that guard themselves: a new version of a service gets a growing share of the calls while it is as good as the old.
+//! Releases that guard themselves: a new version of a service gets a growing share of the calls
+//! while it is as good as the old.
 //!
-//! A `release` follows a `plan`, and is stored in the `rules` of its service. `evidence` collects the calls to both versions
-//! of the `fleet`, and `judge` compares them. `begin` and `course` have the transitions. All of these are pure; `leader`
-//! runs them and writes the results, and `report` shows them.
+//! A `release` follows a `plan`, and is stored in the `rules` of its service. `evidence` collects
+//! the calls to both versions of the `fleet`, and `judge` compares them. `begin` and `course` have
+//! the transitions. All of these are pure; `leader` runs them and writes the results, and `report`
+//! shows them.
 
 mod begin;
 mod course;

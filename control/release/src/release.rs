@@ -1,7 +1,7 @@
 //! The replicated state of a release.
 //!
-//! It is stored in the `Meta` of the service's resolver, with one key for each field. So it has the replication, history
-//! and permissions of the rules that it steers.
+//! It is stored in the `Meta` of the service's resolver, with one key for each field. So it has the
+//! replication, history and permissions of the rules that it steers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -76,14 +76,26 @@ impl Release {
     /// Returns none unless the keys are complete.
     pub(crate) fn read(meta: &BTreeMap<String, String>) -> Option<Self> {
         let field = |(key, text): (&String, &String)| {
-            Some((key.strip_prefix(PREFIX)?.to_owned(), serde_json::from_str(text).ok()?))
+            Some((
+                key.strip_prefix(PREFIX)?.to_owned(),
+                serde_json::from_str(text).ok()?,
+            ))
         };
-        serde_json::from_value(Value::Object(meta.iter().filter_map(field).collect::<Map<_, _>>())).ok()
+        serde_json::from_value(Value::Object(
+            meta.iter().filter_map(field).collect::<Map<_, _>>(),
+        ))
+        .ok()
     }
 
     pub(crate) fn write(&self, meta: &mut BTreeMap<String, String>) {
-        let Ok(Value::Object(fields)) = serde_json::to_value(self) else { unreachable!("a struct is an object") };
-        meta.extend(fields.iter().map(|(name, value)| (format!("{PREFIX}{name}"), value.to_string())));
+        let Ok(Value::Object(fields)) = serde_json::to_value(self) else {
+            unreachable!("a struct is an object")
+        };
+        meta.extend(
+            fields
+                .iter()
+                .map(|(name, value)| (format!("{PREFIX}{name}"), value.to_string())),
+        );
     }
 
     pub(crate) fn becoming(&self, state: ReleaseState, reason: impl Into<String>) -> Self {
@@ -92,6 +104,11 @@ impl Release {
             ReleaseState::Aborted => 0,
             _ => self.percent,
         };
-        Self { state, percent, reason: reason.into(), ..self.clone() }
+        Self {
+            state,
+            percent,
+            reason: reason.into(),
+            ..self.clone()
+        }
     }
 }

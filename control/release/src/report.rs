@@ -76,27 +76,62 @@ pub struct VersionFigures {
 
 impl VersionFigures {
     fn new(group: &Group, calls: Calls) -> Self {
-        let Group { registered: instances, usable, .. } = *group;
-        Self { instances, usable, calls: calls.all as u64, failed: calls.failed as u64, latency_ms: calls.latency_ms() }
+        let Group {
+            registered: instances,
+            usable,
+            ..
+        } = *group;
+        Self {
+            instances,
+            usable,
+            calls: calls.all as u64,
+            failed: calls.failed as u64,
+            latency_ms: calls.latency_ms(),
+        }
     }
 }
 
 impl ReleaseDecision {
     fn new((release, time): (Release, Option<Text>)) -> Self {
-        let Release { id, plan, state, percent, reason, .. } = release;
-        Self { release: id, label: plan.label(), state, percent, reason, time }
+        let Release {
+            id,
+            plan,
+            state,
+            percent,
+            reason,
+            ..
+        } = release;
+        Self {
+            release: id,
+            label: plan.label(),
+            state,
+            percent,
+            reason,
+            time,
+        }
     }
 }
 
 impl ReleaseReport {
     /// Returns none if neither the rules nor their history have a release.
-    pub(crate) fn new(registry: &Registry, service: &str, evidence: &Evidence, now: Instant) -> Option<Self> {
+    pub(crate) fn new(
+        registry: &Registry,
+        service: &str,
+        evidence: &Evidence,
+        now: Instant,
+    ) -> Option<Self> {
         let rules = Rules::read(registry, service);
         let in_rules = rules.release().is_some();
         let mut past = past(registry, service);
         let (last, _) = past.last()?;
         if !in_rules && last.state != ReleaseState::Promoted {
-            past.push((last.becoming(ReleaseState::Stopped, "it was removed from the service-resolver"), None));
+            past.push((
+                last.becoming(
+                    ReleaseState::Stopped,
+                    "it was removed from the service-resolver",
+                ),
+                None,
+            ));
         }
         let (release, time) = past.pop()?;
         let fleet = Fleet::read(registry, &rules, &release);
@@ -112,7 +147,11 @@ impl ReleaseReport {
             waiting,
             old: VersionFigures::new(&fleet.old, evidence.step.old),
             new: VersionFigures::new(&fleet.new, evidence.step.new),
-            notes: if in_rules { notes(registry, service, &release, &fleet) } else { Vec::new() },
+            notes: if in_rules {
+                notes(registry, service, &release, &fleet)
+            } else {
+                Vec::new()
+            },
             current: ReleaseDecision::new((release, time)),
         })
     }
@@ -121,25 +160,43 @@ impl ReleaseReport {
 /// The states that the versions of the resolver hold, each with its time.
 fn past(registry: &Registry, service: &str) -> Vec<(Release, Option<Text>)> {
     let subject = Subject::config(EntryKind::ServiceResolver, service);
-    let states = registry.versions(&subject).into_iter().filter_map(|version| {
-        let resolver: ServiceResolver = serde_json::from_slice(&version.content.as_ref()?.value).ok()?;
-        Some((Release::read(&resolver.meta)?, VersionShown::of(&subject, &version, false).time))
-    });
+    let states = registry
+        .versions(&subject)
+        .into_iter()
+        .filter_map(|version| {
+            let resolver: ServiceResolver =
+                serde_json::from_slice(&version.content.as_ref()?.value).ok()?;
+            Some((
+                Release::read(&resolver.meta)?,
+                VersionShown::of(&subject, &version, false).time,
+            ))
+        });
     let mut states: Vec<_> = states.collect();
     states.dedup_by(|later, earlier| later.0 == earlier.0);
     states
 }
 
 fn notes(registry: &Registry, service: &str, release: &Release, fleet: &Fleet) -> Vec<String> {
-    let mut notes = vec!["Callers by DNS or the health API follow no rules, and reach every version.".to_owned()];
-    if let Some(ConfigEntry::Router(router)) = registry.config(EntryKind::ServiceRouter, service).map(|row| &*row.entry)
-        && router.routes.iter().flat_map(|route| &route.destination).any(|to| !to.service_subset.is_empty())
+    let mut notes = vec![
+        "Callers by DNS or the health API follow no rules, and reach every version.".to_owned(),
+    ];
+    if let Some(ConfigEntry::Router(router)) = registry
+        .config(EntryKind::ServiceRouter, service)
+        .map(|row| &*row.entry)
+        && router
+            .routes
+            .iter()
+            .flat_map(|route| &route.destination)
+            .any(|to| !to.service_subset.is_empty())
     {
         notes.push("Routes that name a subset are not steered by the release.".to_owned());
     }
     if release.percent == 0 && fleet.old.usable == 0 {
-        notes
-            .push("No old instance is usable, and the new ones get no calls; promote or clear the release.".to_owned());
+        notes.push(
+            "No old instance is usable, and the new ones get no calls; promote or clear the \
+             release."
+                .to_owned(),
+        );
     }
     if release.state == ReleaseState::Promoted && fleet.others > 0 {
         notes.push("Its rules are removed when all other instances are deregistered.".to_owned());
@@ -148,7 +205,8 @@ fn notes(registry: &Registry, service: &str, release: &Release, fleet: &Fleet) -
         return notes;
     }
     notes.push(
-        "Only calls by the SDK and the sidecar are judged; Envoy and gRPC follow the split, but report nothing."
+        "Only calls by the SDK and the sidecar are judged; Envoy and gRPC follow the split, but \
+         report nothing."
             .to_owned(),
     );
     if let Some(primary) = registry.primary() {
@@ -158,10 +216,16 @@ fn notes(registry: &Registry, service: &str, release: &Release, fleet: &Fleet) -
         ));
     }
     if !release.protocol.is_empty() {
-        notes.push(format!("The service had no protocol, so the release declares it as {}.", release.protocol));
+        notes.push(format!(
+            "The service had no protocol, so the release declares it as {}.",
+            release.protocol
+        ));
     }
     if (1..fleet.old.usable).contains(&fleet.new.usable) {
-        notes.push("There are fewer new instances than old ones, and in the end they get all calls.".to_owned());
+        notes.push(
+            "There are fewer new instances than old ones, and in the end they get all calls."
+                .to_owned(),
+        );
     }
     notes
 }

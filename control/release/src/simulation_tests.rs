@@ -1,8 +1,8 @@
 //! Seeded releases with the default plan, beside plain rolling deployments.
 //!
-//! Callers report every five seconds, and neither eject nor retry. Both versions fail 0.2 % of their calls anyway, and
-//! latencies are log-normal around 20 ms. The rolling deployment replaces one of ten instances every 24 s, and so takes
-//! as long as a good release.
+//! Callers report every five seconds, and neither eject nor retry. Both versions fail 0.2 % of
+//! their calls anyway, and latencies are log-normal around 20 ms. The rolling deployment replaces
+//! one of ten instances every 24 s, and so takes as long as a good release.
 #![allow(clippy::print_stdout, reason = "the test prints its table")]
 
 use std::time::{Duration, Instant};
@@ -27,15 +27,44 @@ struct Scenario {
     outage: f64,
 }
 
-const EQUAL: Scenario = Scenario { name: "equal", failing: 0.0, slowdown: 1.0, outage: 0.0 };
+const EQUAL: Scenario = Scenario {
+    name: "equal",
+    failing: 0.0,
+    slowdown: 1.0,
+    outage: 0.0,
+};
 const SCENARIOS: [Scenario; 7] = [
-    Scenario { name: "fails 5 %", failing: 0.05, ..EQUAL },
-    Scenario { name: "fails 20 %", failing: 0.2, ..EQUAL },
-    Scenario { name: "fails 100 %", failing: 1.0, ..EQUAL },
-    Scenario { name: "3 times slower", slowdown: 3.0, ..EQUAL },
+    Scenario {
+        name: "fails 5 %",
+        failing: 0.05,
+        ..EQUAL
+    },
+    Scenario {
+        name: "fails 20 %",
+        failing: 0.2,
+        ..EQUAL
+    },
+    Scenario {
+        name: "fails 100 %",
+        failing: 1.0,
+        ..EQUAL
+    },
+    Scenario {
+        name: "3 times slower",
+        slowdown: 3.0,
+        ..EQUAL
+    },
     EQUAL,
-    Scenario { name: "equal, both fail 30 % for 1 min", outage: 0.3, ..EQUAL },
-    Scenario { name: "equal, both fail 100 % for 1 min", outage: 1.0, ..EQUAL },
+    Scenario {
+        name: "equal, both fail 30 % for 1 min",
+        outage: 0.3,
+        ..EQUAL
+    },
+    Scenario {
+        name: "equal, both fail 100 % for 1 min",
+        outage: 1.0,
+        ..EQUAL
+    },
 ];
 
 /// The number of hits among trials, drawn by the gaps between them.
@@ -45,7 +74,11 @@ fn binomial(random: &mut Rng, trials: f64, chance: f64) -> f64 {
         at += ((1.0 - random.f64()).ln() / (1.0 - chance).ln()).floor() + 1.0;
         at
     });
-    if chance > 0.0 { hits.take_while(|at| *at <= trials).count() as f64 } else { 0.0 }
+    if chance > 0.0 {
+        hits.take_while(|at| *at <= trials).count() as f64
+    } else {
+        0.0
+    }
 }
 
 /// Returns the calls of one second, and how many of them were bad because of the version.
@@ -55,16 +88,31 @@ fn serve(random: &mut Rng, all: f64, version: Scenario, outage: f64) -> (Calls, 
     let timed = all - failed;
     let typical = 20.0 * version.slowdown * if outage > 0.0 { 5.0 } else { 1.0 };
     let normal = (0..12).map(|_| random.f64()).sum::<f64>() - 6.0;
-    let calls = Calls { all, failed, timed, logarithms: timed * typical.ln() + timed.sqrt() * normal };
+    let calls = Calls {
+        all,
+        failed,
+        timed,
+        logarithms: timed * typical.ln() + timed.sqrt() * normal,
+    };
     (calls, if version.slowdown > 1.0 { all } else { own })
 }
 
 /// Returns the end of a release, its seconds and its bad calls.
 fn guarded(scenario: Scenario, rate: f64, seed: u64) -> (ReleaseState, u64, f64) {
     let (mut random, began) = (Rng::with_seed(seed), Instant::now());
-    let group = || Group { usable: 10, ..Group::default() };
-    let fleet = Fleet { old: group(), new: group(), others: 10 };
-    let mut release = Release { state: Running, ..Release::default() };
+    let group = || Group {
+        usable: 10,
+        ..Group::default()
+    };
+    let fleet = Fleet {
+        old: group(),
+        new: group(),
+        others: 10,
+    };
+    let mut release = Release {
+        state: Running,
+        ..Release::default()
+    };
     let mut evidence = Evidence::new(began);
     let mut unreported = Window::default();
     let mut bad = 0.0;
@@ -78,35 +126,67 @@ fn guarded(scenario: Scenario, rate: f64, seed: u64) -> (ReleaseState, u64, f64)
         if release.state != Running {
             return (release.state, second, bad);
         }
-        let outage = if (outage_begins..outage_begins + 60).contains(&second) { scenario.outage } else { 0.0 };
+        let outage = if (outage_begins..outage_begins + 60).contains(&second) {
+            scenario.outage
+        } else {
+            0.0
+        };
         let to_new = binomial(&mut random, rate, f64::from(release.percent) / 100.0);
         let (new, cost) = serve(&mut random, to_new, scenario, outage);
-        unreported.add(&Window { old: serve(&mut random, rate - to_new, EQUAL, outage).0, new });
+        unreported.add(&Window {
+            old: serve(&mut random, rate - to_new, EQUAL, outage).0,
+            new,
+        });
         bad += cost;
         if second % 5 == 4 {
             evidence.add(&std::mem::take(&mut unreported), now);
         }
     }
-    panic!("{} with seed {seed} is undecided after an hour", scenario.name)
+    panic!(
+        "{} with seed {seed} is undecided after an hour",
+        scenario.name
+    )
 }
 
 /// Returns the bad calls until the last instance is replaced. They go on afterwards.
 fn rolling(scenario: Scenario, rate: f64) -> f64 {
     let mut random = Rng::with_seed(0);
-    (1..=10).map(|replaced| serve(&mut random, 24.0 * rate * f64::from(replaced) / 10.0, scenario, 0.0).1).sum()
+    (1..=10)
+        .map(|replaced| {
+            serve(
+                &mut random,
+                24.0 * rate * f64::from(replaced) / 10.0,
+                scenario,
+                0.0,
+            )
+            .1
+        })
+        .sum()
 }
 
 #[test]
 fn bad_versions_are_aborted_and_equal_ones_promoted() {
-    println!("| New version | Calls/s | Aborted of {RUNS} | Mean seconds | Mean bad calls | Rolling deployment |");
+    println!(
+        "| New version | Calls/s | Aborted of {RUNS} | Mean seconds | Mean bad calls | Rolling \
+         deployment |"
+    );
     println!("| --- | --- | --- | --- | --- | --- |");
-    for (scenario, rate) in SCENARIOS.into_iter().flat_map(|scenario| [(scenario, 10.0), (scenario, 1000.0)]) {
-        let runs: Vec<_> = (0..RUNS).map(|seed| guarded(scenario, rate, seed)).collect();
+    for (scenario, rate) in SCENARIOS
+        .into_iter()
+        .flat_map(|scenario| [(scenario, 10.0), (scenario, 1000.0)])
+    {
+        let runs: Vec<_> = (0..RUNS)
+            .map(|seed| guarded(scenario, rate, seed))
+            .collect();
         let count = |state| runs.iter().filter(|run| run.0 == state).count() as u64;
         let seconds = runs.iter().map(|run| run.1).sum::<u64>() / RUNS;
         let bad = runs.iter().map(|run| run.2).sum::<f64>() / RUNS as f64;
         let unguarded = rolling(scenario, rate);
-        println!("| {} | {rate} | {} | {seconds} | {bad:.0} | {unguarded:.0} |", scenario.name, count(Aborted));
+        println!(
+            "| {} | {rate} | {} | {seconds} | {bad:.0} | {unguarded:.0} |",
+            scenario.name,
+            count(Aborted)
+        );
         match unguarded > 0.0 {
             true => assert!(count(Aborted) == RUNS && bad < unguarded / 2.0),
             false => assert!(count(Promoted) >= RUNS - RUNS / 100),

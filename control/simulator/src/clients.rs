@@ -1,4 +1,5 @@
-//! The load: a reader and a writer at every server, and the holder of a session, who uses any server.
+//! The load: a reader and a writer at every server, and the holder of a session, who uses any
+//! server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,19 +36,36 @@ impl Clients {
         while !self.stop.is_cancelled() {
             if let Some(process) = node.process() {
                 let key = KEYS[fastrand::usize(..KEYS.len())];
-                _ = if writes { self.write(&process, key).await } else { self.read(&process, key).await };
+                _ = if writes {
+                    self.write(&process, key).await
+                } else {
+                    self.read(&process, key).await
+                };
             }
             // Some requests follow each other closely.
-            sleep(millis(if fastrand::u8(..4) == 0 { 0..5 } else { 50..700 })).await;
+            sleep(millis(if fastrand::u8(..4) == 0 {
+                0..5
+            } else {
+                50..700
+            }))
+            .await;
         }
     }
 
     /// Returns whether there was a response.
     pub(crate) async fn read(&self, at: &Process, key: &'static str) -> bool {
         let sent = self.history.lock().tick();
-        let consistency = if fastrand::u8(..4) == 0 { Consistency::Consistent } else { Consistency::Leader };
-        let Some(view) = at.answer(PATIENCE, at.cluster.query(consistency)).await else { return false };
-        self.history.lock().record(key, sent, Operation::Read(value(&view.registry, key)), true);
+        let consistency = if fastrand::u8(..4) == 0 {
+            Consistency::Consistent
+        } else {
+            Consistency::Leader
+        };
+        let Some(view) = at.answer(PATIENCE, at.cluster.query(consistency)).await else {
+            return false;
+        };
+        self.history
+            .lock()
+            .record(key, sent, Operation::Read(value(&view.registry, key)), true);
         true
     }
 
@@ -56,30 +74,59 @@ impl Clients {
         let new = self.history.lock().tick();
         // An index from before a recovery may belong to another value in the history that is kept.
         let recovered = self.history.lock().recovered;
-        let old = at.cluster.registry().kv_get(key).filter(|old| old.flags > recovered && fastrand::bool()).cloned();
-        let condition = old.as_ref().map_or(KvCondition::Always, |old| KvCondition::Cas(old.modified));
+        let old = at
+            .cluster
+            .registry()
+            .kv_get(key)
+            .filter(|old| old.flags > recovered && fastrand::bool())
+            .cloned();
+        let condition = old
+            .as_ref()
+            .map_or(KvCondition::Always, |old| KvCondition::Cas(old.modified));
         let value = vec![b'v'; fastrand::usize(..100)].into();
-        let command = Command::KvSet { key: key.into(), value, flags: new, condition };
+        let command = Command::KvSet {
+            key: key.into(),
+            value,
+            flags: new,
+            condition,
+        };
         let outcome = at.answer(PATIENCE, at.cluster.propose(command)).await;
         let done = outcome.map(|outcome| outcome != Outcome::ConditionMet(false));
-        let operation = old.map_or(Operation::Write(new), |old| Operation::Swap { old: old.flags, new, done });
-        self.history.lock().record(key, new, operation, done.is_some());
+        let operation = old.map_or(Operation::Write(new), |old| Operation::Swap {
+            old: old.flags,
+            new,
+            done,
+        });
+        self.history
+            .lock()
+            .record(key, new, operation, done.is_some());
         done.is_some()
     }
 
     /// Renews a session until stopped, and creates another when it has ended.
-    pub(crate) async fn hold_sessions(self, nodes: Vec<Arc<Node>>, invariants: Arc<Mutex<Invariants>>) {
+    pub(crate) async fn hold_sessions(
+        self,
+        nodes: Vec<Arc<Node>>,
+        invariants: Arc<Mutex<Invariants>>,
+    ) {
         let mut held: Option<Text> = None;
         while !self.stop.is_cancelled() {
             sleep(millis(100..400)).await;
-            let Some(at) = fastrand::choice(&nodes).and_then(|node| node.process()) else { continue };
+            let Some(at) = fastrand::choice(&nodes).and_then(|node| node.process()) else {
+                continue;
+            };
             let sent = elapsed();
             let Some(id) = &held else {
                 held = create_session(&at, sent.as_millis().to_string().into()).await;
                 continue;
             };
             match at.answer(TTL / 2, at.sessions.renew(id)).await {
-                Some(Some(session)) => _ = invariants.lock().leases.insert(id.clone(), (session.created, sent + TTL)),
+                Some(Some(session)) => {
+                    _ = invariants
+                        .lock()
+                        .leases
+                        .insert(id.clone(), (session.created, sent + TTL))
+                }
                 Some(None) => held = None,
                 None => {}
             }
@@ -92,8 +139,19 @@ async fn create_session(at: &Process, id: Text) -> Option<Text> {
     let name = NodeName::parse("holder").expect("it is a name");
     let address = [192, 0, 2, 100].into();
     let (node, node_update) = (node_row(&name, "", address, address), NodeUpdate::Put);
-    let registration = Registration { node, node_update, instance: None, checks: Vec::new(), checks_replace: false };
-    at.answer(TTL, at.cluster.propose(Command::Register(Box::new(registration)))).await?;
+    let registration = Registration {
+        node,
+        node_update,
+        instance: None,
+        checks: Vec::new(),
+        checks_replace: false,
+    };
+    at.answer(
+        TTL,
+        at.cluster
+            .propose(Command::Register(Box::new(registration))),
+    )
+    .await?;
     let session = SessionRow {
         id: id.clone(),
         name: Text::default(),
@@ -106,5 +164,11 @@ async fn create_session(at: &Process, id: Text) -> Option<Text> {
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    at.answer(TTL, at.cluster.propose(Command::SessionCreate(Box::new(session)))).await.map(|_| id)
+    at.answer(
+        TTL,
+        at.cluster
+            .propose(Command::SessionCreate(Box::new(session))),
+    )
+    .await
+    .map(|_| id)
 }

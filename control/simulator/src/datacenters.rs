@@ -1,4 +1,5 @@
-//! A run with two datacenters: global writes, promotions, restores and expulsions, while servers and the link between them fail.
+//! A run with two datacenters: global writes, promotions, restores and expulsions, while servers
+//! and the link between them fail.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,9 +33,15 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
     let network = Arc::<Network>::default();
     let sides = [1, 2].map(|number| {
         let size = if fastrand::bool() { 1 } else { 3 };
-        let setup =
-            Arc::new(Setup { network: network.clone(), size, consensus: consensus.clone(), datacenter: Some(number) });
-        (1..=size).map(|number| Node::start(number, &setup)).collect::<Vec<_>>()
+        let setup = Arc::new(Setup {
+            network: network.clone(),
+            size,
+            consensus: consensus.clone(),
+            datacenter: Some(number),
+        });
+        (1..=size)
+            .map(|number| Node::start(number, &setup))
+            .collect::<Vec<_>>()
     });
     let all = sides.concat();
     invariants.lock().observe(&sides[1]);
@@ -43,10 +50,15 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
     })
     .await;
 
-    let faults = sides.each_ref().map(|nodes| Faults::new(nodes.clone(), network.clone()).after_recovery());
+    let faults = sides
+        .each_ref()
+        .map(|nodes| Faults::new(nodes.clone(), network.clone()).after_recovery());
     let mut writers: JoinSet<()> = all.iter().map(|node| keep_writing(node.clone())).collect();
     let revoked = Arc::<Mutex<Vec<Text>>>::default();
-    writers.extend(all.iter().map(|node| keep_revoking(node.clone(), revoked.clone())));
+    writers.extend(
+        all.iter()
+            .map(|node| keep_revoking(node.clone(), revoked.clone())),
+    );
     let mut saved: [Vec<Arc<Registry>>; 2] = Default::default();
     let restores = fastrand::bool();
     let (mut promotions, mut shared) = (JoinSet::new(), BTreeSet::new());
@@ -54,15 +66,22 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
         let side = fastrand::usize(..2);
         saved[side].extend(sides[side][0].process().map(|at| at.cluster.registry()));
         match fastrand::u8(..12) {
-            4 | 5 if restores => promotions
-                .extend(fastrand::choice(&saved[side]).map(|state| restore(sides[side][0].clone(), state.clone()))),
+            4 | 5 if restores => promotions.extend(
+                fastrand::choice(&saved[side])
+                    .map(|state| restore(sides[side][0].clone(), state.clone())),
+            ),
             6 => _ = set_expelled(&sides[side][0], fastrand::bool()).await,
             0 => faults[0].separate(&sides[0], &sides[1]),
             1 => faults.iter().for_each(Faults::heal),
             2 | 3 => drop(promotions.spawn(promote(all[fastrand::usize(..all.len())].clone()))),
             _ => faults[fastrand::usize(..2)].cause().await,
         }
-        sleep(millis(if fastrand::u8(..3) == 0 { 0..20 } else { 100..3000 })).await;
+        sleep(millis(if fastrand::u8(..3) == 0 {
+            0..20
+        } else {
+            100..3000
+        }))
+        .await;
         let [one, two] = sides.each_ref().map(|nodes| entries(nodes));
         shared.extend(
             one.intersection(&two)
@@ -78,29 +97,53 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
     let has_last = async |at: &Process| {
         for node in &all {
             repair(node, restores).await;
-            let Some(writer) = node.process() else { continue };
+            let Some(writer) = node.process() else {
+                continue;
+            };
             write(&writer, set("last")).await;
         }
-        at.cluster.registry().global_rows().contains_key(&entry("last"))
+        at.cluster
+            .registry()
+            .global_rows()
+            .contains_key(&entry("last"))
     };
     until_all(&all, "gets no further entries", has_last).await;
     let state = |at: &Process| {
         let registry = at.cluster.registry();
-        (registry.primary().map(|row| (row.datacenter.clone(), row.epoch)), registry.global_rows())
+        (
+            registry
+                .primary()
+                .map(|row| (row.datacenter.clone(), row.epoch)),
+            registry.global_rows(),
+        )
     };
     let agrees = async |at: &Process| {
         for node in &all {
             repair(node, restores).await;
         }
-        all.iter().all(|node| node.process().is_some_and(|other| state(&other) == state(at)))
+        all.iter().all(|node| {
+            node.process()
+                .is_some_and(|other| state(&other) == state(at))
+        })
     };
-    until_all(&all, "differs from another server in its primary or its entries", agrees).await;
+    until_all(
+        &all,
+        "differs from another server in its primary or its entries",
+        agrees,
+    )
+    .await;
     let lost: Vec<GlobalKey> = shared.difference(&entries(&all)).cloned().collect();
     let last = entries(&all);
     for accessor in revoked.lock().iter() {
-        assert!(!last.contains(&GlobalKey::Token(accessor.clone())), "the revoked token {accessor} is valid again");
+        assert!(
+            !last.contains(&GlobalKey::Token(accessor.clone())),
+            "the revoked token {accessor} is valid again"
+        );
     }
-    assert!(restores || lost.is_empty(), "entries are lost that both datacenters had: {lost:?}");
+    assert!(
+        restores || lost.is_empty(),
+        "entries are lost that both datacenters had: {lost:?}"
+    );
     shared.len()
 }
 
@@ -109,12 +152,17 @@ fn entry(name: &str) -> GlobalKey {
 }
 
 fn set(name: &str) -> Command {
-    Command::ConfigSet { body: format!(r#"{{"Kind":"service-defaults","Name":"{name}"}}"#).into(), cas: None }
+    Command::ConfigSet {
+        body: format!(r#"{{"Kind":"service-defaults","Name":"{name}"}}"#).into(),
+        cas: None,
+    }
 }
 
 /// The entries of the server that is furthest ahead.
 fn entries(nodes: &[Arc<Node>]) -> BTreeSet<GlobalKey> {
-    let registries = nodes.iter().filter_map(|node| Some(node.process()?.cluster.registry()));
+    let registries = nodes
+        .iter()
+        .filter_map(|node| Some(node.process()?.cluster.registry()));
     registries
         .max_by_key(|registry| registry.index())
         .into_iter()
@@ -124,23 +172,42 @@ fn entries(nodes: &[Arc<Node>]) -> BTreeSet<GlobalKey> {
 
 /// Writes if the server takes its datacenter for the primary, as the HTTP API does.
 async fn write(at: &Process, command: Command) -> bool {
-    at.replication.as_ref().is_some_and(|replication| !replication.is_secondary())
-        && at.answer(Duration::from_secs(2), at.cluster.propose(command)).await.is_some()
+    at.replication
+        .as_ref()
+        .is_some_and(|replication| !replication.is_secondary())
+        && at
+            .answer(Duration::from_secs(2), at.cluster.propose(command))
+            .await
+            .is_some()
 }
 
 /// Creates tokens, deletes each after a while, and notes those whose deletion was acknowledged.
 async fn keep_revoking(node: Arc<Node>, revoked: Arc<Mutex<Vec<Text>>>) {
     loop {
         let accessor = Text::from(format!("t{}", fastrand::u64(..)));
-        let mut token = Box::new(seed::token(&Secret::new(&accessor), "", Sources::default(), Duration::ZERO));
+        let mut token = Box::new(seed::token(
+            &Secret::new(&accessor),
+            "",
+            Sources::default(),
+            Duration::ZERO,
+        ));
         token.accessor = accessor.clone();
         if let Some(at) = node.process() {
-            write(&at, Command::Acl(AclCommand::TokenPut { token, write: Write::Create })).await;
+            write(
+                &at,
+                Command::Acl(AclCommand::TokenPut {
+                    token,
+                    write: Write::Create,
+                }),
+            )
+            .await;
         }
         sleep(millis(500..6000)).await;
         let Some(at) = node.process() else { continue };
         let before = at.cluster.registry();
-        let deletion = Command::Acl(AclCommand::TokensDelete { accessors: vec![accessor.clone()] });
+        let deletion = Command::Acl(AclCommand::TokensDelete {
+            accessors: vec![accessor.clone()],
+        });
         // If a restore or a new primary removes the token first, the write deletes nothing.
         let term = |state: &Registry| (state.restore_generation(), state.primary().cloned());
         if before.acl_token(&accessor).is_some()
@@ -167,8 +234,14 @@ async fn restore(node: Arc<Node>, state: Arc<Registry>) {
 /// Expels or admits the other datacenter.
 async fn set_expelled(node: &Node, is_expelled: bool) -> Option<()> {
     let at = node.process()?;
-    let other = if at.cluster.local_member().datacenter == "dc1" { "dc2" } else { "dc1" };
-    let change = at.dead.run_until_cancelled(at.replication.as_ref()?.set_expelled(other, is_expelled));
+    let other = if at.cluster.local_member().datacenter == "dc1" {
+        "dc2"
+    } else {
+        "dc1"
+    };
+    let change = at
+        .dead
+        .run_until_cancelled(at.replication.as_ref()?.set_expelled(other, is_expelled));
     let result = tokio::time::timeout(Duration::from_secs(5), change).await;
     info!(node = %node.ip, is_expelled, ?result, "expulsion");
     Some(())
@@ -178,11 +251,18 @@ async fn set_expelled(node: &Node, is_expelled: bool) -> Option<()> {
 async fn repair(node: &Node, after_restores: bool) -> Option<()> {
     let at = node.process()?;
     let replication = at.replication.as_ref()?;
-    if replication.members().iter().any(|(_, is_expelled)| *is_expelled) {
+    if replication
+        .members()
+        .iter()
+        .any(|(_, is_expelled)| *is_expelled)
+    {
         set_expelled(node, false).await;
     }
     if after_restores && replication.status().failure.is_some() {
-        let result = at.dead.run_until_cancelled(replication.discard_own_entries()).await;
+        let result = at
+            .dead
+            .run_until_cancelled(replication.discard_own_entries())
+            .await;
         info!(node = %node.ip, ?result, "following a restored primary");
     }
     Some(())
@@ -193,7 +273,11 @@ async fn keep_writing(node: Arc<Node>) {
         sleep(millis(100..1500)).await;
         let command = match fastrand::u8(..4) {
             0 => set(CHANGING),
-            1 => Command::ConfigDelete { kind: EntryKind::ServiceDefaults, name: CHANGING.into(), cas: None },
+            1 => Command::ConfigDelete {
+                kind: EntryKind::ServiceDefaults,
+                name: CHANGING.into(),
+                cas: None,
+            },
             _ => set(&format!("s{}", fastrand::u64(..))),
         };
         if let Some(at) = node.process() {
@@ -207,7 +291,10 @@ async fn promote(node: Arc<Node>) {
         && let Some(replication) = &at.replication
     {
         let force = fastrand::bool();
-        let result = at.dead.run_until_cancelled(replication.promote(force)).await;
+        let result = at
+            .dead
+            .run_until_cancelled(replication.promote(force))
+            .await;
         info!(node = %node.ip, force, ?result, "promotion");
     }
 }

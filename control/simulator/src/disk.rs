@@ -1,4 +1,5 @@
-//! A disk in memory that can be slow, full or damaged, and that loses what was not synced when its power fails.
+//! A disk in memory that can be slow, full or damaged, and that loses what was not synced when its
+//! power fails.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::system::millis;
 
-/// The unit that is written or lost as a whole. Smaller than on real disks, because the records are short.
+/// The unit that is written or lost as a whole. Smaller than on real disks, because the records are
+/// short.
 const SECTOR: usize = 64;
 
 /// File names, with the number of their content.
@@ -46,11 +48,19 @@ impl Disk {
             self.names = names;
         }
         let share = [0.0, 0.5, 0.9][fastrand::usize(..3)];
-        for Content { now, synced } in self.contents.iter_mut().filter(|content| content.now != content.synced) {
+        for Content { now, synced } in self
+            .contents
+            .iter_mut()
+            .filter(|content| content.now != content.synced)
+        {
             if fastrand::f64() < share {
                 synced.resize(now.len(), 0);
             }
-            for (old, new) in synced.chunks_mut(SECTOR).zip(now.chunks(SECTOR)).filter(|_| fastrand::f64() < share) {
+            for (old, new) in synced
+                .chunks_mut(SECTOR)
+                .zip(now.chunks(SECTOR))
+                .filter(|_| fastrand::f64() < share)
+            {
                 old.iter_mut().zip(new).for_each(|(old, new)| *old = *new);
             }
             now.clone_from(synced);
@@ -59,32 +69,49 @@ impl Disk {
 
     /// Cuts a segment of the log, or changes one of its bytes.
     pub(crate) fn damage(&mut self) {
-        let segments: Vec<_> = self.names.iter().filter(|(name, _)| name.ends_with(".wal")).collect();
-        let Some((_, number)) = fastrand::choice(segments) else { return };
+        let segments: Vec<_> = self
+            .names
+            .iter()
+            .filter(|(name, _)| name.ends_with(".wal"))
+            .collect();
+        let Some((_, number)) = fastrand::choice(segments) else {
+            return;
+        };
         let now = &mut self.contents[*number].now;
-        let Some(last) = now.iter().rposition(|byte| *byte != 0) else { return };
+        let Some(last) = now.iter().rposition(|byte| *byte != 0) else {
+            return;
+        };
         match fastrand::usize(..=last) {
             place if fastrand::bool() => now.truncate(place),
             place => now[place] ^= fastrand::u8(1..),
         }
         // Damage happens at rest, when the system has written everything.
-        self.contents.iter_mut().for_each(|content| content.synced.clone_from(&content.now));
+        self.contents
+            .iter_mut()
+            .for_each(|content| content.synced.clone_from(&content.now));
     }
 
     /// The total length of the files.
     pub(crate) fn used(&self) -> usize {
-        self.names.values().map(|number| self.contents[*number].now.len()).sum()
+        self.names
+            .values()
+            .map(|number| self.contents[*number].now.len())
+            .sum()
     }
 
     fn free(&self) -> Option<usize> {
-        self.capacity.map(|capacity| capacity.saturating_sub(self.used()))
+        self.capacity
+            .map(|capacity| capacity.saturating_sub(self.used()))
     }
 
     /// Adds a durable file, as an operator does.
     pub(crate) fn put(&mut self, name: &str, bytes: &[u8]) {
         self.earlier_names.clear();
         self.names.insert(name.to_owned(), self.contents.len());
-        self.contents.push(Content { now: bytes.to_vec(), synced: bytes.to_vec() });
+        self.contents.push(Content {
+            now: bytes.to_vec(),
+            synced: bytes.to_vec(),
+        });
     }
 
     fn change_names(&mut self) -> &mut Names {
@@ -124,8 +151,16 @@ impl Folder for Mount {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        let number = *self.disk.lock().names.get(name).ok_or(io::ErrorKind::NotFound)?;
-        Ok(Arc::new(OpenFile { mount: self.clone(), number }))
+        let number = *self
+            .disk
+            .lock()
+            .names
+            .get(name)
+            .ok_or(io::ErrorKind::NotFound)?;
+        Ok(Arc::new(OpenFile {
+            mount: self.clone(),
+            number,
+        }))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
@@ -136,18 +171,28 @@ impl Folder for Mount {
         let number = disk.contents.len();
         disk.contents.push(Content::default());
         disk.change_names().insert(name.to_owned(), number);
-        Ok(Arc::new(OpenFile { mount: self.clone(), number }))
+        Ok(Arc::new(OpenFile {
+            mount: self.clone(),
+            number,
+        }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut disk = self.change()?;
-        let number = disk.change_names().remove(from).ok_or(io::ErrorKind::NotFound)?;
+        let number = disk
+            .change_names()
+            .remove(from)
+            .ok_or(io::ErrorKind::NotFound)?;
         disk.names.insert(to.to_owned(), number);
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.change()?.change_names().remove(name).map(drop).ok_or(io::ErrorKind::NotFound.into())
+        self.change()?
+            .change_names()
+            .remove(name)
+            .map(drop)
+            .ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -177,20 +222,31 @@ impl File for OpenFile {
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         let disk = self.mount.disk.lock();
-        io::Read::read(&mut disk.contents[self.number].now.get(offset as usize..).unwrap_or_default(), into)
+        io::Read::read(
+            &mut disk.contents[self.number]
+                .now
+                .get(offset as usize..)
+                .unwrap_or_default(),
+            into,
+        )
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut disk = self.mount.change()?;
         let free = disk.free().unwrap_or(usize::MAX);
         let (now, offset) = (&mut disk.contents[self.number].now, offset as usize);
-        now.resize((offset + bytes.len()).clamp(now.len(), now.len().saturating_add(free)), 0);
+        now.resize(
+            (offset + bytes.len()).clamp(now.len(), now.len().saturating_add(free)),
+            0,
+        );
         let written = io::Write::write_all(&mut now.get_mut(offset..).unwrap_or_default(), bytes);
         written.map_err(|_| io::ErrorKind::StorageFull.into())
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
-        self.mount.change()?.contents[self.number].now.resize(size as usize, 0);
+        self.mount.change()?.contents[self.number]
+            .now
+            .resize(size as usize, 0);
         Ok(())
     }
 

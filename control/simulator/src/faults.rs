@@ -1,4 +1,5 @@
-//! The faults of a run. Each run has a random subset of the kinds, so that no kind always hides another.
+//! The faults of a run. Each run has a random subset of the kinds, so that no kind always hides
+//! another.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +26,8 @@ enum Fault {
     StepClock,
     Pause,
     TransferLeadership,
-    /// Removes two servers at once, sometimes through a server that is cut off. If they stay members of gossip, the
-    /// leader adds and promotes them again.
+    /// Removes two servers at once, sometimes through a server that is cut off. If they stay
+    /// members of gossip, the leader adds and promotes them again.
     RemoveServers,
     Damage,
 }
@@ -40,21 +41,48 @@ pub(crate) struct Faults {
 impl Faults {
     pub(crate) fn new(nodes: Vec<Arc<Node>>, network: Arc<Network>) -> Faults {
         use Fault::*;
-        let mut kinds = vec![Crash, CrashAll, CrashWhileWriting, SlowDisk, FullDisk, StepClock, Pause];
+        let mut kinds = vec![
+            Crash,
+            CrashAll,
+            CrashWhileWriting,
+            SlowDisk,
+            FullDisk,
+            StepClock,
+            Pause,
+        ];
         if nodes.len() > 1 {
             // A repair needs a majority of other voters, which a removal may take away.
-            let special = if fastrand::bool() { RemoveServers } else { Damage };
-            kinds.extend([Isolate, Isolate, Split, CutOneWay, Loss, Delay, TransferLeadership, special, special]);
+            let special = if fastrand::bool() {
+                RemoveServers
+            } else {
+                Damage
+            };
+            kinds.extend([
+                Isolate,
+                Isolate,
+                Split,
+                CutOneWay,
+                Loss,
+                Delay,
+                TransferLeadership,
+                special,
+                special,
+            ]);
         }
         fastrand::shuffle(&mut kinds);
         kinds.truncate(fastrand::usize(2..8));
         kinds.push(Heal);
-        Faults { nodes, network, kinds }
+        Faults {
+            nodes,
+            network,
+            kinds,
+        }
     }
 
     /// Leaves out the faults that need a majority of other voters with the whole history.
     pub(crate) fn after_recovery(mut self) -> Faults {
-        self.kinds.retain(|kind| !matches!(kind, Fault::RemoveServers | Fault::Damage));
+        self.kinds
+            .retain(|kind| !matches!(kind, Fault::RemoveServers | Fault::Damage));
         self
     }
 
@@ -63,17 +91,30 @@ impl Faults {
         let mut nodes = self.nodes.clone();
         fastrand::shuffle(&mut nodes);
         if fastrand::bool() {
-            nodes.sort_by_key(|node| !node.process().is_some_and(|process| process.cluster.is_leader()));
+            nodes.sort_by_key(|node| {
+                !node
+                    .process()
+                    .is_some_and(|process| process.cluster.is_leader())
+            });
         }
         let (fault, node) = (self.kinds[fastrand::usize(..self.kinds.len())], &nodes[0]);
         info!(?fault, nodes = ?nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>());
-        let effect = if fastrand::u8(..4) == 0 { Effect::None } else { Effect::PowerLoss };
+        let effect = if fastrand::u8(..4) == 0 {
+            Effect::None
+        } else {
+            Effect::PowerLoss
+        };
         match fault {
             Fault::Heal => self.heal(),
             Fault::Isolate => self.separate(&nodes[..1], &nodes[1..]),
             // Servers on neither side reach both.
-            Fault::Split => self.separate(&nodes[..nodes.len() / 2], &nodes[nodes.len() / 2 + fastrand::usize(..2)..]),
-            Fault::CutOneWay if fastrand::bool() => self.cut(&nodes[..1], &nodes[fastrand::usize(1..3)..]),
+            Fault::Split => self.separate(
+                &nodes[..nodes.len() / 2],
+                &nodes[nodes.len() / 2 + fastrand::usize(..2)..],
+            ),
+            Fault::CutOneWay if fastrand::bool() => {
+                self.cut(&nodes[..1], &nodes[fastrand::usize(1..3)..])
+            }
             Fault::CutOneWay => self.cut(&nodes[fastrand::usize(1..3)..], &nodes[..1]),
             Fault::Loss => self.network.links.lock().loss = fastrand::f64() * 0.3,
             Fault::Delay => self.network.links.lock().delay = fastrand::u64(5..150),
@@ -88,7 +129,14 @@ impl Faults {
             Fault::SlowDisk => node.disk.lock().slowness = [30, 300, 3000][fastrand::usize(..3)],
             Fault::FullDisk => {
                 let mut disk = node.disk.lock();
-                disk.capacity = Some(disk.used() + if fastrand::bool() { 0 } else { fastrand::usize(..4000) });
+                disk.capacity = Some(
+                    disk.used()
+                        + if fastrand::bool() {
+                            0
+                        } else {
+                            fastrand::usize(..4000)
+                        },
+                );
             }
             Fault::StepClock => system::step_wall_clock(),
             Fault::Pause => {
@@ -105,9 +153,15 @@ impl Faults {
                 if fastrand::bool() {
                     self.separate(&nodes[..1], &nodes[1..]);
                 }
-                for removed in nodes[fastrand::usize(..2)..].iter().take(2).filter_map(|node| node.process()) {
+                for removed in nodes[fastrand::usize(..2)..]
+                    .iter()
+                    .take(2)
+                    .filter_map(|node| node.process())
+                {
                     let cluster = at.cluster.clone();
-                    tokio::spawn(async move { cluster.remove_server(removed.cluster.node_id()).await });
+                    tokio::spawn(
+                        async move { cluster.remove_server(removed.cluster.node_id()).await },
+                    );
                 }
             }
         }
@@ -126,12 +180,23 @@ impl Faults {
     pub(crate) async fn restart_removed(self) {
         loop {
             tokio::time::sleep(Duration::from_secs(5)).await;
-            let running: Vec<_> = self.nodes.iter().filter_map(|node| node.process()).collect();
-            let Some(leader) = running.iter().map(|at| at.cluster.status()).find(|status| status.ready) else {
+            let running: Vec<_> = self
+                .nodes
+                .iter()
+                .filter_map(|node| node.process())
+                .collect();
+            let Some(leader) = running
+                .iter()
+                .map(|at| at.cluster.status())
+                .find(|status| status.ready)
+            else {
                 continue;
             };
             let is_removed = |id| leader.voters.iter().all(|voter| voter.id != id);
-            running.iter().filter(|at| is_removed(at.cluster.node_id())).for_each(|at| at.dead.cancel());
+            running
+                .iter()
+                .filter(|at| is_removed(at.cluster.node_id()))
+                .for_each(|at| at.dead.cancel());
         }
     }
 
@@ -143,7 +208,10 @@ impl Faults {
     }
 
     fn cut(&self, from: &[Arc<Node>], to: &[Arc<Node>]) {
-        self.network.links.lock().cut.extend(from.iter().flat_map(|from| to.iter().map(|to| (from.ip, to.ip))));
+        self.network.links.lock().cut.extend(
+            from.iter()
+                .flat_map(|from| to.iter().map(|to| (from.ip, to.ip))),
+        );
     }
 }
 
@@ -156,5 +224,9 @@ fn crash(node: &Node, effect: Effect) {
 
 fn outage(effect: Effect) -> Outage {
     let length = millis(if fastrand::bool() { 1..50 } else { 50..2000 });
-    Outage { length, effect, again_after: (fastrand::u8(..4) == 0).then(|| fastrand::u32(..25)) }
+    Outage {
+        length,
+        effect,
+        again_after: (fastrand::u8(..4) == 0).then(|| fastrand::u32(..25)),
+    }
 }

@@ -34,7 +34,11 @@ impl Model for Operation {
         match *operation {
             Self::Read(value) => (value == *state).then_some(value),
             Self::Write(value) => Some(value),
-            Self::Swap { old, done: Some(false), .. } => (old != *state).then_some(*state),
+            Self::Swap {
+                old,
+                done: Some(false),
+                ..
+            } => (old != *state).then_some(*state),
             Self::Swap { old, new, .. } => (old == *state).then_some(new),
         }
     }
@@ -57,11 +61,25 @@ impl History {
 
     /// The empty history that follows a recovery.
     pub(crate) fn after_recovery(&self) -> History {
-        History { clock: self.clock, recovered: self.clock, events: BTreeMap::new() }
+        History {
+            clock: self.clock,
+            recovered: self.clock,
+            events: BTreeMap::new(),
+        }
     }
 
-    pub(crate) fn record(&mut self, key: &'static str, sent: u64, op: Operation, is_answered: bool) {
-        let event = Event { sent, answered: is_answered.then(|| self.tick()), op };
+    pub(crate) fn record(
+        &mut self,
+        key: &'static str,
+        sent: u64,
+        op: Operation,
+        is_answered: bool,
+    ) {
+        let event = Event {
+            sent,
+            answered: is_answered.then(|| self.tick()),
+            op,
+        };
         debug!(key, ?event);
         self.events.entry(key).or_default().push(event);
     }
@@ -78,6 +96,10 @@ impl History {
                 "the history of key {key} is not linearizable"
             );
         }
-        self.events.values().flatten().filter(|event| event.answered.is_some()).count()
+        self.events
+            .values()
+            .flatten()
+            .filter(|event| event.answered.is_some())
+            .count()
     }
 }

@@ -1,4 +1,5 @@
-//! The invariants that must hold after every step, that is whenever all tasks wait and time is about to pass.
+//! The invariants that must hold after every step, that is whenever all tasks wait and time is
+//! about to pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ pub(crate) struct Invariants {
     nodes: Vec<Observed>,
     /// The whole state at each index that a registry has shown.
     contents: BTreeMap<Index, Vec<u8>>,
-    /// For each session, the index of its creation and the time until which its holder may rely on it.
+    /// For each session, the index of its creation and the time until which its holder may rely on
+    /// it.
     pub(crate) leases: BTreeMap<Text, (Index, Duration)>,
     pub(crate) steps: u64,
 }
@@ -33,17 +35,33 @@ struct Observed {
 impl Invariants {
     /// Starts to observe a new or recovered cluster.
     pub(crate) fn observe(&mut self, nodes: &[Arc<Node>]) {
-        let nodes = nodes.iter().map(|node| Observed { node: node.clone(), last: None, led: 0 }).collect();
-        *self = Invariants { nodes, steps: self.steps, ..Invariants::default() };
+        let nodes = nodes
+            .iter()
+            .map(|node| Observed {
+                node: node.clone(),
+                last: None,
+                led: 0,
+            })
+            .collect();
+        *self = Invariants {
+            nodes,
+            steps: self.steps,
+            ..Invariants::default()
+        };
     }
 
     pub(crate) fn check(&mut self) {
         self.steps += 1;
         for Observed { node, last, led } in &mut self.nodes {
-            let Some(process) = node.process() else { continue };
+            let Some(process) = node.process() else {
+                continue;
+            };
             let (name, registry) = (&node.name, process.cluster.registry());
             let term = process.cluster.leadership().borrow().term;
-            assert!(term >= *led, "{name} led in term {led}, and is back in term {term}");
+            assert!(
+                term >= *led,
+                "{name} led in term {led}, and is back in term {term}"
+            );
             if process.cluster.is_leader() {
                 *led = term;
             }
@@ -53,26 +71,46 @@ impl Invariants {
                 continue;
             }
             if process.cluster.is_diverged() {
-                assert!(last.is_none(), "{name} has stopped serving although it had the history of the cluster");
+                assert!(
+                    last.is_none(),
+                    "{name} has stopped serving although it had the history of the cluster"
+                );
                 continue;
             }
             let index = registry.index();
-            let before = last.replace((process.clone(), index)).filter(|(last, _)| Arc::ptr_eq(last, &process));
+            let before = last
+                .replace((process.clone(), index))
+                .filter(|(last, _)| Arc::ptr_eq(last, &process));
             match before {
                 Some((_, before)) if before == index => continue,
-                Some((_, before)) => assert!(before < index, "the index of {name} went from {before} to {index}"),
+                Some((_, before)) => assert!(
+                    before < index,
+                    "the index of {name} went from {before} to {index}"
+                ),
                 None => {}
             }
-            assert!(*process.watched.lock() == value(&registry, KEYS[0]), "a blocked reader of {name} was not woken");
+            assert!(
+                *process.watched.lock() == value(&registry, KEYS[0]),
+                "a blocked reader of {name} was not woken"
+            );
             // The pieces of a restore arrive without a new index.
             if registry.restore_progress().is_none() {
                 let content = checkpoint(&registry);
-                let known = self.contents.entry(index).or_insert_with(|| content.clone());
-                assert!(*known == content, "two registries differ at index {index}\n{name} has {registry:?}");
+                let known = self
+                    .contents
+                    .entry(index)
+                    .or_insert_with(|| content.clone());
+                assert!(
+                    *known == content,
+                    "two registries differ at index {index}\n{name} has {registry:?}"
+                );
             }
             for (id, (created, until)) in &self.leases {
                 let has_ended = index >= *created && registry.session(id).is_none();
-                assert!(!has_ended || elapsed() >= *until, "session {id} ended before its TTL, at {until:?}");
+                assert!(
+                    !has_ended || elapsed() >= *until,
+                    "session {id} ended before its TTL, at {until:?}"
+                );
             }
         }
     }
@@ -80,6 +118,8 @@ impl Invariants {
 
 pub(crate) fn checkpoint(registry: &Registry) -> Vec<u8> {
     let mut bytes = Vec::new();
-    registry.write_to(&mut bytes).expect("memory can be written");
+    registry
+        .write_to(&mut bytes)
+        .expect("memory can be written");
     bytes
 }

@@ -1,7 +1,8 @@
 //! Deterministic simulation of a cluster of servers: `control/simulator/README.md`.
 //!
-//! The nodes are the real ones from `Cluster` down, on a simulated `network`, `disk` and `system`. A `scenario` runs
-//! `clients` and `faults` against them; `invariants` are checked after every step and the `history` at the end.
+//! The nodes are the real ones from `Cluster` down, on a simulated `network`, `disk` and `system`.
+//! A `scenario` runs `clients` and `faults` against them; `invariants` are checked after every step
+//! and the `history` at the end.
 
 #[path = "../../../tests/cluster/linear/checker.rs"]
 mod checker;
@@ -50,7 +51,10 @@ fn main() -> Result<ExitCode> {
     #[cfg(feature = "bugs")]
     if let Some(name) = &arguments.bug {
         use callboard_consensus::bugs::Bug;
-        let bugs: Vec<Bug> = Bug::ALL.into_iter().filter(|bug| name == "all" || format!("{bug:?}") == *name).collect();
+        let bugs: Vec<Bug> = Bug::ALL
+            .into_iter()
+            .filter(|bug| name == "all" || format!("{bug:?}") == *name)
+            .collect();
         match (arguments.seed, &bugs[..]) {
             (Some(_), [bug]) => bug.switch_on(),
             (None, [_, ..]) => return search::expect_findings(&seeds, &bugs),

@@ -1,7 +1,8 @@
 //! A network in memory with delay, loss and cut links.
 //!
-//! Datagrams are lost and overtake each other. Connections behave like TCP: lost bytes arrive later, also after a cut link
-//! has returned and their sender has given up, or the connection breaks.
+//! Datagrams are lost and overtake each other. Connections behave like TCP: lost bytes arrive
+//! later, also after a cut link has returned and their sender has given up, or the connection
+//! breaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -102,8 +103,14 @@ impl Interface {
 
     fn bind<T>(&self, port: u16, bound: &Mutex<Bound<T>>) -> Socket<T> {
         let (sender, arrived) = unbounded_channel();
-        bound.lock().insert((self.ip, port).into(), (sender, self.dead.clone()));
-        Socket { interface: self.clone(), port, arrived: arrived.into() }
+        bound
+            .lock()
+            .insert((self.ip, port).into(), (sender, self.dead.clone()));
+        Socket {
+            interface: self.clone(),
+            port,
+            arrived: arrived.into(),
+        }
     }
 }
 
@@ -115,14 +122,21 @@ impl Dialer for Interface {
             network.deliver(out).await?;
             network.deliver(back).await?;
             let listener = network.listeners.lock().get(&to).cloned();
-            let listener = listener.filter(|(_, other_dead)| !other_dead.is_cancelled() && !dead.is_cancelled());
+            let listener = listener
+                .filter(|(_, other_dead)| !other_dead.is_cancelled() && !dead.is_cancelled());
             let (accept, other_dead) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
             let ((client, near), (server, far)) = (duplex(WINDOW), duplex(WINDOW));
-            accept.send((Box::new(server), (ip, 0).into())).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+            accept
+                .send((Box::new(server), (ip, 0).into()))
+                .map_err(|_| io::ErrorKind::ConnectionRefused)?;
             tokio::spawn(async move {
                 let (near, far) = (split(near), split(far));
-                let both =
-                    async { tokio::try_join!(network.pump(out, near.0, far.1), network.pump(back, far.0, near.1)) };
+                let both = async {
+                    tokio::try_join!(
+                        network.pump(out, near.0, far.1),
+                        network.pump(back, far.0, near.1)
+                    )
+                };
                 tokio::select! {
                     biased;
                     () = dead.cancelled() => {}
@@ -162,8 +176,13 @@ impl Listener for Socket<Box<dyn Stream>> {
 }
 
 impl Datagrams for Socket<Vec<u8>> {
-    fn send_to<'a>(&'a self, datagram: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>> {
-        let (Interface { network, ip, dead }, port, bytes) = (self.interface.clone(), self.port, datagram.to_vec());
+    fn send_to<'a>(
+        &'a self,
+        datagram: &'a [u8],
+        to: SocketAddr,
+    ) -> BoxFuture<'a, io::Result<usize>> {
+        let (Interface { network, ip, dead }, port, bytes) =
+            (self.interface.clone(), self.port, datagram.to_vec());
         tokio::spawn(async move {
             if !dead.is_cancelled()
                 && network.carries((ip, to.ip())).await
@@ -176,7 +195,10 @@ impl Datagrams for Socket<Vec<u8>> {
         Box::pin(async { Ok(datagram.len()) })
     }
 
-    fn recv_from<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>> {
+    fn recv_from<'a>(
+        &'a self,
+        into: &'a mut [u8],
+    ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>> {
         Box::pin(async {
             let (datagram, from) = self.next().await;
             Ok((io::Read::read(&mut &datagram[..], into)?, from))

@@ -1,6 +1,7 @@
 //! A simulated host: starts a server, and starts it again when it has died.
 //!
-//! From its death on, a process reaches neither disk nor network nor clients; its tasks are then shut down.
+//! From its death on, a process reaches neither disk nor network nor clients; its tasks are then
+//! shut down.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::time::Duration;
 use callboard_cluster::acl::{Acl, AclSettings, SharedTokens};
 use callboard_cluster::links::{LinkOptions, Links};
 use callboard_cluster::{
-    self as cluster, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions,
-    RpcHandlers, RpcServer, retry_join,
+    self as cluster, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring,
+    KeyringOptions, RpcHandlers, RpcServer, retry_join,
 };
 use callboard_consensus::{Options, Role};
 use callboard_node::connect::{Authority, AuthorityOptions};
@@ -64,7 +65,8 @@ pub(crate) struct Node {
 pub(crate) struct Outage {
     pub(crate) length: Duration,
     pub(crate) effect: Effect,
-    /// The number of changes of the disk after which the next process loses power, most likely during its start.
+    /// The number of changes of the disk after which the next process loses power, most likely
+    /// during its start.
     pub(crate) again_after: Option<u32>,
 }
 
@@ -95,14 +97,24 @@ impl Node {
     pub(crate) fn start(number: u8, setup: &Arc<Setup>) -> Arc<Node> {
         let name = NodeName::parse(&format!("s{number}")).expect("it is a name");
         let (disk, outage, switched_off, process) = Default::default();
-        let node = Arc::new(Node { name, ip: setup.ip(number), disk, outage, switched_off, process });
+        let node = Arc::new(Node {
+            name,
+            ip: setup.ip(number),
+            disk,
+            outage,
+            switched_off,
+            process,
+        });
         tokio::spawn(node.clone().supervise(setup.clone()));
         node
     }
 
     /// The server, if it runs.
     pub(crate) fn process(&self) -> Option<Arc<Process>> {
-        self.process.lock().clone().filter(|process| !process.dead.is_cancelled())
+        self.process
+            .lock()
+            .clone()
+            .filter(|process| !process.dead.is_cancelled())
     }
 
     async fn supervise(self: Arc<Self>, setup: Arc<Setup>) {
@@ -112,7 +124,8 @@ impl Node {
                 Ok((cluster, rpc)) => self.serve(cluster, rpc, &setup, &dead).await,
                 Err(error) => format!("{:#}", anyhow::Error::from(error)),
             };
-            let is_expected = dead.is_cancelled() || reason.contains(&std::io::ErrorKind::StorageFull.to_string());
+            let is_expected = dead.is_cancelled()
+                || reason.contains(&std::io::ErrorKind::StorageFull.to_string());
             assert!(is_expected, "{} stopped: {reason}", self.name);
             dead.cancel();
             let outage = std::mem::take(&mut *self.outage.lock());
@@ -126,24 +139,50 @@ impl Node {
             if self.disk.lock().capacity.is_some() {
                 sleep(RESTART_DELAY).await;
             }
-            self.switched_off.subscribe().wait_for(|off| !off).await.expect("the node has the sender");
+            self.switched_off
+                .subscribe()
+                .wait_for(|off| !off)
+                .await
+                .expect("the node has the sender");
             self.disk.lock().dies_after = outage.again_after;
         }
     }
 
     /// Returns why the server ended.
-    async fn serve(&self, cluster: Cluster, rpc: RpcServer, setup: &Setup, dead: &CancellationToken) -> String {
+    async fn serve(
+        &self,
+        cluster: Cluster,
+        rpc: RpcServer,
+        setup: &Setup,
+        dead: &CancellationToken,
+    ) -> String {
         info!(node = %self.name, id = cluster.node_id(), "up");
-        let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min: Duration::ZERO });
-        rpc.serve(RpcHandlers { sessions: Some(Arc::new(sessions.clone())), ..RpcHandlers::default() });
+        let sessions = Sessions::new(
+            cluster.clone(),
+            SessionSettings {
+                ttl_min: Duration::ZERO,
+            },
+        );
+        rpc.serve(RpcHandlers {
+            sessions: Some(Arc::new(sessions.clone())),
+            ..RpcHandlers::default()
+        });
         tokio::spawn(session::watch(sessions.clone(), dead.clone()));
         let others = (1..=setup.size)
             .map(|number| setup.ip(number))
             .filter(|ip| *ip != self.ip)
             .map(|ip| ip.to_string())
             .collect();
-        tokio::spawn(retry_join(cluster.clone(), others, Duration::from_secs(1), None, dead.clone()));
-        let replication = setup.datacenter.map(|own| self.link(&cluster, setup, 3 - own, dead));
+        tokio::spawn(retry_join(
+            cluster.clone(),
+            others,
+            Duration::from_secs(1),
+            None,
+            dead.clone(),
+        ));
+        let replication = setup
+            .datacenter
+            .map(|own| self.link(&cluster, setup, 3 - own, dead));
         let process = Arc::new(Process {
             cluster: cluster.clone(),
             sessions,
@@ -152,7 +191,10 @@ impl Node {
             watched: 0.into(),
         });
         *self.process.lock() = Some(process.clone());
-        let (mut status, mut key) = (cluster.subscribe(), cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]));
+        let (mut status, mut key) = (
+            cluster.subscribe(),
+            cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]),
+        );
         loop {
             *process.watched.lock() = value(&cluster.registry(), KEYS[0]);
             tokio::select! {
@@ -161,14 +203,27 @@ impl Node {
                 () = key.changed() => {}
             }
         }
-        let reason = cluster.stop_reason().or(cluster.status().fatal).unwrap_or_default();
+        let reason = cluster
+            .stop_reason()
+            .or(cluster.status().fatal)
+            .unwrap_or_default();
         tokio::spawn(async move { cluster.shutdown().await });
         reason
     }
 
     /// Starts the link to the other datacenter, and replication.
-    fn link(&self, cluster: &Cluster, setup: &Setup, other: u8, dead: &CancellationToken) -> Replication {
-        let interface = Interface { network: setup.network.clone(), ip: self.ip, dead: dead.clone() };
+    fn link(
+        &self,
+        cluster: &Cluster,
+        setup: &Setup,
+        other: u8,
+        dead: &CancellationToken,
+    ) -> Replication {
+        let interface = Interface {
+            network: setup.network.clone(),
+            ip: self.ip,
+            dead: dead.clone(),
+        };
         let port = interface.listen(8302);
         let options = LinkOptions {
             disabled: None,
@@ -184,17 +239,40 @@ impl Node {
         };
         let links = Links::new(cluster.clone(), options);
         let acl = Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"));
-        let (datacenter, primary, first) = (links.own().into(), "dc1".into(), std::iter::empty().collect());
-        let mesh = AuthorityOptions { datacenter, primary, enabled: false, default_action: Action::Allow, first };
-        let replication = Replication::new(cluster.clone(), links.clone(), acl, Authority::new(cluster.clone(), mesh));
-        tokio::spawn(links.clone().serve(port, vec![Arc::new(replication.clone())], dead.clone()));
+        let (datacenter, primary, first) = (
+            links.own().into(),
+            "dc1".into(),
+            std::iter::empty().collect(),
+        );
+        let mesh = AuthorityOptions {
+            datacenter,
+            primary,
+            enabled: false,
+            default_action: Action::Allow,
+            first,
+        };
+        let replication = Replication::new(
+            cluster.clone(),
+            links.clone(),
+            acl,
+            Authority::new(cluster.clone(), mesh),
+        );
+        tokio::spawn(
+            links
+                .clone()
+                .serve(port, vec![Arc::new(replication.clone())], dead.clone()),
+        );
         tokio::spawn(links.run(dead.clone()));
         tokio::spawn(replication.clone().run(dead.clone()));
         replication
     }
 
     fn options(&self, setup: &Setup, dead: &CancellationToken) -> ClusterOptions {
-        let interface = Interface { network: setup.network.clone(), ip: self.ip, dead: dead.clone() };
+        let interface = Interface {
+            network: setup.network.clone(),
+            ip: self.ip,
+            dead: dead.clone(),
+        };
         let network = cluster::Network {
             rpc: interface.listen(8300),
             gossip: GossipSockets {
@@ -212,25 +290,43 @@ impl Node {
             wan_port: 8302,
             server: true,
             observer: false,
-            gossip_options: GossipOptions { failed_retention: Duration::from_secs(3600), coordinates: false },
+            gossip_options: GossipOptions {
+                failed_retention: Duration::from_secs(3600),
+                coordinates: false,
+            },
         };
-        let mount = Mount { disk: self.disk.clone(), dead: dead.clone() };
+        let mount = Mount {
+            disk: self.disk.clone(),
+            dead: dead.clone(),
+        };
         let stabilization = Duration::from_millis(200);
         ClusterOptions {
             data_dir: None,
-            consensus: Options { folder: Some(Arc::new(mount)), ..setup.consensus.clone() },
-            bootstrap: if setup.size == 1 { BootstrapMode::Alone } else { BootstrapMode::Expect(setup.size.into()) },
+            consensus: Options {
+                folder: Some(Arc::new(mount)),
+                ..setup.consensus.clone()
+            },
+            bootstrap: if setup.size == 1 {
+                BootstrapMode::Alone
+            } else {
+                BootstrapMode::Expect(setup.size.into())
+            },
             network,
             leader_wait: Duration::from_secs(7),
             raft_multiplier: 1,
             tokens: SharedTokens::default(),
-            autopilot: AutopilotSettings { cleanup: false, stabilization, ..AutopilotSettings::default() },
+            autopilot: AutopilotSettings {
+                cleanup: false,
+                stabilization,
+                ..AutopilotSettings::default()
+            },
         }
     }
 }
 
 impl Process {
-    /// The response to a request, unless it is an error, comes too late, or the process dies before.
+    /// The response to a request, unless it is an error, comes too late, or the process dies
+    /// before.
     pub(crate) async fn answer<T>(
         &self,
         within: Duration,
@@ -245,7 +341,11 @@ impl Process {
 }
 
 /// Waits until a condition has held at each server.
-pub(crate) async fn until_all(nodes: &[Arc<Node>], failure: &str, holds: impl AsyncFn(&Process) -> bool) {
+pub(crate) async fn until_all(
+    nodes: &[Arc<Node>],
+    failure: &str,
+    holds: impl AsyncFn(&Process) -> bool,
+) {
     let deadline = Instant::now() + RECOVERY_MAX;
     for node in nodes {
         loop {
@@ -255,7 +355,12 @@ pub(crate) async fn until_all(nodes: &[Arc<Node>], failure: &str, holds: impl As
             {
                 break;
             }
-            assert!(Instant::now() < deadline, "{} {failure}\n{:?}", node.name, process.map(|at| at.cluster.status()));
+            assert!(
+                Instant::now() < deadline,
+                "{} {failure}\n{:?}",
+                node.name,
+                process.map(|at| at.cluster.status())
+            );
             sleep(Duration::from_millis(100)).await;
         }
     }

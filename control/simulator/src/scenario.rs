@@ -1,4 +1,5 @@
-//! One run: a cluster forms, serves clients under faults, and must recover. Every panic is a finding.
+//! One run: a cluster forms, serves clients under faults, and must recover. Every panic is a
+//! finding.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -28,35 +29,56 @@ const RUN_MAX: Duration = Duration::from_secs(120);
 /// Runs a seed and ends the process. `log` is a filter for the log.
 pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
     std::panic::set_hook(Box::new(|panic| {
-        let place = panic.location().map(ToString::to_string).unwrap_or_default();
-        eprintln!("{}\n  after {:?}, in {place}", panic.payload_as_str().unwrap_or("a panic"), elapsed());
+        let place = panic
+            .location()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        eprintln!(
+            "{}\n  after {:?}, in {place}",
+            panic.payload_as_str().unwrap_or("a panic"),
+            elapsed()
+        );
         std::process::exit(1);
     }));
-    // Set up outside the simulated thread, because its hash maps would use up random numbers of the run.
-    let filter = log.map(tracing_subscriber::EnvFilter::try_new).transpose()?;
-    std::thread::Builder::new().stack_size(16 << 20).spawn(move || {
-        system::simulate(seed);
-        if let Some(filter) = filter {
-            tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_timer(uptime()).init();
-        }
-        let (invariants, start) = (Arc::new(Mutex::new(Invariants::default())), Instant::now());
-        let checked = invariants.clone();
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_time().start_paused(true);
-        runtime.on_thread_park(move || checked.lock().check());
-        runtime.on_thread_unpark(move || system::set_elapsed(start.elapsed()));
-        let runtime = runtime.build().expect("it needs nothing of the system");
-        let answers = runtime.block_on(scenario(seed, &invariants));
-        println!("no finding in {} steps, {answers} responses and {:?}", invariants.lock().steps, elapsed());
-        std::process::exit(0);
-    })?;
+    // Set up outside the simulated thread, because its hash maps would use up random numbers of the
+    // run.
+    let filter = log
+        .map(tracing_subscriber::EnvFilter::try_new)
+        .transpose()?;
+    std::thread::Builder::new()
+        .stack_size(16 << 20)
+        .spawn(move || {
+            system::simulate(seed);
+            if let Some(filter) = filter {
+                tracing_subscriber::fmt()
+                    .with_env_filter(filter)
+                    .with_ansi(false)
+                    .with_timer(uptime())
+                    .init();
+            }
+            let (invariants, start) = (Arc::new(Mutex::new(Invariants::default())), Instant::now());
+            let checked = invariants.clone();
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            runtime.enable_time().start_paused(true);
+            runtime.on_thread_park(move || checked.lock().check());
+            runtime.on_thread_unpark(move || system::set_elapsed(start.elapsed()));
+            let runtime = runtime.build().expect("it needs nothing of the system");
+            let answers = runtime.block_on(scenario(seed, &invariants));
+            println!(
+                "no finding in {} steps, {answers} responses and {:?}",
+                invariants.lock().steps,
+                elapsed()
+            );
+            std::process::exit(0);
+        })?;
     std::thread::sleep(RUN_MAX);
     anyhow::bail!("the run does not end")
 }
 
 /// Returns the number of responses that clients got.
 async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
-    // Small limits, so that a short run fills segments, reads from the disk, purges, and sends checkpoints.
+    // Small limits, so that a short run fills segments, reads from the disk, purges, and sends
+    // checkpoints.
     let consensus = Options {
         checkpoint_every: fastrand::u64(1..20),
         segment_bytes: fastrand::u64(200..4000),
@@ -67,11 +89,21 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
         return datacenters::scenario(&consensus, invariants).await;
     }
     let size = [1, 3, 3, 3, 3, 3, 3, 5][fastrand::usize(..8)];
-    let setup = Arc::new(Setup { network: Arc::default(), size, consensus, datacenter: None });
-    let nodes: Vec<Arc<Node>> = (1..=size).map(|number| Node::start(number, &setup)).collect();
+    let setup = Arc::new(Setup {
+        network: Arc::default(),
+        size,
+        consensus,
+        datacenter: None,
+    });
+    let nodes: Vec<Arc<Node>> = (1..=size)
+        .map(|number| Node::start(number, &setup))
+        .collect();
     invariants.lock().observe(&nodes);
     let clients = Clients::default();
-    until_all(&nodes, "does not accept its first write", async |at| clients.write(at, KEYS[0]).await).await;
+    until_all(&nodes, "does not accept its first write", async |at| {
+        clients.write(at, KEYS[0]).await
+    })
+    .await;
 
     let faults = |nodes: &[Arc<Node>]| Faults::new(nodes.to_vec(), setup.network.clone());
     let answers = endure(&nodes, &clients, faults(&nodes), FAULTS, invariants).await;
@@ -79,29 +111,55 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
         return answers;
     }
 
-    let clients = Clients { history: clients.history, ..Clients::default() };
+    let clients = Clients {
+        history: clients.history,
+        ..Clients::default()
+    };
     let load = start_load(&nodes, &clients, invariants);
     let members = recovery::lose_cluster(&nodes, &faults(&nodes)).await;
     clients.stop.cancel();
     load.join_all().await;
     let answers = clients.history.lock().check();
     let history = Arc::new(Mutex::new(clients.history.lock().after_recovery()));
-    let (survivors, clients) = (recovery::recover(&members), Clients { history, ..Clients::default() });
+    let (survivors, clients) = (
+        recovery::recover(&members),
+        Clients {
+            history,
+            ..Clients::default()
+        },
+    );
     invariants.lock().observe(&survivors);
-    answers + endure(&survivors, &clients, faults(&survivors).after_recovery(), FAULTS / 2, invariants).await
+    answers
+        + endure(
+            &survivors,
+            &clients,
+            faults(&survivors).after_recovery(),
+            FAULTS / 2,
+            invariants,
+        )
+        .await
 }
 
-fn start_load(nodes: &[Arc<Node>], clients: &Clients, invariants: &Arc<Mutex<Invariants>>) -> JoinSet<()> {
+fn start_load(
+    nodes: &[Arc<Node>],
+    clients: &Clients,
+    invariants: &Arc<Mutex<Invariants>>,
+) -> JoinSet<()> {
     let mut load = JoinSet::new();
     for node in nodes {
         load.spawn(clients.clone().run(node.clone(), true));
         load.spawn(clients.clone().run(node.clone(), false));
     }
-    load.spawn(clients.clone().hold_sessions(nodes.to_vec(), invariants.clone()));
+    load.spawn(
+        clients
+            .clone()
+            .hold_sessions(nodes.to_vec(), invariants.clone()),
+    );
     load
 }
 
-/// Causes `count` faults under load, and waits until the cluster is whole again. Returns the number of responses.
+/// Causes `count` faults under load, and waits until the cluster is whole again. Returns the number
+/// of responses.
 async fn endure(
     nodes: &[Arc<Node>],
     clients: &Clients,
@@ -113,7 +171,12 @@ async fn endure(
     for _ in 0..count {
         faults.cause().await;
         // Some faults arrive during the recovery from the previous one.
-        sleep(millis(if fastrand::u8(..3) == 0 { 0..20 } else { 100..1600 })).await;
+        sleep(millis(if fastrand::u8(..3) == 0 {
+            0..20
+        } else {
+            100..1600
+        }))
+        .await;
     }
     info!("the faults end");
     faults.heal();
@@ -122,17 +185,37 @@ async fn endure(
     load.join_all().await;
 
     for key in KEYS {
-        until_all(nodes, "does not serve reads again", async |at| clients.read(at, key).await).await;
+        until_all(nodes, "does not serve reads again", async |at| {
+            clients.read(at, key).await
+        })
+        .await;
     }
-    until_all(nodes, "does not accept writes again", async |at| clients.write(at, KEYS[0]).await).await;
+    until_all(nodes, "does not accept writes again", async |at| {
+        clients.write(at, KEYS[0]).await
+    })
+    .await;
     let is_whole = async |at: &Process| {
         let status = at.cluster.status();
         status.settled && status.voters.len() == nodes.len() && !at.cluster.is_repairing()
     };
-    until_all(nodes, "does not return to a cluster in which all vote", is_whole).await;
+    until_all(
+        nodes,
+        "does not return to a cluster in which all vote",
+        is_whole,
+    )
+    .await;
     operator.abort();
     let state = |at: &Process| checkpoint(&at.cluster.registry());
-    let is_equal = async |at: &Process| nodes[0].process().is_some_and(|first| state(&first) == state(at));
-    until_all(nodes, "keeps another registry than the first server", is_equal).await;
+    let is_equal = async |at: &Process| {
+        nodes[0]
+            .process()
+            .is_some_and(|first| state(&first) == state(at))
+    };
+    until_all(
+        nodes,
+        "keeps another registry than the first server",
+        is_equal,
+    )
+    .await;
     clients.history.lock().check()
 }

@@ -1,8 +1,9 @@
 //! Simulated clocks and random numbers for everything on one thread, libraries included.
 //!
-//! The order of hash maps, of `select!` and of woken tasks, election timeouts and identities all come from `getrandom`,
-//! and every clock from `clock_gettime`. This binary defines those two functions in place of the C library, so that the
-//! nodes need no code for it. Other threads get the system calls.
+//! The order of hash maps, of `select!` and of woken tasks, election timeouts and identities all
+//! come from `getrandom`, and every clock from `clock_gettime`. This binary defines those two
+//! functions in place of the C library, so that the nodes need no code for it. Other threads get
+//! the system calls.
 
 use std::cell::Cell;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -22,7 +23,11 @@ thread_local! {
 pub(crate) fn simulate(seed: u64) {
     fastrand::seed(seed);
     RANDOM.set(Some(fastrand::u64(..)));
-    assert_eq!(SystemTime::now(), UNIX_EPOCH + START, "the simulation needs Linux with the GNU C library");
+    assert_eq!(
+        SystemTime::now(),
+        UNIX_EPOCH + START,
+        "the simulation needs Linux with the GNU C library"
+    );
 }
 
 /// The simulated time since the start.
@@ -66,14 +71,27 @@ mod replacements {
     }
 
     #[unsafe(no_mangle)]
-    unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, into: *mut libc::timespec) -> libc::c_int {
+    unsafe extern "C" fn clock_gettime(
+        clock: libc::clockid_t,
+        into: *mut libc::timespec,
+    ) -> libc::c_int {
         if RANDOM.get().is_none() {
             // SAFETY: the system call has the contract of this function.
             return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, into) } as libc::c_int;
         }
-        let now = ELAPSED.get() + if clock == libc::CLOCK_REALTIME { WALL.get() } else { START };
+        let now = ELAPSED.get()
+            + if clock == libc::CLOCK_REALTIME {
+                WALL.get()
+            } else {
+                START
+            };
         // SAFETY: the caller passes a writable `timespec`.
-        unsafe { into.write(libc::timespec { tv_sec: now.as_secs() as _, tv_nsec: now.subsec_nanos() as _ }) };
+        unsafe {
+            into.write(libc::timespec {
+                tv_sec: now.as_secs() as _,
+                tv_nsec: now.subsec_nanos() as _,
+            })
+        };
         0
     }
 }

@@ -4,9 +4,16 @@
 use std::process::Command;
 
 fn simulate(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_simulate")).args(arguments).output().expect("the program starts");
+    let output = Command::new(env!("CARGO_BIN_EXE_simulate"))
+        .args(arguments)
+        .output()
+        .expect("the program starts");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{text}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     text
 }
 
@@ -17,9 +24,18 @@ fn the_first_seeds_have_no_finding() {
 
 #[test]
 fn a_seed_determines_the_whole_log() {
-    let [one, again, other] = ["1", "1", "2"].map(|seed| simulate(&["--seed", seed, "--log", "info,simulate=debug"]));
+    let [one, again, other] =
+        ["1", "1", "2"].map(|seed| simulate(&["--seed", seed, "--log", "info,simulate=debug"]));
     assert!(one.lines().count() > 100, "{one}");
-    assert_eq!(one.lines().zip(again.lines()).find(|(one, again)| one != again), None);
+    assert_eq!(
+        one.lines()
+            .zip(again.lines())
+            .find(|(one, again)| one != again),
+        None
+    );
     assert!(one == again && one != other);
-    assert!(one.ends_with(&simulate(&["--seed", "1"])), "the log changes the run");
+    assert!(
+        one.ends_with(&simulate(&["--seed", "1"])),
+        "the log changes the run"
+    );
 }

@@ -25,14 +25,21 @@ use crate::server::reload::Reloader;
 use crate::server::syslog::Syslog;
 use crate::server::{Departure, LogLevel, Process, Server, log_filter, reachable, service_manager};
 
-#[allow(clippy::print_stdout, reason = "the result of a command goes to standard output")]
+#[allow(
+    clippy::print_stdout,
+    reason = "the result of a command goes to standard output"
+)]
 fn print_line(text: &str) {
     println!("{text}");
 }
 
-#[allow(clippy::print_stderr, reason = "why a command failed goes to standard error")]
+#[allow(
+    clippy::print_stderr,
+    reason = "why a command failed goes to standard error"
+)]
 pub(super) fn print_error(error: &dyn std::error::Error) {
-    let shown = |error: &dyn std::error::Error| printable::lines(&mask(&error.to_string())).into_owned();
+    let shown =
+        |error: &dyn std::error::Error| printable::lines(&mask(&error.to_string())).into_owned();
     eprintln!("error: {}", shown(error));
     let mut source = error.source();
     while let Some(cause) = source {
@@ -63,8 +70,15 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
     if let Some(limit) = callboard::check::open_files::raise() {
         callboard_cluster::descriptors::set_limit(limit);
     }
-    let process = Process { flags: flags.clone(), monitor, log_level };
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let process = Process {
+        flags: flags.clone(),
+        monitor,
+        log_level,
+    };
+    let runtime = match tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+    {
         Ok(runtime) => runtime,
         Err(error) => {
             print_error(&error);
@@ -76,7 +90,10 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if logs_elsewhere {
-                tracing::error!(error = &error as &dyn std::error::Error, "the node has failed");
+                tracing::error!(
+                    error = &error as &dyn std::error::Error,
+                    "the node has failed"
+                );
             }
             print_error(&error);
             if let Some(hint) = hint(&error) {
@@ -88,7 +105,9 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
 }
 
 fn hint(error: &Error) -> Option<&'static str> {
-    let Error::Bind { source, .. } = error else { return None };
+    let Error::Bind { source, .. } = error else {
+        return None;
+    };
     match source.kind() {
         io::ErrorKind::AddrInUse => {
             Some("`ss -lntup` shows the program that has the port; stop it, or set another port")
@@ -102,19 +121,30 @@ fn hint(error: &Error) -> Option<&'static str> {
 
 /// The welcome text for a user who starts a node for experiments.
 fn welcome(http: SocketAddr, dns: Option<SocketAddr>, domain: &str, has_console: bool) -> String {
-    let mut lines = vec!["\nCallboard runs in development mode: nothing is stored. Ctrl-C stops it.\n".to_owned()];
+    let mut lines = vec![
+        "\nCallboard runs in development mode: nothing is stored. Ctrl-C stops it.\n".to_owned(),
+    ];
     lines.extend(has_console.then(|| format!("  Console  http://{http}/ui/")));
     lines.push(format!("  API      http://{http}/v1/"));
     lines.extend(dns.map(|dns| format!("  DNS      {dns}")));
     lines.push("\nTry in another terminal:\n".to_owned());
     let is_default = http == SocketAddr::from(([127, 0, 0, 1], 8500));
     lines.extend((!is_default).then(|| format!("  export CALLBOARD_HTTP_ADDR={http}")));
-    lines.push("  callboard services register -name web -port 8080\n  callboard services list".to_owned());
-    lines.extend(dns.map(|dns| format!("  dig @{} -p {} web.service.{domain} SRV", dns.ip(), dns.port())));
+    lines.push(
+        "  callboard services register -name web -port 8080\n  callboard services list".to_owned(),
+    );
+    lines.extend(dns.map(|dns| {
+        format!(
+            "  dig @{} -p {} web.service.{domain} SRV",
+            dns.ip(),
+            dns.port()
+        )
+    }));
     lines.join("\n") + "\n"
 }
 
-/// Sets up logging to standard error, the log file and the log stream. Returns the control for the log level.
+/// Sets up logging to standard error, the log file and the log stream. Returns the control for the
+/// log level.
 fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
     let fixed = log_filter::from_environment()?;
     let is_fixed = fixed.is_some();
@@ -122,26 +152,43 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
     let (filter, handle) = tracing_subscriber::reload::Layer::new(filter);
     let writer = match &config.log.file {
         None => Writer::default(),
-        Some(file) => Writer::also_to(file).map_err(|source| Error::LogFile { path: file.path.clone(), source })?,
+        Some(file) => Writer::also_to(file).map_err(|source| Error::LogFile {
+            path: file.path.clone(),
+            source,
+        })?,
     };
     let writer = match &config.log.syslog {
         None => writer,
         Some(syslog) => {
-            writer.with_syslog(Syslog::open(syslog).map_err(|source| Error::Socket { what: "syslog", source })?)
+            writer.with_syslog(Syslog::open(syslog).map_err(|source| Error::Socket {
+                what: "syslog",
+                source,
+            })?)
         }
     };
     let colour = io::stderr().is_terminal()
         && config.log.syslog.is_none()
         && config.log.file.is_none()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let lines = tracing_subscriber::fmt::layer().with_writer(writer.json(config.log.json)).with_ansi(colour);
-    let lines = if config.log.json { lines.json().boxed() } else { lines.boxed() };
-    tracing_subscriber::registry().with(lines.with_filter(filter)).with(monitor.layer()).init();
+    let lines = tracing_subscriber::fmt::layer()
+        .with_writer(writer.json(config.log.json))
+        .with_ansi(colour);
+    let lines = if config.log.json {
+        lines.json().boxed()
+    } else {
+        lines.boxed()
+    };
+    tracing_subscriber::registry()
+        .with(lines.with_filter(filter))
+        .with(monitor.layer())
+        .init();
     Ok(Arc::new(move |level: &str| {
         if is_fixed {
             return Ok(());
         }
-        handle.reload(log_filter::of_level(level)).map_err(|error| error.to_string())
+        handle
+            .reload(log_filter::of_level(level))
+            .map_err(|error| error.to_string())
     }))
 }
 
@@ -157,29 +204,49 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     let (domain, has_console) = (config.domain.clone(), config.console);
     let pid_file = config.pid_file.clone();
     let on_sockets = config.net.http.first().map(ToString::to_string);
-    let on_terminate = match (config.cluster.leave_on_terminate, config.cluster.expects_restart) {
+    let on_terminate = match (
+        config.cluster.leave_on_terminate,
+        config.cluster.expects_restart,
+    ) {
         (false, _) => Departure::Stay,
         (true, true) => Departure::LeaveUnlessRestarted,
         (true, false) => Departure::Leave,
     };
-    let on_interrupt = if config.cluster.skip_leave_on_interrupt { Departure::Stay } else { Departure::Leave };
+    let on_interrupt = if config.cluster.skip_leave_on_interrupt {
+        Departure::Stay
+    } else {
+        Departure::Leave
+    };
     let stop = CancellationToken::new();
     let listeners = Listeners::bind(&config).await?;
     let server = Box::pin(Server::start(config, listeners, process, stop.clone())).await?;
     if let Some(path) = &pid_file {
         write_pid(path)?;
     }
-    // The service manager may send signals once it is notified, so the handlers are installed first.
+    // The service manager may send signals once it is notified, so the handlers are installed
+    // first.
     let hangup = signal(SignalKind::hangup());
-    let stops = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
+    let stops = (
+        signal(SignalKind::terminate()),
+        signal(SignalKind::interrupt()),
+    );
     service_manager::ready();
     tokio::spawn(reload_on_signal(hangup, server.reloader.clone(), stop));
-    tokio::spawn(stop_on_signal(stops, [on_terminate, on_interrupt].map(|how| (how, server.stopper(how)))));
+    tokio::spawn(stop_on_signal(
+        stops,
+        [on_terminate, on_interrupt].map(|how| (how, server.stopper(how))),
+    ));
     if server.expects_leader() && server.registered(LEADER_WAIT).await.is_err() {
-        tracing::warn!(within = ?LEADER_WAIT, "no leader yet; requests that need one fail until it is elected");
+        tracing::warn!(
+            within = ?LEADER_WAIT,
+            "no leader yet; requests that need one fail until it is elected"
+        );
     }
     let dns = server.dns.map(|address| reachable(address).to_string());
-    let http = server.http.map(|address| reachable(address).to_string()).or(on_sockets);
+    let http = server
+        .http
+        .map(|address| reachable(address).to_string())
+        .or(on_sockets);
     let https = server.https.map(|address| reachable(address).to_string());
     let mut addresses_line = serde_json::json!({"http": http, "dns": dns});
     if let Some(https) = https {
@@ -187,13 +254,21 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     }
     print_line(&addresses_line.to_string());
     if let Some(http) = server.http.filter(|_| greets) {
-        print_note(welcome(reachable(http), server.dns.map(reachable), &domain, has_console));
+        print_note(welcome(
+            reachable(http),
+            server.dns.map(reachable),
+            &domain,
+            has_console,
+        ));
     }
     let result = server.run().await;
     if let Some(path) = &pid_file
         && let Err(error) = std::fs::remove_file(path)
     {
-        tracing::warn!(error = &error as &dyn std::error::Error, "could not delete the pid file");
+        tracing::warn!(
+            error = &error as &dyn std::error::Error,
+            "could not delete the pid file"
+        );
     }
     result
 }
@@ -205,11 +280,18 @@ fn write_pid(path: &std::path::Path) -> Result<(), Error> {
         }
         std::fs::write(path, std::process::id().to_string())
     };
-    write().map_err(|source| Error::PidFile { path: path.to_owned(), source })
+    write().map_err(|source| Error::PidFile {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Reloads the configuration at every SIGHUP.
-async fn reload_on_signal(hangup: io::Result<Signal>, reloader: Arc<Reloader>, stop: CancellationToken) {
+async fn reload_on_signal(
+    hangup: io::Result<Signal>,
+    reloader: Arc<Reloader>,
+    stop: CancellationToken,
+) {
     let Ok(mut hangup) = hangup else {
         tracing::error!("cannot handle SIGHUP; use `callboard reload` instead");
         return;
@@ -223,7 +305,8 @@ async fn reload_on_signal(hangup: io::Result<Signal>, reloader: Arc<Reloader>, s
     }
 }
 
-/// Stops gracefully at the first signal and at once at the second. `stoppers` are those of SIGTERM and SIGINT.
+/// Stops gracefully at the first signal and at once at the second. `stoppers` are those of SIGTERM
+/// and SIGINT.
 async fn stop_on_signal(
     signals: (io::Result<Signal>, io::Result<Signal>),
     stoppers: [(Departure, CancellationToken); 2],

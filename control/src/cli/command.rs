@@ -1,4 +1,5 @@
-//! Adds `agent` and `validate` to the client commands, and runs the command that the arguments name.
+//! Adds `agent` and `validate` to the client commands, and runs the command that the arguments
+//! name.
 
 use std::ffi::{OsStr, OsString};
 use std::process::ExitCode;
@@ -33,29 +34,42 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 
 /// The whole command line.
 pub(super) fn definition() -> Command {
-    let validate = Validate::augment_args(Command::new("validate")).about("Check configuration files");
+    let validate =
+        Validate::augment_args(Command::new("validate")).about("Check configuration files");
     callboard_cli::definition([agent_definition(), validate])
 }
 
 fn agent_definition() -> Command {
-    AgentFlags::augment_args(Command::new("agent")).about("Run a control node").mut_args(without_service_link)
+    AgentFlags::augment_args(Command::new("agent"))
+        .about("Run a control node")
+        .mut_args(without_service_link)
 }
 
 /// Ignores the variable of a port that Kubernetes has set for a Service of that name, such as
 /// `CALLBOARD_DNS_PORT=udp://10.0.0.1:53`.
 fn without_service_link(flag: Arg) -> Arg {
-    let name = flag.get_env().filter(|name| name.as_encoded_bytes().ends_with(b"_PORT"));
-    let value = name.and_then(|name| std::env::var(name).ok()).unwrap_or_default();
-    if matches!(value.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) { flag.env(None) } else { flag }
+    let name = flag
+        .get_env()
+        .filter(|name| name.as_encoded_bytes().ends_with(b"_PORT"));
+    let value = name
+        .and_then(|name| std::env::var(name).ok())
+        .unwrap_or_default();
+    if matches!(value.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) {
+        flag.env(None)
+    } else {
+        flag
+    }
 }
 
-/// Defines only the commands that the first argument needs. The allocator would otherwise keep the memory of all
-/// commands while a node runs.
+/// Defines only the commands that the first argument needs. The allocator would otherwise keep the
+/// memory of all commands while a node runs.
 fn definition_for(word: Option<&OsStr>) -> Command {
     if word.is_none_or(|word| word != "agent") {
         return definition();
     }
-    Command::new("callboard").args_override_self(true).subcommand(with_examples("agent", agent_definition()))
+    Command::new("callboard")
+        .args_override_self(true)
+        .subcommand(with_examples("agent", agent_definition()))
 }
 
 fn flags<T: FromArgMatches>(matches: &ArgMatches) -> Result<T, Failure> {
@@ -67,7 +81,10 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Invocation, ExitCode> {
-        Invocation::parse(line.split(' ').map(OsString::from).collect(), definition_for)
+        Invocation::parse(
+            line.split(' ').map(OsString::from).collect(),
+            definition_for,
+        )
     }
 
     fn agent_flags(matches: &ArgMatches) -> AgentFlags {
@@ -83,24 +100,36 @@ mod tests {
     fn the_help_has_every_command_in_one_group() {
         let help = definition().render_help().to_string();
         for name in definition().get_subcommands().map(Command::get_name) {
-            assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name} belongs in help/groups.rs:\n{help}");
+            assert_eq!(
+                help.matches(&format!("\n  {name} ")).count(),
+                1,
+                "{name} belongs in help/groups.rs:\n{help}"
+            );
         }
     }
 
     #[test]
     fn the_agent_alone_is_defined_as_among_all_commands() {
-        for line in ["callboard agent --help", "callboard agent --nod a", "callboard agent --node a --node b"] {
-            let [alone, among_all] = [definition_for(Some(OsStr::new("agent"))), definition()].map(|command| {
-                let matches = command.try_get_matches_from(line.split(' ')).map_err(|error| error.to_string());
-                matches.map(|matches| format!("{:?}", agent_flags(&matches)))
-            });
+        for line in [
+            "callboard agent --help",
+            "callboard agent --nod a",
+            "callboard agent --node a --node b",
+        ] {
+            let [alone, among_all] =
+                [definition_for(Some(OsStr::new("agent"))), definition()].map(|command| {
+                    let matches = command
+                        .try_get_matches_from(line.split(' '))
+                        .map_err(|error| error.to_string());
+                    matches.map(|matches| format!("{:?}", agent_flags(&matches)))
+                });
             assert_eq!(alone, among_all, "{line}");
         }
     }
 
     #[test]
     fn flags_can_have_one_dash_or_two() {
-        let invocation = parse("callboard agent -dev -http-port=0 -dns-port -1 -node n1 --bind 127.0.0.1");
+        let invocation =
+            parse("callboard agent -dev -http-port=0 -dns-port -1 -node n1 --bind 127.0.0.1");
         let flags = agent_flags(&invocation.unwrap().matches);
         assert_eq!(flags.dev, Some(true));
         assert_eq!((flags.http_port, flags.dns_port), (Some(0), Some(-1)));
@@ -117,7 +146,11 @@ mod tests {
             ("consul kv get -recurse a", ExitCodes::Consul),
             ("consul -version", ExitCodes::Consul),
         ] {
-            assert_eq!(parse(line).map(|invocation| invocation.exit_codes), Ok(expect), "{line}");
+            assert_eq!(
+                parse(line).map(|invocation| invocation.exit_codes),
+                Ok(expect),
+                "{line}"
+            );
         }
     }
 }

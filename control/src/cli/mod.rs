@@ -1,4 +1,5 @@
-//! The command line of the binary: the client commands of `callboard-cli`, and the two that read the configuration.
+//! The command line of the binary: the client commands of `callboard-cli`, and the two that read
+//! the configuration.
 
 mod agent;
 mod command;

@@ -27,14 +27,27 @@ pub(super) struct Validate {
 
 pub(super) fn run(validate: Validate) -> CommandResult {
     let config = Config::check(validate.paths, validate.config_format);
-    let config = config.map_err(|error| Failure::caused_by(Kind::Failed, "the configuration is not valid", &error))?;
-    let Certificates { errors, mut warnings, .. } = Certificates::load(&config);
+    let config = config.map_err(|error| {
+        Failure::caused_by(Kind::Failed, "the configuration is not valid", &error)
+    })?;
+    let Certificates {
+        errors,
+        mut warnings,
+        ..
+    } = Certificates::load(&config);
     for error in errors {
         // Files are often validated on another host, or by another user.
         let Error::Tls(TlsError::Read { path, source }) = &error else {
-            return Err(Failure::caused_by(Kind::Failed, "the configuration is not valid", &error));
+            return Err(Failure::caused_by(
+                Kind::Failed,
+                "the configuration is not valid",
+                &error,
+            ));
         };
-        warnings.push(format!("reading {}: {source}; the agent does not start without it", path.display()));
+        warnings.push(format!(
+            "reading {}: {source}; the agent does not start without it",
+            path.display()
+        ));
     }
     warnings.dedup();
     if !validate.quiet.unwrap_or(false) {

@@ -34,9 +34,13 @@ pub struct AclConfig {
 impl AclKeys {
     pub(super) fn resolve(self) -> Result<AclConfig, ConfigError> {
         if let Some(policy) = &self.down_policy
-            && !matches!(policy.as_str(), "allow" | "deny" | "extend-cache" | "async-cache")
+            && !matches!(
+                policy.as_str(),
+                "allow" | "deny" | "extend-cache" | "async-cache"
+            )
         {
-            let reason = format!("{policy:?} is invalid; accepted: allow, deny, extend-cache, async-cache");
+            let reason =
+                format!("{policy:?} is invalid; accepted: allow, deny, extend-cache, async-cache");
             return Err(invalid("acl.down_policy", reason));
         }
         let (texts, files) = (&self.tokens, self.token_files);
@@ -45,10 +49,17 @@ impl AclKeys {
             (TokenUse::Agent, texts.agent.as_ref(), files.agent),
             (
                 TokenUse::AgentRecovery,
-                texts.agent_recovery.as_ref().or(texts.agent_master.as_ref()),
+                texts
+                    .agent_recovery
+                    .as_ref()
+                    .or(texts.agent_master.as_ref()),
                 files.agent_recovery,
             ),
-            (TokenUse::Replication, texts.replication.as_ref(), files.replication),
+            (
+                TokenUse::Replication,
+                texts.replication.as_ref(),
+                files.replication,
+            ),
             (
                 TokenUse::ConfigFileRegistration,
                 texts.config_file_service_registration.as_ref(),
@@ -58,14 +69,29 @@ impl AclKeys {
         ];
         let (mut tokens, mut token_files) = (AgentTokens::default(), Vec::new());
         for (token_use, text, path) in given {
-            let file = path.as_deref().map(TokenFile::open).transpose().map_err(|it| invalid("acl.token_files", it))?;
-            tokens.set(token_use, file.and_then(|file| file.token()).as_ref().or(text).map_or("", String::as_str));
+            let file = path
+                .as_deref()
+                .map(TokenFile::open)
+                .transpose()
+                .map_err(|it| invalid("acl.token_files", it))?;
+            tokens.set(
+                token_use,
+                file.and_then(|file| file.token())
+                    .as_ref()
+                    .or(text)
+                    .map_or("", String::as_str),
+            );
             token_files.extend(path.map(|path| (token_use, path)));
         }
-        let initial = self.tokens.initial_management.or(self.tokens.master).filter(|token| !token.is_empty());
+        let initial = self
+            .tokens
+            .initial_management
+            .or(self.tokens.master)
+            .filter(|token| !token.is_empty());
         Ok(AclConfig {
             enabled: self.enabled.unwrap_or(false),
-            fallback: fallback("acl.default_policy", self.default_policy.as_deref())?.unwrap_or_default(),
+            fallback: fallback("acl.default_policy", self.default_policy.as_deref())?
+                .unwrap_or_default(),
             key_list_policy: self.enable_key_list_policy.unwrap_or(false),
             hide_secrets: self.hide_secrets,
             token_persistence: self.enable_token_persistence.unwrap_or(false),

@@ -1,4 +1,5 @@
-//! Replaces values with which Consul starts by the nearest ones that work here, before they are validated.
+//! Replaces values with which Consul starts by the nearest ones that work here, before they are
+//! validated.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 
@@ -11,8 +12,8 @@ use super::host::Host;
 use super::limits::{BODY_MAX, HEADERS_MAX};
 use super::template;
 
-/// The beginnings of ignored keys on which an installation may depend. They are warnings, not errors, because
-/// released versions start with them.
+/// The beginnings of ignored keys on which an installation may depend. They are warnings, not
+/// errors, because released versions start with them.
 const UNSUPPORTED: &[&str] = &[
     "advertise_reconnect_timeout",
     "audit",
@@ -65,7 +66,13 @@ pub(super) fn adjust(file: &mut FileConfig, host: &Host, warnings: &mut Vec<Stri
             }
         }
     }
-    if file.server == Some(false) && file.connect.ca_provider.take_if(|name| name != "consul").is_some() {
+    if file.server == Some(false)
+        && file
+            .connect
+            .ca_provider
+            .take_if(|name| name != "consul")
+            .is_some()
+    {
         file.connect.ca_config = None;
         warnings.push("connect.ca_provider: only servers have a CA; ignored".to_owned());
     }
@@ -79,7 +86,8 @@ pub(super) fn recursors(given: &[String], warnings: &mut Vec<String>) -> Vec<Soc
             Err(_) if text.contains(':') => text.to_socket_addrs(),
             Err(_) => (text.as_str(), 53).to_socket_addrs(),
         };
-        let found = found.inspect_err(|error| warnings.push(format!("recursors: {text:?}: {error}; left out")));
+        let found = found
+            .inspect_err(|error| warnings.push(format!("recursors: {text:?}: {error}; left out")));
         found.ok()?.min()
     };
     given.iter().filter_map(resolve).collect()
@@ -124,7 +132,8 @@ fn drop_empty(file: &mut FileConfig) {
     ] {
         list.retain(|text| !text.trim().is_empty());
     }
-    file.tagged_addresses.retain(|_, address| !address.is_empty());
+    file.tagged_addresses
+        .retain(|_, address| !address.is_empty());
     let rates = &mut file.limits.request_limits;
     if matches!(rates.mode.as_deref(), None | Some("" | "disabled")) {
         (rates.read_rate, rates.write_rate) = (None, None);
@@ -133,27 +142,60 @@ fn drop_empty(file: &mut FileConfig) {
 
 fn clamp(file: &mut FileConfig, warnings: &mut Vec<String>) {
     let sizes = [
-        ("check_output_max_size", &mut file.check_output_max_size, OUTPUT_MAX as u64),
-        ("limits.kv_max_value_size", &mut file.limits.kv_max_value_size, BODY_MAX),
-        ("limits.txn_max_req_len", &mut file.limits.txn_max_req_len, BODY_MAX),
-        ("http_config.max_header_bytes", &mut file.http_config.max_header_bytes, HEADERS_MAX),
+        (
+            "check_output_max_size",
+            &mut file.check_output_max_size,
+            OUTPUT_MAX as u64,
+        ),
+        (
+            "limits.kv_max_value_size",
+            &mut file.limits.kv_max_value_size,
+            BODY_MAX,
+        ),
+        (
+            "limits.txn_max_req_len",
+            &mut file.limits.txn_max_req_len,
+            BODY_MAX,
+        ),
+        (
+            "http_config.max_header_bytes",
+            &mut file.http_config.max_header_bytes,
+            HEADERS_MAX,
+        ),
     ];
     for (key, size, max) in sizes {
         if let Some(size) = size.as_mut().filter(|size| **size > max) {
-            warnings.push(format!("{key}: {size} is too large; the maximum of {max} bytes applies"));
+            warnings.push(format!(
+                "{key}: {size} is too large; the maximum of {max} bytes applies"
+            ));
             *size = max;
         }
     }
-    if file.reconnect_timeout.and_then(GoDuration::positive).is_some_and(|time| time < RECONNECT_TIMEOUT_MIN) {
+    if file
+        .reconnect_timeout
+        .and_then(GoDuration::positive)
+        .is_some_and(|time| time < RECONNECT_TIMEOUT_MIN)
+    {
         file.reconnect_timeout = Some(RECONNECT_TIMEOUT_MIN.into());
         warnings.push("reconnect_timeout: the minimum of 8h applies".to_owned());
     }
     let tls = &mut file.tls;
-    let versions =
-        [&mut tls.defaults, &mut tls.https, &mut tls.internal_rpc, &mut tls.grpc].map(|keys| &mut keys.tls_min_version);
-    for version in versions.into_iter().chain([&mut file.tls_min_version]).flatten() {
+    let versions = [
+        &mut tls.defaults,
+        &mut tls.https,
+        &mut tls.internal_rpc,
+        &mut tls.grpc,
+    ]
+    .map(|keys| &mut keys.tls_min_version);
+    for version in versions
+        .into_iter()
+        .chain([&mut file.tls_min_version])
+        .flatten()
+    {
         if matches!(version.as_str(), "tls10" | "tls11" | "TLSv1_0" | "TLSv1_1") {
-            warnings.push(format!("tls_min_version: {version} is not offered; TLSv1_2 applies"));
+            warnings.push(format!(
+                "tls_min_version: {version} is not offered; TLSv1_2 applies"
+            ));
             "TLSv1_2".clone_into(version);
         }
     }

@@ -22,22 +22,40 @@ pub struct AutoEncryptSettings {
 
 impl AutoEncryptSettings {
     /// A key that cannot take effect is a warning, because released versions start with it.
-    pub(super) fn resolve(file: &FileConfig, tls: &TlsSettings, dev: bool, warnings: &mut Vec<String>) -> Self {
+    pub(super) fn resolve(
+        file: &FileConfig,
+        tls: &TlsSettings,
+        dev: bool,
+        warnings: &mut Vec<String>,
+    ) -> Self {
         let (keys, rpc) = (&file.auto_encrypt, &tls.internal_rpc);
-        let is_replica = file.read_replica.or(file.non_voting_server).unwrap_or(false);
+        let is_replica = file
+            .read_replica
+            .or(file.non_voting_server)
+            .unwrap_or(false);
         let is_client = !file.server.unwrap_or(dev) && !is_replica;
         let mut applies = |key: &str, given: Option<bool>, obstacles: [(bool, &str); 3]| {
-            let obstacle = obstacles.into_iter().find(|(holds, _)| *holds && given == Some(true));
-            warnings.extend(obstacle.map(|(_, reason)| format!("auto_encrypt.{key} has no effect: {reason}")));
+            let obstacle = obstacles
+                .into_iter()
+                .find(|(holds, _)| *holds && given == Some(true));
+            warnings.extend(
+                obstacle.map(|(_, reason)| format!("auto_encrypt.{key} has no effect: {reason}")),
+            );
             given == Some(true) && obstacle.is_none()
         };
         let issues = applies(
             "allow_tls",
             keys.allow_tls,
             [
-                (is_client || is_replica, "only voting servers issue certificates"),
+                (
+                    is_client || is_replica,
+                    "only voting servers issue certificates",
+                ),
                 (rpc.cert_file.is_none(), "this server has no cert_file"),
-                (file.connect.enabled == Some(false), "connect.enabled is false"),
+                (
+                    file.connect.enabled == Some(false),
+                    "connect.enabled is false",
+                ),
             ],
         );
         let requests = applies(
@@ -46,22 +64,39 @@ impl AutoEncryptSettings {
             [
                 (!is_client, "servers and read replicas need a cert_file"),
                 (rpc.cert_file.is_some(), "this agent has a cert_file"),
-                (rpc.ca_file.is_none() && rpc.ca_path.is_none(), "it needs ca_file or ca_path to verify the servers"),
+                (
+                    rpc.ca_file.is_none() && rpc.ca_path.is_none(),
+                    "it needs ca_file or ca_path to verify the servers",
+                ),
             ],
         );
-        let needs_token = file.acl.enabled == Some(true) && file.acl.default_policy.as_deref() == Some("deny");
+        let needs_token =
+            file.acl.enabled == Some(true) && file.acl.default_policy.as_deref() == Some("deny");
         if issues && !needs_token && file.encrypt.as_deref().is_none_or(str::is_empty) {
-            let risk = "every host that reaches this server can join and get the certificate of a client agent";
-            warnings.push(format!("auto_encrypt.allow_tls: {risk}; set encrypt, or deny access by default"));
+            let risk = "every host that reaches this server can join and get the certificate of a \
+                        client agent";
+            warnings.push(format!(
+                "auto_encrypt.allow_tls: {risk}; set encrypt, or deny access by default"
+            ));
         }
         let address = |text: &String| {
-            let warn = |_: &_| warnings.push(format!("auto_encrypt.ip_san: {text:?} is not an IP address; left out"));
+            let warn = |_: &_| {
+                warnings.push(format!(
+                    "auto_encrypt.ip_san: {text:?} is not an IP address; left out"
+                ))
+            };
             text.parse::<IpAddr>().inspect_err(warn).ok()
         };
         Self {
             issues,
             requests,
-            for_grpc: requests && file.tls.grpc.use_auto_cert.or(file.tls.defaults.use_auto_cert).unwrap_or(false),
+            for_grpc: requests
+                && file
+                    .tls
+                    .grpc
+                    .use_auto_cert
+                    .or(file.tls.defaults.use_auto_cert)
+                    .unwrap_or(false),
             names: keys.dns_san.clone(),
             addresses: keys.ip_san.iter().filter_map(address).collect(),
         }

@@ -75,11 +75,21 @@ impl ClusterSettings {
         let server = file.server.unwrap_or(dev);
         match bootstrap_expect {
             Some(_) if bootstrap => {
-                return Err(invalid("bootstrap_expect", "cannot be given together with bootstrap"));
+                return Err(invalid(
+                    "bootstrap_expect",
+                    "cannot be given together with bootstrap",
+                ));
             }
-            Some(_) if dev => return Err(invalid("bootstrap_expect", "cannot be given together with -dev")),
+            Some(_) if dev => {
+                return Err(invalid(
+                    "bootstrap_expect",
+                    "cannot be given together with -dev",
+                ));
+            }
             Some(_) if !server => return Err(invalid("bootstrap_expect", "needs server = true")),
-            Some(count) if count > 64 => return Err(invalid("bootstrap_expect", "must be at most 64")),
+            Some(count) if count > 64 => {
+                return Err(invalid("bootstrap_expect", "must be at most 64"));
+            }
             _ => {}
         }
         if bootstrap && !server {
@@ -90,7 +100,11 @@ impl ClusterSettings {
         if !(1..=10).contains(&raft_multiplier) {
             return Err(invalid("performance.raft_multiplier", "must be 1 to 10"));
         }
-        let reconnect_timeout = positive("reconnect_timeout", file.reconnect_timeout, RECONNECT_TIMEOUT)?;
+        let reconnect_timeout = positive(
+            "reconnect_timeout",
+            file.reconnect_timeout,
+            RECONNECT_TIMEOUT,
+        )?;
         Ok(ClusterSettings {
             server,
             bootstrap,
@@ -105,14 +119,19 @@ impl ClusterSettings {
             leave_on_terminate: file.leave_on_terminate.unwrap_or(!server),
             expects_restart: file.leave_on_terminate.is_none(),
             skip_leave_on_interrupt: file.skip_leave_on_interrupt.unwrap_or(server),
-            read_replica: file.read_replica.or(file.non_voting_server).unwrap_or(false),
+            read_replica: file
+                .read_replica
+                .or(file.non_voting_server)
+                .unwrap_or(false),
             encrypt: encrypt(file.encrypt.as_deref().unwrap_or(""))?,
             encrypt_verify_incoming: file.encrypt_verify_incoming.unwrap_or(true),
             encrypt_verify_outgoing: file.encrypt_verify_outgoing.unwrap_or(true),
             keyring_in_memory: file.disable_keyring_file.unwrap_or(false),
             autopilot: autopilot(&file.autopilot)?,
             raft_multiplier,
-            leader_wait: performance.rpc_hold_timeout.map_or(Duration::from_secs(7), GoDuration::to_std),
+            leader_wait: performance
+                .rpc_hold_timeout
+                .map_or(Duration::from_secs(7), GoDuration::to_std),
         })
     }
 }
@@ -124,10 +143,14 @@ fn encrypt(text: &str) -> Result<Option<Secret>, ConfigError> {
     match STANDARD.decode(text).map(|key| key.len()) {
         Ok(16 | 24 | 32) => Ok(Some(Secret::new(text))),
         // The key is a secret, so the message does not contain it.
-        Ok(length) => Err(invalid("encrypt", format!("the key has {length} bytes; it must have 16, 24 or 32"))),
-        Err(_) => {
-            Err(invalid("encrypt", "the key must be base64 of 16, 24 or 32 bytes; `callboard keygen` prints one"))
-        }
+        Ok(length) => Err(invalid(
+            "encrypt",
+            format!("the key has {length} bytes; it must have 16, 24 or 32"),
+        )),
+        Err(_) => Err(invalid(
+            "encrypt",
+            "the key must be base64 of 16, 24 or 32 bytes; `callboard keygen` prints one",
+        )),
     }
 }
 
@@ -136,10 +159,18 @@ fn autopilot(keys: &AutopilotKeys) -> Result<AutopilotSettings, ConfigError> {
     let time = |key: &str, given, default| positive(&format!("autopilot.{key}"), given, default);
     Ok(AutopilotSettings {
         cleanup: keys.cleanup_dead_servers.unwrap_or(default.cleanup),
-        contact_max: time("last_contact_threshold", keys.last_contact_threshold, default.contact_max)?,
+        contact_max: time(
+            "last_contact_threshold",
+            keys.last_contact_threshold,
+            default.contact_max,
+        )?,
         trailing_max: keys.max_trailing_logs.unwrap_or(default.trailing_max),
         voters_min: keys.min_quorum.unwrap_or(default.voters_min),
-        stabilization: time("server_stabilization_time", keys.server_stabilization_time, default.stabilization)?,
+        stabilization: time(
+            "server_stabilization_time",
+            keys.server_stabilization_time,
+            default.stabilization,
+        )?,
         ..default
     })
 }

@@ -13,8 +13,8 @@ use super::parse::fallback;
 pub struct ConnectSettings {
     /// Whether it is enabled.
     pub enabled: bool,
-    /// The initial CA configuration, in the format of `/v1/connect/ca/configuration`. May contain a private key, so it
-    /// is never shown.
+    /// The initial CA configuration, in the format of `/v1/connect/ca/configuration`. May contain
+    /// a private key, so it is never shown.
     pub ca_config: CaConfig,
     /// The decision where no intention matches; `None` uses the ACL default policy.
     pub default_intention_policy: Option<Fallback>,
@@ -46,22 +46,35 @@ impl ConnectSettings {
             Some(Value::Object(map)) => map.clone(),
             Some(_) => return Err(invalid("connect.ca_config", "must be an object")),
         };
-        // Test harnesses that start a node set this value. It becomes part of certificates, so only a UUID is used.
+        // Test harnesses that start a node set this value. It becomes part of certificates, so only
+        // a UUID is used.
         let given = ca_config.remove(TRUST_DOMAIN);
-        if let Some(Ok(id)) = given.as_ref().and_then(Value::as_str).map(uuid::Uuid::try_parse) {
+        if let Some(Ok(id)) = given
+            .as_ref()
+            .and_then(Value::as_str)
+            .map(uuid::Uuid::try_parse)
+        {
             ca_config.insert(TRUST_DOMAIN.to_owned(), id.to_string().into());
         }
         Ok(ConnectSettings {
             enabled: keys.enabled.unwrap_or(true),
             ca_config: CaConfig(ca_config),
-            default_intention_policy: fallback("default_intention_policy", file.default_intention_policy.as_deref())?,
+            default_intention_policy: fallback(
+                "default_intention_policy",
+                file.default_intention_policy.as_deref(),
+            )?,
         })
     }
 
-    /// A warning if the settings keep the CA from working. The CA reads them only when the first certificate is
-    /// requested, which is too late for an operator. The node still starts, as earlier releases did.
+    /// A warning if the settings keep the CA from working. The CA reads them only when the first
+    /// certificate is requested, which is too late for an operator. The node still starts, as
+    /// earlier releases did.
     pub(super) fn warning(&self) -> Option<String> {
-        let reason = callboard_node::connect::check(&self.ca_config.0).err().filter(|_| self.enabled)?;
-        Some(format!("connect.ca_config: {reason}; until this is corrected, no certificates are issued"))
+        let reason = callboard_node::connect::check(&self.ca_config.0)
+            .err()
+            .filter(|_| self.enabled)?;
+        Some(format!(
+            "connect.ca_config: {reason}; until this is corrected, no certificates are issued"
+        ))
     }
 }

@@ -1,7 +1,7 @@
 //! Services and checks defined in configuration files.
 //!
-//! They follow the rules of the HTTP API and are validated when the file is read, so that an error names the file.
-//! `config_services` registers them.
+//! They follow the rules of the HTTP API and are validated when the file is read, so that an error
+//! names the file. `config_services` registers them.
 
 use callboard_node::config_services::Definition;
 use callboard_proto::api::agent::ServiceRequest;
@@ -27,31 +27,47 @@ pub struct Definitions {
 impl Definitions {
     /// Removes the definitions from the tree of one file and validates them.
     pub(super) fn take(&mut self, tree: &mut Value) -> Result<(), String> {
-        let given = ["service", "services", "check", "checks"].into_iter().filter_map(|key| tree.get(key));
-        let count = self.len() + given.map(|value| value.as_array().map_or(1, Vec::len)).sum::<usize>();
+        let given = ["service", "services", "check", "checks"]
+            .into_iter()
+            .filter_map(|key| tree.get(key));
+        let count = self.len()
+            + given
+                .map(|value| value.as_array().map_or(1, Vec::len))
+                .sum::<usize>();
         if count > DEFINITIONS_MAX {
-            return Err(format!("services: {count} definitions; at most {DEFINITIONS_MAX} are accepted"));
+            return Err(format!(
+                "services: {count} definitions; at most {DEFINITIONS_MAX} are accepted"
+            ));
         }
         let node = NodeName::parse("node").unwrap_or_default();
         for key in ["service", "services"] {
-            for (place, value) in remove(tree, key).into_iter().enumerate().filter(|(_, value)| !loose::is_empty(value))
+            for (place, value) in remove(tree, key)
+                .into_iter()
+                .enumerate()
+                .filter(|(_, value)| !loose::is_empty(value))
             {
                 let wrong = |reason: String| format!("{key}.{place}: {reason}");
-                let token =
-                    value.get("token").or(value.get("Token")).and_then(Value::as_str).filter(|token| !token.is_empty());
+                let token = value
+                    .get("token")
+                    .or(value.get("Token"))
+                    .and_then(Value::as_str)
+                    .filter(|token| !token.is_empty());
                 let token = token.map(Text::from);
-                let request: ServiceRequest =
-                    from_value(loose::service(value), Unknown::Refuse).map_err(|error| wrong(error.detail()))?;
+                let request: ServiceRequest = from_value(loose::service(value), Unknown::Refuse)
+                    .map_err(|error| wrong(error.detail()))?;
                 service_row(request.clone(), token.clone(), &node).map_err(wrong)?;
                 self.services.push((request, token));
             }
         }
         for key in ["check", "checks"] {
-            for (place, value) in remove(tree, key).into_iter().enumerate().filter(|(_, value)| !loose::is_empty(value))
+            for (place, value) in remove(tree, key)
+                .into_iter()
+                .enumerate()
+                .filter(|(_, value)| !loose::is_empty(value))
             {
                 let wrong = |reason: String| format!("{key}.{place}: {reason}");
-                let request: CheckRequest =
-                    from_value(loose::check(value), Unknown::Refuse).map_err(|error| wrong(error.detail()))?;
+                let request: CheckRequest = from_value(loose::check(value), Unknown::Refuse)
+                    .map_err(|error| wrong(error.detail()))?;
                 node_check(request.clone(), &node).map_err(wrong)?;
                 self.checks.push(request);
             }
@@ -64,24 +80,37 @@ impl Definitions {
     /// # Errors
     /// Never for definitions read from a file, which are already validated.
     pub fn rows(&self, node: &NodeName) -> Result<Vec<Definition>, String> {
-        let services = self.services.iter().map(|(request, token)| service_row(request.clone(), token.clone(), node));
+        let services = self
+            .services
+            .iter()
+            .map(|(request, token)| service_row(request.clone(), token.clone(), node));
         let checks = self.checks.iter().map(|request| {
             let check = node_check(request.clone(), node)?;
-            Ok(Definition { instance: None, checks: vec![check], sidecar: None, token: None })
+            Ok(Definition {
+                instance: None,
+                checks: vec![check],
+                sidecar: None,
+                token: None,
+            })
         });
         services.chain(checks).collect()
     }
 
-    /// Keeps the last of the services with one id, as Consul does. Returns a warning for each other one.
+    /// Keeps the last of the services with one id, as Consul does. Returns a warning for each other
+    /// one.
     pub(super) fn drop_replaced(&mut self) -> Vec<String> {
         let (mut seen, mut warnings) = (std::collections::BTreeSet::new(), Vec::new());
         self.services.reverse();
         self.services.retain(|(service, _)| {
-            let id = if service.id.is_empty() { &service.name } else { &service.id };
+            let id = if service.id.is_empty() {
+                &service.name
+            } else {
+                &service.id
+            };
             let is_last = seen.insert(id.clone());
-            warnings.extend(
-                (!is_last).then(|| format!("services: two definitions have the id {id:?}; the last one applies")),
-            );
+            warnings.extend((!is_last).then(|| {
+                format!("services: two definitions have the id {id:?}; the last one applies")
+            }));
             is_last
         });
         self.services.reverse();
@@ -92,10 +121,14 @@ impl Definitions {
     pub(super) fn contradiction(&self, scripts: bool) -> Option<String> {
         let services = self.services.iter().map(|(service, _)| service);
         let of_services = services.flat_map(|service| service.check.iter().chain(&service.checks));
-        let script = of_services.chain(&self.checks).find(|check| !check.args.is_empty());
+        let script = of_services
+            .chain(&self.checks)
+            .find(|check| !check.args.is_empty());
         script.filter(|_| !scripts).map(|check| {
             let program = &check.args[0];
-            format!("a check runs {program:?}; script checks need enable_local_script_checks = true")
+            format!(
+                "a check runs {program:?}; script checks need enable_local_script_checks = true"
+            )
         })
     }
 
@@ -113,7 +146,11 @@ impl Definitions {
 }
 
 /// A service with its proxy, if it has one.
-fn service_row(mut request: ServiceRequest, token: Option<Text>, node: &NodeName) -> Result<Definition, String> {
+fn service_row(
+    mut request: ServiceRequest,
+    token: Option<Text>,
+    node: &NodeName,
+) -> Result<Definition, String> {
     let sidecar = Sidecar::take(&mut request).map_err(|error| error.0)?;
     if let Some(sidecar) = sidecar.clone() {
         // The port of the proxy is chosen at registration; any other error is an error in the file.
@@ -121,7 +158,12 @@ fn service_row(mut request: ServiceRequest, token: Option<Text>, node: &NodeName
         sidecar.at(port).validate(node).map_err(|error| error.0)?;
     }
     let (instance, checks) = request.validate(node).map_err(|error| error.0)?;
-    Ok(Definition { instance: Some(instance), checks, sidecar, token })
+    Ok(Definition {
+        instance: Some(instance),
+        checks,
+        sidecar,
+        token,
+    })
 }
 
 /// A check that does not belong to a service.
@@ -133,7 +175,9 @@ fn node_check(mut request: CheckRequest, node: &NodeName) -> Result<NewCheck, St
         "" => InstanceId::none(),
         text => InstanceId::parse(text).map_err(|error| format!("service_id: {error}"))?,
     };
-    request.validate(node, instance, None, None).map_err(|error| error.0)
+    request
+        .validate(node, instance, None, None)
+        .map_err(|error| error.0)
 }
 
 fn remove(tree: &mut Value, key: &str) -> Vec<Value> {

@@ -24,7 +24,8 @@ keys! {
         pub a_record_limit: Option<usize>,
         /// The timeout of one recursor. Default: `"2s"`.
         pub recursor_timeout: Option<GoDuration>,
-        /// The order in which recursors are asked: `sequential` or `random`. Default: `"sequential"`.
+        /// The order in which recursors are asked: `sequential` or `random`. Default:
+        /// `"sequential"`.
         pub recursor_strategy: Option<String>,
         /// Disables name compression. Default: `false`.
         pub disable_compression: Option<bool>,

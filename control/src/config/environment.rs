@@ -1,4 +1,5 @@
-//! The environment variables of Consul's container image. They take precedence over files, and flags over them.
+//! The environment variables of Consul's container image. They take precedence over files, and
+//! flags over them.
 //!
 //! Callboard's own variables (`CALLBOARD_…`) are declared with the flags.
 
@@ -19,14 +20,19 @@ pub(super) struct Environment {
     pub(super) data_dir: Option<String>,
     /// `CONSUL_CONFIG_DIR`: read before the directories named by flags.
     pub(super) config_dir: Option<PathBuf>,
-    /// `CONSUL_ALLOW_PRIVILEGED_PORTS`. Ignored with a note: the image grants that capability itself.
+    /// `CONSUL_ALLOW_PRIVILEGED_PORTS`. Ignored with a note: the image grants that capability
+    /// itself.
     pub(super) privileged_ports: bool,
 }
 
 impl Environment {
     /// Reads the environment of this process.
     pub(super) fn read() -> Environment {
-        let variable = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
+        let variable = |name| {
+            std::env::var(name)
+                .ok()
+                .filter(|text| !text.trim().is_empty())
+        };
         Environment {
             local_config: variable("CONSUL_LOCAL_CONFIG"),
             bind_interface: variable("CONSUL_BIND_INTERFACE"),
@@ -39,8 +45,11 @@ impl Environment {
 
     /// The values as a configuration file would contain them.
     pub(super) fn tree(&self) -> Value {
-        let of =
-            |interface: &Option<String>| interface.as_ref().map(|name| format!("{{{{ GetInterfaceIP \"{name}\" }}}}"));
+        let of = |interface: &Option<String>| {
+            interface
+                .as_ref()
+                .map(|name| format!("{{{{ GetInterfaceIP \"{name}\" }}}}"))
+        };
         json!({
             "bind_addr": of(&self.bind_interface), "client_addr": of(&self.client_interface),
             "data_dir": self.data_dir,

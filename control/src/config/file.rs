@@ -1,6 +1,7 @@
 //! The keys of a configuration file, with Consul's names. Sections are in `sections`.
 //!
-//! Keys under `unneeded` are accepted and ignored; the reason is logged once at start. Other unknown keys are errors.
+//! Keys under `unneeded` are accepted and ignored; the reason is logged once at start. Other
+//! unknown keys are errors.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,8 +12,9 @@ use serde_json::Value;
 use super::dns::DnsConfig;
 use super::schema::keys;
 use super::sections::{
-    AclKeys, AddressKeys, AuditLogKeys, AutoEncryptKeys, AutopilotKeys, ConnectKeys, EntryKeys, HistoryKeys, HttpKeys,
-    LimitKeys, PerformanceKeys, PortKeys, RETIRED, SnapshotKeys, SocketKeys, TelemetryKeys, TlsKeys, UiKeys,
+    AclKeys, AddressKeys, AuditLogKeys, AutoEncryptKeys, AutopilotKeys, ConnectKeys, EntryKeys,
+    HistoryKeys, HttpKeys, LimitKeys, PerformanceKeys, PortKeys, RETIRED, SnapshotKeys, SocketKeys,
+    TelemetryKeys, TlsKeys, UiKeys,
 };
 
 const NO_MESH_GATEWAYS: &str = "mesh gateways are not supported";
@@ -35,7 +37,8 @@ keys! {
         pub(super) node_meta: BTreeMap<String, String>,
         /// The name of the datacenter, the same on all nodes. Default: `"dc1"`.
         pub(super) datacenter: Option<String>,
-        /// The datacenter whose policies, global tokens, config entries and roots this one replicates, until a promotion. Default: as `datacenter`.
+        /// The datacenter whose policies, global tokens, config entries and roots this one
+        /// replicates, until a promotion. Default: as `datacenter`.
         pub(super) primary_datacenter: Option<String>,
         /// The domain of DNS names. Default: `"consul"`.
         pub(super) domain: Option<String>,
@@ -46,9 +49,11 @@ keys! {
         /// A file that gets the process id.
         pub(super) pid_file: Option<PathBuf>,
         // Addresses and ports.
-        /// The address of the ports for other nodes, or a template such as `{{ GetPrivateIP }}`. Default: `"0.0.0.0"`.
+        /// The address of the ports for other nodes, or a template such as `{{ GetPrivateIP }}`.
+        /// Default: `"0.0.0.0"`.
         pub(super) bind_addr: Option<String>,
-        /// The address by which other nodes reach this one. Default: `bind_addr`, or an address of the host.
+        /// The address by which other nodes reach this one. Default: `bind_addr`, or an address of
+        /// the host.
         pub(super) advertise_addr: Option<String>,
         /// The tagged address `lan_ipv4` of this node.
         pub(super) advertise_addr_ipv4: Option<String>,
@@ -56,7 +61,8 @@ keys! {
         pub(super) advertise_addr_ipv6: Option<String>,
         /// Further tagged addresses of this node.
         pub(super) tagged_addresses: BTreeMap<String, String>,
-        /// The address by which other datacenters reach this node, and its tagged address `wan`. Default: the advertised address.
+        /// The address by which other datacenters reach this node, and its tagged address `wan`.
+        /// Default: the advertised address.
         pub(super) advertise_addr_wan: Option<String>,
         /// The tagged address `wan_ipv4` of this node.
         pub(super) advertise_addr_wan_ipv4: Option<String>,
@@ -76,11 +82,12 @@ keys! {
         pub(super) ports: PortKeys,
         /// Owner and permissions of the Unix sockets in `addresses`.
         pub(super) unix_sockets: SocketKeys,
-        /// Whether clients of this node get nodes and instances of other datacenters with their tagged addresses `wan`. Default: `false`.
+        /// Whether clients of this node get nodes and instances of other datacenters with their
+        /// tagged addresses `wan`. Default: `false`.
         pub(super) translate_wan_addrs: Option<bool>,
         // Logging.
-        /// `trace`, `debug`, `info`, `warn` or `err`; the variable `CALLBOARD_LOG` sets levels by target instead. Default:
-        /// `"info"`.
+        /// `trace`, `debug`, `info`, `warn` or `err`; the variable `CALLBOARD_LOG` sets levels by
+        /// target instead. Default: `"info"`.
         pub(super) log_level: Option<String>,
         /// Writes the log as lines of JSON. Default: `false`.
         pub(super) log_json: Option<bool>,
@@ -113,11 +120,13 @@ keys! {
         pub(super) enable_script_checks: Option<bool>,
         /// Allows checks that run a program, only from configuration files. Default: `false`.
         pub(super) enable_local_script_checks: Option<bool>,
-        /// Checks also trust the CAs of `tls.internal_rpc`, and present its certificate. Default: `false`.
+        /// Checks also trust the CAs of `tls.internal_rpc`, and present its certificate. Default:
+        /// `false`.
         pub(super) enable_agent_tls_for_checks: Option<bool>,
         /// Refuses the commands of `callboard exec`. Default: `true`.
         pub(super) disable_remote_exec: Option<bool>,
-        /// How long a new output of a check with the same status may wait to be written. Default: `"5m"`.
+        /// How long a new output of a check with the same status may wait to be written. Default:
+        /// `"5m"`.
         pub(super) check_update_interval: Option<GoDuration>,
         /// The bytes of a check's output that are kept, at most 4096. Default: `4096`.
         pub(super) check_output_max_size: Option<u64>,
@@ -150,7 +159,8 @@ keys! {
         pub(super) retry_join: Vec<String>,
         /// The longest pause between two attempts to join. Default: `"30s"`.
         pub(super) retry_interval: Option<GoDuration>,
-        /// Addresses or DNS names of servers in other datacenters, tried whenever their datacenter has no link.
+        /// Addresses or DNS names of servers in other datacenters, tried whenever their datacenter
+        /// has no link.
         pub(super) retry_join_wan: Vec<String>,
         /// The same as `retry_join_wan`.
         pub(super) start_join_wan: Vec<String>,
@@ -162,7 +172,8 @@ keys! {
         pub(super) disable_coordinates: Option<bool>,
         /// The time after which a failed node is removed, at least 8h. Default: `"72h"`.
         pub(super) reconnect_timeout: Option<GoDuration>,
-        /// Leaves the cluster at SIGTERM. Default: false on servers; a client agent leaves unless it restarts within seconds.
+        /// Leaves the cluster at SIGTERM. Default: false on servers; a client agent leaves unless
+        /// it restarts within seconds.
         pub(super) leave_on_terminate: Option<bool>,
         /// Stays a member at SIGINT. Default: false, but true on servers.
         pub(super) skip_leave_on_interrupt: Option<bool>,
@@ -187,7 +198,8 @@ keys! {
         pub(super) acl: AclKeys,
         /// Certificates, for all interfaces or for each.
         pub(super) tls: TlsKeys,
-        /// [Certificates of client agents](security.md#certificates-from-the-servers) that the servers issue.
+        /// [Certificates of client agents](security.md#certificates-from-the-servers) that the
+        /// servers issue.
         pub(super) auto_encrypt: AutoEncryptKeys,
         /// An older name of `tls.defaults.ca_file`.
         pub(super) ca_file: Option<PathBuf>,
@@ -213,7 +225,8 @@ keys! {
         pub(super) server_name: Option<String>,
         /// The CA for mutual TLS.
         pub(super) connect: ConnectKeys,
-        /// `allow` or `deny`, for calls that no intention matches. Default: as `acl.default_policy`.
+        /// `allow` or `deny`, for calls that no intention matches. Default: as
+        /// `acl.default_policy`.
         pub(super) default_intention_policy: Option<String>,
         // History.
         /// Versions of keys and config entries. The leader's settings apply.

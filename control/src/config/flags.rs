@@ -1,6 +1,7 @@
 //! The flags of the command `agent`.
 //!
-//! Each flag sets a key of the configuration file and is merged last: single values replace, lists append.
+//! Each flag sets a key of the configuration file and is merged last: single values replace, lists
+//! append.
 
 use std::path::PathBuf;
 
@@ -67,7 +68,8 @@ pub struct AgentFlags {
     /// Configuration file or directory; may be repeated, later ones take precedence
     #[arg(long = "config-file", value_name = "FILE")]
     pub config_file: Vec<PathBuf>,
-    /// Directory with configuration files (*.json, *.hcl, *.toml), read in lexical order; may be repeated
+    /// Directory with configuration files (*.json, *.hcl, *.toml), read in lexical order; may be
+    /// repeated
     #[arg(long = "config-dir", value_name = "DIR")]
     pub config_dir: Vec<PathBuf>,
     /// Format of all configuration files: hcl, json or toml [default: by file extension]
@@ -98,22 +100,46 @@ pub struct AgentFlags {
     #[arg(long = "log-rotate-duration", value_name = "DURATION")]
     pub log_rotate_duration: Option<String>,
     /// Rotated log files to keep; 0 keeps all, -1 none
-    #[arg(long = "log-rotate-max-files", value_name = "COUNT", allow_negative_numbers = true)]
+    #[arg(
+        long = "log-rotate-max-files",
+        value_name = "COUNT",
+        allow_negative_numbers = true
+    )]
     pub log_rotate_max_files: Option<i64>,
     /// HTTP port; 0 picks a free one, -1 disables HTTP [default: 8500]
-    #[arg(long = "http-port", env = "CALLBOARD_HTTP_PORT", allow_negative_numbers = true, value_name = "PORT")]
+    #[arg(
+        long = "http-port",
+        env = "CALLBOARD_HTTP_PORT",
+        allow_negative_numbers = true,
+        value_name = "PORT"
+    )]
     pub http_port: Option<i64>,
     /// HTTPS port; 0 picks a free one, -1 disables HTTPS [default: -1]
-    #[arg(long = "https-port", env = "CALLBOARD_HTTPS_PORT", allow_negative_numbers = true, value_name = "PORT")]
+    #[arg(
+        long = "https-port",
+        env = "CALLBOARD_HTTPS_PORT",
+        allow_negative_numbers = true,
+        value_name = "PORT"
+    )]
     pub https_port: Option<i64>,
     /// DNS port; 0 picks a free one, -1 disables DNS [default: 8600]
-    #[arg(long = "dns-port", env = "CALLBOARD_DNS_PORT", allow_negative_numbers = true, value_name = "PORT")]
+    #[arg(
+        long = "dns-port",
+        env = "CALLBOARD_DNS_PORT",
+        allow_negative_numbers = true,
+        value_name = "PORT"
+    )]
     pub dns_port: Option<i64>,
-    /// Port for gRPC applications and Envoy (xDS); 0 picks a free one, -1 disables it [default: -1; with -dev 8502]
+    /// Port for gRPC applications and Envoy (xDS); 0 picks a free one, -1 disables it [default:
+    /// -1; with -dev 8502]
     #[arg(long = "grpc-port", allow_negative_numbers = true, value_name = "PORT")]
     pub grpc_port: Option<i64>,
     /// Port for xDS with TLS [default: -1]
-    #[arg(long = "grpc-tls-port", allow_negative_numbers = true, value_name = "PORT")]
+    #[arg(
+        long = "grpc-tls-port",
+        allow_negative_numbers = true,
+        value_name = "PORT"
+    )]
     pub grpc_tls_port: Option<i64>,
     /// Port for other control nodes [default: 8300]
     #[arg(long = "server-port", value_name = "PORT")]
@@ -122,7 +148,11 @@ pub struct AgentFlags {
     #[arg(long = "serf-lan-port", value_name = "PORT")]
     pub serf_lan_port: Option<i64>,
     /// Port for links from other datacenters [default: 8302]
-    #[arg(long = "serf-wan-port", allow_negative_numbers = true, value_name = "PORT")]
+    #[arg(
+        long = "serf-wan-port",
+        allow_negative_numbers = true,
+        value_name = "PORT"
+    )]
     pub serf_wan_port: Option<i64>,
     /// Address of the port for other datacenters [default: as -bind]
     #[arg(long = "serf-wan-bind", value_name = "ADDRESS")]
@@ -161,7 +191,11 @@ pub struct AgentFlags {
     #[arg(long = "enable-local-script-checks", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub enable_local_script_checks: Option<bool>,
     /// Largest stored check output, in bytes [default: 4096]
-    #[arg(long = "check_output_max_size", alias = "check-output-max-size", value_name = "BYTES")]
+    #[arg(
+        long = "check_output_max_size",
+        alias = "check-output-max-size",
+        value_name = "BYTES"
+    )]
     pub check_output_max_size: Option<u64>,
     /// Gossip encryption key, as `callboard keygen` prints it
     #[arg(long, value_name = "KEY")]
@@ -181,7 +215,8 @@ pub struct AgentFlags {
     /// Run as a server that never votes
     #[arg(long = "read-replica", alias = "non-voting-server", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub read_replica: Option<bool>,
-    /// Network that may send requests other than GET, for example 10.0.0.0/8; may be repeated [default: all]
+    /// Network that may send requests other than GET, for example 10.0.0.0/8; may be repeated
+    /// [default: all]
     #[arg(long = "allow-write-http-from", value_name = "CIDR")]
     pub allow_write_http_from: Vec<String>,
     /// Accepted for compatibility and ignored
@@ -254,8 +289,9 @@ impl AgentFlags {
         let mut meta = Map::new();
         for pair in &self.node_meta {
             let split = pair.split_once(':').or_else(|| pair.split_once('='));
-            let (key, value) = split
-                .ok_or_else(|| crate::config::error::invalid("node_meta", format!("{pair:?} is not key:value")))?;
+            let (key, value) = split.ok_or_else(|| {
+                crate::config::error::invalid("node_meta", format!("{pair:?} is not key:value"))
+            })?;
             meta.insert(key.to_owned(), json!(value));
         }
         // Flags that were not given are null, which sets nothing.

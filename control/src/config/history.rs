@@ -14,11 +14,23 @@ use super::sections::{AuditLogKeys, HistoryKeys, SnapshotKeys};
 
 pub(super) fn limits(keys: &HistoryKeys) -> Result<HistoryLimits, ConfigError> {
     let default = HistoryLimits::default();
-    let versions = within("history.max_versions", keys.max_versions.unwrap_or(default.versions), 2..=1000)?;
+    let versions = within(
+        "history.max_versions",
+        keys.max_versions.unwrap_or(default.versions),
+        2..=1000,
+    )?;
     Ok(HistoryLimits {
-        versions: if keys.enabled == Some(false) { 0 } else { versions },
+        versions: if keys.enabled == Some(false) {
+            0
+        } else {
+            versions
+        },
         age: time("history.max_age", keys.max_age, default.age)?,
-        bytes: within("history.max_size", keys.max_size.unwrap_or(default.bytes), 4096..=1 << 30)?,
+        bytes: within(
+            "history.max_size",
+            keys.max_size.unwrap_or(default.bytes),
+            4096..=1 << 30,
+        )?,
     })
 }
 
@@ -26,31 +38,60 @@ pub(super) fn audit_log(keys: &AuditLogKeys, warnings: &mut Vec<String>) -> Opti
     if keys.path.is_none() && *keys != AuditLogKeys::default() {
         warnings.push("audit_log has no effect without audit_log.path".to_owned());
     }
-    keys.path.clone().filter(|path| !path.as_os_str().is_empty()).map(|path| LogFile {
-        path,
-        bytes_max: Some(keys.rotate_bytes.unwrap_or(100 << 20)).filter(|bytes| *bytes > 0),
-        age_max: Duration::MAX,
-        kept: Some(keys.rotate_max_files.unwrap_or(10)).filter(|files| *files > 0),
-    })
+    keys.path
+        .clone()
+        .filter(|path| !path.as_os_str().is_empty())
+        .map(|path| LogFile {
+            path,
+            bytes_max: Some(keys.rotate_bytes.unwrap_or(100 << 20)).filter(|bytes| *bytes > 0),
+            age_max: Duration::MAX,
+            kept: Some(keys.rotate_max_files.unwrap_or(10)).filter(|files| *files > 0),
+        })
 }
 
-pub(super) fn schedule(keys: &SnapshotKeys, warnings: &mut Vec<String>) -> Result<Option<Schedule>, ConfigError> {
+pub(super) fn schedule(
+    keys: &SnapshotKeys,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Schedule>, ConfigError> {
     if keys.directory.is_none() && *keys != SnapshotKeys::default() {
         warnings.push("snapshots has no effect without snapshots.directory".to_owned());
     }
-    let interval = time("snapshots.interval", keys.interval, Duration::from_secs(3600))?;
-    let directory = keys.directory.clone().filter(|path| !path.as_os_str().is_empty());
-    Ok(directory.map(|directory| Schedule { directory, interval, retain: keys.retain.unwrap_or(24) }))
+    let interval = time(
+        "snapshots.interval",
+        keys.interval,
+        Duration::from_secs(3600),
+    )?;
+    let directory = keys
+        .directory
+        .clone()
+        .filter(|path| !path.as_os_str().is_empty());
+    Ok(directory.map(|directory| Schedule {
+        directory,
+        interval,
+        retain: keys.retain.unwrap_or(24),
+    }))
 }
 
-fn within<T: PartialOrd + Display>(key: &str, value: T, range: RangeInclusive<T>) -> Result<T, ConfigError> {
+fn within<T: PartialOrd + Display>(
+    key: &str,
+    value: T,
+    range: RangeInclusive<T>,
+) -> Result<T, ConfigError> {
     if !range.contains(&value) {
-        return Err(invalid(key, format!("{value} is invalid; accepted: {} to {}", range.start(), range.end())));
+        return Err(invalid(
+            key,
+            format!(
+                "{value} is invalid; accepted: {} to {}",
+                range.start(),
+                range.end()
+            ),
+        ));
     }
     Ok(value)
 }
 
 fn time(key: &str, given: Option<GoDuration>, default: Duration) -> Result<Duration, ConfigError> {
     let time = given.map_or(Some(default), GoDuration::positive);
-    time.filter(|time| time.as_secs() > 0).ok_or_else(|| invalid(key, "must be at least 1s"))
+    time.filter(|time| time.as_secs() > 0)
+        .ok_or_else(|| invalid(key, "must be at least 1s"))
 }

@@ -1,4 +1,5 @@
-//! Settings that limit clients: sizes, rates, connections, paths, and the headers of every response.
+//! Settings that limit clients: sizes, rates, connections, paths, and the headers of every
+//! response.
 
 use std::time::Duration;
 
@@ -15,11 +16,13 @@ use super::sections::RequestKeys;
 
 /// The default number of HTTP connections of one address.
 const CONNECTIONS_DEFAULT: usize = 200;
-/// The same between nodes. More than Consul's 100, because each request in progress has a connection of its own.
+/// The same between nodes. More than Consul's 100, because each request in progress has a
+/// connection of its own.
 const NODE_CONNECTIONS_DEFAULT: usize = 1024;
 /// The default limit for request headers, in bytes.
 const HEADERS_DEFAULT: usize = 400 * 1024;
-/// The largest accepted limit for a value or a transaction, in bytes: a command must fit into one log entry.
+/// The largest accepted limit for a value or a transaction, in bytes: a command must fit into one
+/// log entry.
 pub(super) const BODY_MAX: u64 = 2 * 1024 * 1024;
 /// The largest accepted limit for request headers, in bytes.
 pub(super) const HEADERS_MAX: u64 = 4 * 1024 * 1024;
@@ -79,8 +82,8 @@ pub struct HttpSettings {
     pub block_endpoints: Vec<String>,
     /// Networks that may send requests other than GET; empty allows all.
     pub allow_write_from: Vec<IpNet>,
-    /// The names by which browsers may use a node that needs no token: those of this host, its DNS domain, and those of
-    /// the settings.
+    /// The names by which browsers may use a node that needs no token: those of this host, its DNS
+    /// domain, and those of the settings.
     pub host_names: Vec<String>,
     /// Whether paths with control characters are accepted.
     pub unprintable_paths: bool,
@@ -103,7 +106,10 @@ impl LimitSettings {
         let size = |key: &str, given: Option<u64>, max: u64, default: usize| match given {
             None | Some(0) => Ok(default),
             Some(size) if size <= max => Ok(usize::try_from(size).unwrap_or(default)),
-            Some(size) => Err(invalid(key, format!("{size} is too large; at most {max} is accepted"))),
+            Some(size) => Err(invalid(
+                key,
+                format!("{size} is too large; at most {max} is accepted"),
+            )),
         };
         // As with Consul, 0 means unlimited.
         let connections = |given: Option<u64>, default: usize| match given {
@@ -112,11 +118,32 @@ impl LimitSettings {
             Some(count) => usize::try_from(count).unwrap_or(usize::MAX),
         };
         Ok(LimitSettings {
-            connections_per_client: connections(keys.http_max_conns_per_client, CONNECTIONS_DEFAULT),
-            node_connections_per_client: connections(keys.rpc_max_conns_per_client, NODE_CONNECTIONS_DEFAULT),
-            kv_value_max: size("limits.kv_max_value_size", keys.kv_max_value_size, BODY_MAX, VALUE_MAX)?,
-            txn_body_max: size("limits.txn_max_req_len", keys.txn_max_req_len, BODY_MAX, VALUE_MAX)?,
-            registry_max: size("limits.registry_max_size", keys.registry_max_size, QUOTA_MAX, QUOTA_DEFAULT as usize)?,
+            connections_per_client: connections(
+                keys.http_max_conns_per_client,
+                CONNECTIONS_DEFAULT,
+            ),
+            node_connections_per_client: connections(
+                keys.rpc_max_conns_per_client,
+                NODE_CONNECTIONS_DEFAULT,
+            ),
+            kv_value_max: size(
+                "limits.kv_max_value_size",
+                keys.kv_max_value_size,
+                BODY_MAX,
+                VALUE_MAX,
+            )?,
+            txn_body_max: size(
+                "limits.txn_max_req_len",
+                keys.txn_max_req_len,
+                BODY_MAX,
+                VALUE_MAX,
+            )?,
+            registry_max: size(
+                "limits.registry_max_size",
+                keys.registry_max_size,
+                QUOTA_MAX,
+                QUOTA_DEFAULT as usize,
+            )?,
             requests: rates(&keys.request_limits)?,
             header_bytes_max: size(
                 "http_config.max_header_bytes",
@@ -143,7 +170,8 @@ fn rates(keys: &RequestKeys) -> Result<RequestRates, ConfigError> {
             Some("permissive") => RateMode::Permissive,
             Some("enforcing") => RateMode::Enforcing,
             Some(other) => {
-                let reason = format!("{other:?} is invalid; accepted: disabled, permissive, enforcing");
+                let reason =
+                    format!("{other:?} is invalid; accepted: disabled, permissive, enforcing");
                 return Err(invalid("limits.request_limits.mode", reason));
             }
         },
@@ -153,37 +181,56 @@ fn rates(keys: &RequestKeys) -> Result<RequestRates, ConfigError> {
 }
 
 impl HttpSettings {
-    pub(super) fn resolve(file: &FileConfig, own_names: &[String]) -> Result<HttpSettings, ConfigError> {
+    pub(super) fn resolve(
+        file: &FileConfig,
+        own_names: &[String],
+    ) -> Result<HttpSettings, ConfigError> {
         let keys = &file.http_config;
         let headers = keys.response_headers.iter().map(|(name, value)| {
             let key = format!("http_config.response_headers.{name}");
-            let field = HeaderName::try_from(name.as_str()).map_err(|_| invalid(&key, "is not a valid header name"))?;
-            let value =
-                HeaderValue::try_from(value.as_str()).map_err(|_| invalid(&key, "a header value must be printable"))?;
+            let field = HeaderName::try_from(name.as_str())
+                .map_err(|_| invalid(&key, "is not a valid header name"))?;
+            let value = HeaderValue::try_from(value.as_str())
+                .map_err(|_| invalid(&key, "a header value must be printable"))?;
             Ok((field, value))
         });
         let networks = keys.allow_write_http_from.iter().map(|text| {
             let network = text.trim();
-            network.parse::<IpNet>().or_else(|_| network.parse::<std::net::IpAddr>().map(IpNet::from)).map_err(|_| {
-                let reason = format!("{network:?} is not a network; expected for example \"10.0.0.0/8\"");
-                invalid("http_config.allow_write_http_from", reason)
-            })
+            network
+                .parse::<IpNet>()
+                .or_else(|_| network.parse::<std::net::IpAddr>().map(IpNet::from))
+                .map_err(|_| {
+                    let reason = format!(
+                        "{network:?} is not a network; expected for example \"10.0.0.0/8\""
+                    );
+                    invalid("http_config.allow_write_http_from", reason)
+                })
         });
-        if let Some(path) = keys.block_endpoints.iter().find(|path| !path.starts_with('/')) {
+        if let Some(path) = keys
+            .block_endpoints
+            .iter()
+            .find(|path| !path.starts_with('/'))
+        {
             let reason = format!("{path:?} must begin with a slash, for example \"/v1/kv\"");
             return Err(invalid("http_config.block_endpoints", reason));
         }
         let is_name = |name: &str| {
-            !name.is_empty() && !name.contains(|letter: char| letter.is_whitespace() || ":/".contains(letter))
+            !name.is_empty()
+                && !name.contains(|letter: char| letter.is_whitespace() || ":/".contains(letter))
         };
         if let Some(name) = keys.allowed_hosts.iter().find(|name| !is_name(name)) {
             let reason = format!(
-                "{name:?} is not a host name; expected for example \"consul.example.com\" or \"*.example.com\", without scheme and port"
+                "{name:?} is not a host name; expected for example \"consul.example.com\" or \
+                 \"*.example.com\", without scheme and port"
             );
             return Err(invalid("http_config.allowed_hosts", reason));
         }
         Ok(HttpSettings {
-            host_names: own_names.iter().chain(&keys.allowed_hosts).cloned().collect(),
+            host_names: own_names
+                .iter()
+                .chain(&keys.allowed_hosts)
+                .cloned()
+                .collect(),
             response_headers: headers.collect::<Result<_, _>>()?,
             block_endpoints: keys.block_endpoints.clone(),
             allow_write_from: networks.collect::<Result<_, _>>()?,
@@ -195,7 +242,9 @@ impl HttpSettings {
 
 impl QuerySettings {
     pub(super) fn resolve(file: &FileConfig) -> Result<QuerySettings, ConfigError> {
-        let time = |key: &str, given: Option<GoDuration>, default| match given.and_then(GoDuration::positive) {
+        let time = |key: &str, given: Option<GoDuration>, default| match given
+            .and_then(GoDuration::positive)
+        {
             None => Ok(Duration::from_secs(default)),
             Some(time) if time <= WAIT_MAX => Ok(time),
             Some(_) => Err(invalid(key, "must be at most 24h")),

@@ -14,7 +14,11 @@ impl Config {
     /// As [`Self::load`]. A missing `data_dir` is no error.
     pub fn check(paths: Vec<PathBuf>, format: Option<String>) -> Result<Config, ConfigError> {
         let host = host::Host::read().map_err(ConfigError::Host)?;
-        let flags = AgentFlags { config_file: paths, config_format: format, ..AgentFlags::default() };
+        let flags = AgentFlags {
+            config_file: paths,
+            config_format: format,
+            ..AgentFlags::default()
+        };
         let mut sources = resolve::gather(&flags, &environment::Environment::default())?;
         if !sources.sets("data_dir") {
             let stand_in = serde_json::json!({"data_dir": "."});

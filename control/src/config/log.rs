@@ -56,9 +56,17 @@ impl LogSettings {
             Some(path) if !path.as_os_str().is_empty() => {
                 // As with Consul, a directory stands for a file in it with the binary's name.
                 let folder = path.is_dir() || path.as_os_str().to_string_lossy().ends_with('/');
-                let name = if as_consul { "consul.log" } else { "callboard.log" };
+                let name = if as_consul {
+                    "consul.log"
+                } else {
+                    "callboard.log"
+                };
                 Some(LogFile {
-                    path: if folder { path.join(name) } else { path.clone() },
+                    path: if folder {
+                        path.join(name)
+                    } else {
+                        path.clone()
+                    },
                     bytes_max: file.log_rotate_bytes.filter(|bytes| *bytes > 0),
                     age_max: crate::config::parse::positive(
                         "log_rotate_duration",
@@ -76,13 +84,22 @@ impl LogSettings {
         };
         Ok(LogSettings {
             level: parse_level(level).ok_or_else(|| {
-                invalid("log_level", format!("{level:?} is invalid; accepted: trace, debug, info, warn, err"))
+                invalid(
+                    "log_level",
+                    format!("{level:?} is invalid; accepted: trace, debug, info, warn, err"),
+                )
             })?,
             json: file.log_json.unwrap_or(false),
             file: log_file,
             syslog: file.enable_syslog.unwrap_or(false).then(|| SyslogSettings {
-                socket: file.syslog_socket.clone().unwrap_or_else(|| "/dev/log".into()),
-                facility: facility(file.syslog_facility.as_deref().unwrap_or("local0"), warnings),
+                socket: file
+                    .syslog_socket
+                    .clone()
+                    .unwrap_or_else(|| "/dev/log".into()),
+                facility: facility(
+                    file.syslog_facility.as_deref().unwrap_or("local0"),
+                    warnings,
+                ),
                 tag: if as_consul { "consul" } else { "callboard" },
             }),
         })
@@ -91,10 +108,20 @@ impl LogSettings {
 
 fn facility(name: &str, warnings: &mut Vec<String>) -> u8 {
     const LOCAL0: u8 = 16;
-    let system = "kern user mail daemon auth syslog lpr news uucp cron authpriv ftp".split(' ').zip(0..);
-    let local = "local0 local1 local2 local3 local4 local5 local6 local7".split(' ').zip(LOCAL0..);
-    let found = system.chain(local).find(|(known, _)| known.eq_ignore_ascii_case(name));
-    warnings.extend(found.is_none().then(|| format!("syslog_facility: {name:?} is unknown; LOCAL0 applies")));
+    let system = "kern user mail daemon auth syslog lpr news uucp cron authpriv ftp"
+        .split(' ')
+        .zip(0..);
+    let local = "local0 local1 local2 local3 local4 local5 local6 local7"
+        .split(' ')
+        .zip(LOCAL0..);
+    let found = system
+        .chain(local)
+        .find(|(known, _)| known.eq_ignore_ascii_case(name));
+    warnings.extend(
+        found
+            .is_none()
+            .then(|| format!("syslog_facility: {name:?} is unknown; LOCAL0 applies")),
+    );
     found.map_or(LOCAL0, |(_, number)| number)
 }
 

@@ -1,9 +1,9 @@
 //! Settings of the agent: flags over environment over files over defaults.
 //!
-//! `file` and `sections` declare the keys of a configuration file (JSON, HCL or TOML, with Consul's names), `schema`
-//! checks a file against them, `sources` reads and merges the files. `resolve` validates the result and builds the
-//! [`Config`]; one file per section (`acl`, `cluster`, `net`, …) holds the validated settings. Only `server` and the
-//! command line use this module.
+//! `file` and `sections` declare the keys of a configuration file (JSON, HCL or TOML, with Consul's
+//! names), `schema` checks a file against them, `sources` reads and merges the files. `resolve`
+//! validates the result and builds the [`Config`]; one file per section (`acl`, `cluster`, `net`,
+//! …) holds the validated settings. Only `server` and the command line use this module.
 
 mod acl;
 mod adjust;

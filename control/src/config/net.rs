@@ -1,7 +1,7 @@
 //! Settings of addresses and ports.
 //!
-//! A value may contain several addresses, templates that refer to the host's interfaces ([`super::template`]), and for
-//! HTTP the path of a Unix socket.
+//! A value may contain several addresses, templates that refer to the host's interfaces
+//! ([`super::template`]), and for HTTP the path of a Unix socket.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -100,22 +100,53 @@ pub struct NetSettings {
 }
 
 impl NetSettings {
-    pub(super) fn resolve(file: &FileConfig, dev: bool, host: &Host) -> Result<NetSettings, ConfigError> {
+    pub(super) fn resolve(
+        file: &FileConfig,
+        dev: bool,
+        host: &Host,
+    ) -> Result<NetSettings, ConfigError> {
         let ports = &file.ports;
-        let bind_default = if dev { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
-        let bind = one("bind_addr", file.bind_addr.as_deref(), bind_default.into(), host)?;
-        let advertise_default = if bind.is_unspecified() { host.outward } else { bind };
-        let advertise = one("advertise_addr", file.advertise_addr.as_deref(), advertise_default, host)?;
+        let bind_default = if dev {
+            Ipv4Addr::LOCALHOST
+        } else {
+            Ipv4Addr::UNSPECIFIED
+        };
+        let bind = one(
+            "bind_addr",
+            file.bind_addr.as_deref(),
+            bind_default.into(),
+            host,
+        )?;
+        let advertise_default = if bind.is_unspecified() {
+            host.outward
+        } else {
+            bind
+        };
+        let advertise = one(
+            "advertise_addr",
+            file.advertise_addr.as_deref(),
+            advertise_default,
+            host,
+        )?;
         if advertise.is_unspecified() {
             return Err(invalid(
                 "advertise_addr",
-                format!("{advertise} is a wildcard address; set an address that other nodes can reach"),
+                format!(
+                    "{advertise} is a wildcard address; set an address that other nodes can reach"
+                ),
             ));
         }
-        let client = ips("client_addr", file.client_addr.as_deref().unwrap_or("127.0.0.1"), host)?;
+        let client = ips(
+            "client_addr",
+            file.client_addr.as_deref().unwrap_or("127.0.0.1"),
+            host,
+        )?;
         let serve = |name: &str, own: &Option<String>, port: Option<u16>| match (own, port) {
             (_, None) => Ok(Vec::new()),
-            (None, Some(port)) => Ok(client.iter().map(|ip| Address::Ip(SocketAddr::new(*ip, port))).collect()),
+            (None, Some(port)) => Ok(client
+                .iter()
+                .map(|ip| Address::Ip(SocketAddr::new(*ip, port)))
+                .collect()),
             (Some(text), Some(port)) => addresses(&format!("addresses.{name}"), text, port, host),
         };
         let serve_ips = |name: &str, own: &Option<String>, port: Option<u16>| {
@@ -127,33 +158,70 @@ impl NetSettings {
                     Err(invalid(&format!("addresses.{name}"), reason))
                 }
             };
-            serve(name, own, port)?.into_iter().map(only_ips).collect::<Result<Vec<SocketAddr>, ConfigError>>()
+            serve(name, own, port)?
+                .into_iter()
+                .map(only_ips)
+                .collect::<Result<Vec<SocketAddr>, ConfigError>>()
         };
         let grpc = port("ports.grpc", ports.grpc, dev.then_some(8502))?;
         let network = |text: &String| {
-            text.trim()
-                .parse()
-                .map_err(|_| invalid("serf_lan_allowed_cidrs", format!("{text:?} is not a network such as 10.0.0.0/8")))
+            text.trim().parse().map_err(|_| {
+                invalid(
+                    "serf_lan_allowed_cidrs",
+                    format!("{text:?} is not a network such as 10.0.0.0/8"),
+                )
+            })
         };
         let net = NetSettings {
             bind,
             bind_gossip: one("serf_lan", file.serf_lan.as_deref(), bind, host)?,
             advertise,
             bind_wan: one("serf_wan", file.serf_wan.as_deref(), bind, host)?,
-            advertise_wan: one("advertise_addr_wan", file.advertise_addr_wan.as_deref(), advertise, host)?,
-            http: serve("http", &file.addresses.http, port("ports.http", ports.http, Some(8500))?)?,
-            https: serve("https", &file.addresses.https, port("ports.https", ports.https, None)?)?,
-            dns: serve_ips("dns", &file.addresses.dns, port("ports.dns", ports.dns, Some(8600))?)?,
+            advertise_wan: one(
+                "advertise_addr_wan",
+                file.advertise_addr_wan.as_deref(),
+                advertise,
+                host,
+            )?,
+            http: serve(
+                "http",
+                &file.addresses.http,
+                port("ports.http", ports.http, Some(8500))?,
+            )?,
+            https: serve(
+                "https",
+                &file.addresses.https,
+                port("ports.https", ports.https, None)?,
+            )?,
+            dns: serve_ips(
+                "dns",
+                &file.addresses.dns,
+                port("ports.dns", ports.dns, Some(8600))?,
+            )?,
             grpc: serve_ips("grpc", &file.addresses.grpc, grpc)?,
-            grpc_tls: serve_ips("grpc_tls", &file.addresses.grpc_tls, port("ports.grpc_tls", ports.grpc_tls, None)?)?,
+            grpc_tls: serve_ips(
+                "grpc_tls",
+                &file.addresses.grpc_tls,
+                port("ports.grpc_tls", ports.grpc_tls, None)?,
+            )?,
             client: client.clone(),
             server_port: needed("ports.server", ports.server, 8300)?,
             serf_port: needed("ports.serf_lan", ports.serf_lan, 8301)?,
             serf_wan_port: port("ports.serf_wan", ports.serf_wan, Some(8302))?.unwrap_or(0),
-            sidecar_ports: range("sidecar", ports.sidecar_min_port, ports.sidecar_max_port, 21000, 21255)?,
+            sidecar_ports: range(
+                "sidecar",
+                ports.sidecar_min_port,
+                ports.sidecar_max_port,
+                21000,
+                21255,
+            )?,
             sockets: rights(&file.unix_sockets)?,
             tagged: tagged(file, host)?,
-            gossip_from: file.serf_lan_allowed_cidrs.iter().map(network).collect::<Result<_, _>>()?,
+            gossip_from: file
+                .serf_lan_allowed_cidrs
+                .iter()
+                .map(network)
+                .collect::<Result<_, _>>()?,
         };
         net.check_sockets()?;
         Ok(net)
@@ -163,10 +231,17 @@ impl NetSettings {
     fn check_sockets(&self) -> Result<(), ConfigError> {
         let mut tcp = vec![
             ("server", SocketAddr::new(self.bind, self.server_port)),
-            ("serf_lan", SocketAddr::new(self.bind_gossip, self.serf_port)),
+            (
+                "serf_lan",
+                SocketAddr::new(self.bind_gossip, self.serf_port),
+            ),
         ];
         tcp.extend(self.dns.iter().map(|address| ("dns", *address)));
-        for (name, address) in self.http.iter().map(|it| ("http", it)).chain(self.https.iter().map(|it| ("https", it)))
+        for (name, address) in self
+            .http
+            .iter()
+            .map(|it| ("http", it))
+            .chain(self.https.iter().map(|it| ("https", it)))
         {
             match address {
                 Address::Ip(address) => tcp.push((name, *address)),
@@ -185,10 +260,15 @@ impl NetSettings {
         tcp.retain(|(_, address)| address.port() != 0);
         let covers = |one: &SocketAddr, other: &SocketAddr| {
             one == other
-                || (one.port() == other.port() && one.ip().is_unspecified() && one.is_ipv4() == other.is_ipv4())
+                || (one.port() == other.port()
+                    && one.ip().is_unspecified()
+                    && one.is_ipv4() == other.is_ipv4())
         };
         for (place, (name, address)) in tcp.iter().enumerate() {
-            if let Some((first, at)) = tcp[..place].iter().find(|(_, at)| covers(at, address) || covers(address, at)) {
+            if let Some((first, at)) = tcp[..place]
+                .iter()
+                .find(|(_, at)| covers(at, address) || covers(address, at))
+            {
                 return Err(invalid(
                     &format!("ports.{name}"),
                     format!("{address} collides with ports.{first} at {at}"),
@@ -202,8 +282,15 @@ impl NetSettings {
 fn tagged(file: &FileConfig, host: &Host) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut tagged = BTreeMap::new();
     // As with Consul, the advertised addresses decide these two.
-    for (tag, text) in file.tagged_addresses.iter().filter(|(tag, _)| !matches!(tag.as_str(), "lan" | "wan")) {
-        tagged.insert(tag.clone(), template::expand(text, host).map_err(|reason| invalid("tagged_addresses", reason))?);
+    for (tag, text) in file
+        .tagged_addresses
+        .iter()
+        .filter(|(tag, _)| !matches!(tag.as_str(), "lan" | "wan"))
+    {
+        tagged.insert(
+            tag.clone(),
+            template::expand(text, host).map_err(|reason| invalid("tagged_addresses", reason))?,
+        );
     }
     for (tag, text) in [
         ("lan_ipv4", &file.advertise_addr_ipv4),
@@ -211,9 +298,17 @@ fn tagged(file: &FileConfig, host: &Host) -> Result<BTreeMap<String, String>, Co
         ("wan_ipv4", &file.advertise_addr_wan_ipv4),
         ("wan_ipv6", &file.advertise_addr_wan_ipv6),
     ] {
-        let (key, Some(text)) = (format!("advertise_addr_{}", tag.trim_start_matches("lan_")), text) else { continue };
-        let ip = ips(&key, text, host)?.into_iter().find(|ip| ip.is_ipv4() == tag.ends_with('4'));
-        let ip = ip.ok_or_else(|| invalid(&key, format!("{text:?} is not an address of that family")))?;
+        let (key, Some(text)) = (
+            format!("advertise_addr_{}", tag.trim_start_matches("lan_")),
+            text,
+        ) else {
+            continue;
+        };
+        let ip = ips(&key, text, host)?
+            .into_iter()
+            .find(|ip| ip.is_ipv4() == tag.ends_with('4'));
+        let ip =
+            ip.ok_or_else(|| invalid(&key, format!("{text:?} is not an address of that family")))?;
         tagged.insert(tag.to_owned(), ip.to_string());
     }
     Ok(tagged)
@@ -224,15 +319,16 @@ fn port(key: &str, given: Option<i64>, default: Option<u16>) -> Result<Option<u1
     match given {
         None => Ok(default),
         Some(..0) => Ok(None),
-        Some(port) => {
-            u16::try_from(port).map(Some).map_err(|_| invalid(key, format!("{port} is not -1 (off) or 0 to 65535")))
-        }
+        Some(port) => u16::try_from(port)
+            .map(Some)
+            .map_err(|_| invalid(key, format!("{port} is not -1 (off) or 0 to 65535"))),
     }
 }
 
 /// A port that cannot be disabled.
 fn needed(key: &str, given: Option<i64>, default: u16) -> Result<u16, ConfigError> {
-    port(key, given, Some(default))?.ok_or_else(|| invalid(key, "cannot be disabled; accepted: 0 to 65535"))
+    port(key, given, Some(default))?
+        .ok_or_else(|| invalid(key, "cannot be disabled; accepted: 0 to 65535"))
 }
 
 fn range(
@@ -252,20 +348,31 @@ fn range(
 }
 
 fn one(key: &str, text: Option<&str>, default: IpAddr, host: &Host) -> Result<IpAddr, ConfigError> {
-    let Some(text) = text.filter(|text| !text.trim().is_empty()) else { return Ok(default) };
+    let Some(text) = text.filter(|text| !text.trim().is_empty()) else {
+        return Ok(default);
+    };
     match ips(key, text, host)?[..] {
         [ip] => Ok(ip),
-        ref several => {
-            Err(invalid(key, format!("{text:?} resolves to {} addresses; exactly one is accepted", several.len())))
-        }
+        ref several => Err(invalid(
+            key,
+            format!(
+                "{text:?} resolves to {} addresses; exactly one is accepted",
+                several.len()
+            ),
+        )),
     }
 }
 
 fn ips(key: &str, text: &str, host: &Host) -> Result<Vec<IpAddr>, ConfigError> {
-    let addresses = addresses(key, text, 0, host)?.into_iter().map(|address| match address {
-        Address::Ip(address) => Ok(address.ip()),
-        Address::Unix(path) => Err(invalid(key, format!("unix://{} is not an IP address", path.display()))),
-    });
+    let addresses = addresses(key, text, 0, host)?
+        .into_iter()
+        .map(|address| match address {
+            Address::Ip(address) => Ok(address.ip()),
+            Address::Unix(path) => Err(invalid(
+                key,
+                format!("unix://{} is not an IP address", path.display()),
+            )),
+        });
     addresses.collect()
 }
 
@@ -278,8 +385,13 @@ fn addresses(key: &str, text: &str, port: u16, host: &Host) -> Result<Vec<Addres
             Some("") => return Err(invalid(key, "unix:// must be followed by a path")),
             Some(path) => Address::Unix(path.into()),
             None => {
-                let plain = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')).unwrap_or(word);
-                let ip = plain.parse().map_err(|_| invalid(key, format!("{word:?} is not an IP address")))?;
+                let plain = word
+                    .strip_prefix('[')
+                    .and_then(|word| word.strip_suffix(']'))
+                    .unwrap_or(word);
+                let ip = plain
+                    .parse()
+                    .map_err(|_| invalid(key, format!("{word:?} is not an IP address")))?;
                 Address::Ip(SocketAddr::new(ip, port))
             }
         };
@@ -289,18 +401,24 @@ fn addresses(key: &str, text: &str, port: u16, host: &Host) -> Result<Vec<Addres
     }
     match found.len() {
         0 => Err(invalid(key, format!("{text:?} contains no address"))),
-        count if count > ADDRESSES_MAX => {
-            Err(invalid(key, format!("{count} addresses given; at most {ADDRESSES_MAX} are accepted")))
-        }
+        count if count > ADDRESSES_MAX => Err(invalid(
+            key,
+            format!("{count} addresses given; at most {ADDRESSES_MAX} are accepted"),
+        )),
         _ => Ok(found),
     }
 }
 
 fn rights(keys: &SocketKeys) -> Result<SocketRights, ConfigError> {
     let number = |key: &str, given: &Option<String>, find: fn(&str) -> nix::Result<Option<u32>>| {
-        let Some(text) = given.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
+        let Some(text) = given.as_deref().filter(|text| !text.is_empty()) else {
+            return Ok(None);
+        };
         match text.parse().map(Some).or_else(|_| find(text)) {
-            Ok(None) => Err(invalid(key, format!("{text:?} is neither a name on this host nor a numeric id"))),
+            Ok(None) => Err(invalid(
+                key,
+                format!("{text:?} is neither a name on this host nor a numeric id"),
+            )),
             found => found.map_err(|error| invalid(key, format!("looking up {text:?}: {error}"))),
         }
     };
@@ -317,7 +435,9 @@ fn rights(keys: &SocketKeys) -> Result<SocketRights, ConfigError> {
         },
     };
     Ok(SocketRights {
-        user: number("unix_sockets.user", &keys.user, |name| Ok(User::from_name(name)?.map(|user| user.uid.as_raw())))?,
+        user: number("unix_sockets.user", &keys.user, |name| {
+            Ok(User::from_name(name)?.map(|user| user.uid.as_raw()))
+        })?,
         group: number("unix_sockets.group", &keys.group, |name| {
             Ok(Group::from_name(name)?.map(|group| group.gid.as_raw()))
         })?,

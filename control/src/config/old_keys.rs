@@ -1,4 +1,5 @@
-//! Keys of earlier versions of Consul. Each stands for a current key, which takes precedence in the same file.
+//! Keys of earlier versions of Consul. Each stands for a current key, which takes precedence in the
+//! same file.
 
 use serde_json::{Map, Value, json};
 
@@ -27,25 +28,43 @@ const MOVED: [(&str, &str); 19] = [
     ("statsite_prefix", "telemetry.metrics_prefix"),
 ];
 
-/// Removes the old keys from a file. Returns their settings under the present keys, and a warning for each.
+/// Removes the old keys from a file. Returns their settings under the present keys, and a warning
+/// for each.
 pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
     let (mut present, mut warnings) = (Value::Object(Map::new()), Vec::new());
-    let Some(keys) = tree.as_object_mut() else { return (present, warnings) };
+    let Some(keys) = tree.as_object_mut() else {
+        return (present, warnings);
+    };
     // The table of keys cannot have a name with a dot.
     let telemetry = keys.get_mut("telemetry").and_then(Value::as_object_mut);
-    if telemetry.and_then(|keys| keys.remove("disable_compat_1.9")).is_some() {
+    if telemetry
+        .and_then(|keys| keys.remove("disable_compat_1.9"))
+        .is_some()
+    {
         warnings.push("telemetry.disable_compat_1.9 is a retired key; remove it".to_owned());
     }
     for (old, path) in MOVED {
-        let Some(spelt) = keys.keys().find(|key| key.eq_ignore_ascii_case(old)).cloned() else { continue };
-        let Some(value) = keys.remove(&spelt) else { continue };
+        let Some(spelt) = keys
+            .keys()
+            .find(|key| key.eq_ignore_ascii_case(old))
+            .cloned()
+        else {
+            continue;
+        };
+        let Some(value) = keys.remove(&spelt) else {
+            continue;
+        };
         let mut warning = format!("{old} is an old key; use {path}");
         if old == "acl_datacenter" {
             // In those versions of Consul, this key also enabled access control.
             merge(&mut present, json!({"acl": {"enabled": true}}));
             warning.push_str(" and acl.enabled = true");
         }
-        merge(&mut present, path.rsplit('.').fold(value, |value, name| json!({ name: value })));
+        merge(
+            &mut present,
+            path.rsplit('.')
+                .fold(value, |value, name| json!({ name: value })),
+        );
         warnings.push(warning);
     }
     (present, warnings)

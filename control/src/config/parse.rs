@@ -13,14 +13,23 @@ pub(super) fn fallback(key: &str, text: Option<&str>) -> Result<Option<Fallback>
         None | Some("") => Ok(None),
         Some("allow") => Ok(Some(Fallback::Allow)),
         Some("deny") => Ok(Some(Fallback::Deny)),
-        Some(other) => Err(invalid(key, format!("{other:?} is invalid; accepted: allow, deny"))),
+        Some(other) => Err(invalid(
+            key,
+            format!("{other:?} is invalid; accepted: allow, deny"),
+        )),
     }
 }
 
 /// A duration greater than zero; zero stands for the default.
-pub(super) fn positive(key: &str, given: Option<GoDuration>, default: Duration) -> Result<Duration, ConfigError> {
+pub(super) fn positive(
+    key: &str,
+    given: Option<GoDuration>,
+    default: Duration,
+) -> Result<Duration, ConfigError> {
     match given {
         None | Some(GoDuration(0)) => Ok(default),
-        Some(given) => given.positive().ok_or_else(|| invalid(key, "must not be negative")),
+        Some(given) => given
+            .positive()
+            .ok_or_else(|| invalid(key, "must not be negative")),
     }
 }

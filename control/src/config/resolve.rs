@@ -20,13 +20,20 @@ use super::host::Host;
 use super::settings::Config;
 use super::sources::{Format, Settled, Sources};
 use super::{
-    AgentFlags, ClusterSettings, ConnectSettings, HttpSettings, LimitSettings, LogSettings, NetSettings, QuerySettings,
-    TelemetrySettings, TlsSettings,
+    AgentFlags, ClusterSettings, ConnectSettings, HttpSettings, LimitSettings, LogSettings,
+    NetSettings, QuerySettings, TelemetrySettings, TlsSettings,
 };
 
 /// Reads all sources, lowest precedence first.
-pub(super) fn gather(flags: &AgentFlags, environment: &Environment) -> Result<Sources, ConfigError> {
-    let format = flags.config_format.as_deref().map(Format::parse).transpose()?;
+pub(super) fn gather(
+    flags: &AgentFlags,
+    environment: &Environment,
+) -> Result<Sources, ConfigError> {
+    let format = flags
+        .config_format
+        .as_deref()
+        .map(Format::parse)
+        .transpose()?;
     let mut sources = Sources::default();
     if let Some(folder) = &environment.config_dir {
         sources.paths(std::slice::from_ref(folder), format)?;
@@ -43,15 +50,26 @@ pub(super) fn gather(flags: &AgentFlags, environment: &Environment) -> Result<So
     sources.tree(Origin::Given("the command line"), flags.tree()?)?;
     if environment.privileged_ports {
         let reason = "the operating system grants the right to use low ports";
-        sources.unneeded.insert("CONSUL_ALLOW_PRIVILEGED_PORTS".to_owned(), reason);
+        sources
+            .unneeded
+            .insert("CONSUL_ALLOW_PRIVILEGED_PORTS".to_owned(), reason);
     }
     Ok(sources)
 }
 
 /// Validates the merged settings and applies defaults.
-pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Result<Config, ConfigError> {
+pub(super) fn resolve(
+    flags: &AgentFlags,
+    sources: Sources,
+    host: &Host,
+) -> Result<Config, ConfigError> {
     let dev = flags.is_dev();
-    let Settled { mut file, unneeded, mut definitions, mut warnings } = sources.finish()?;
+    let Settled {
+        mut file,
+        unneeded,
+        mut definitions,
+        mut warnings,
+    } = sources.finish()?;
     let watches = super::watches::resolve(&file.watches, &mut warnings);
     warnings.extend(without_cloud_join(&mut file)?);
     warnings.extend(definitions.drop_replaced());
@@ -66,19 +84,40 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
     }
     let connect = ConnectSettings::resolve(&file)?;
     warnings.extend(connect.warning());
-    let data_dir = file.data_dir.clone().filter(|path| !path.as_os_str().is_empty());
+    let data_dir = file
+        .data_dir
+        .clone()
+        .filter(|path| !path.as_os_str().is_empty());
     if data_dir.is_none() && !dev {
         return Err(ConfigError::NoDataDir);
     }
     let node_name = file.node_name.clone().or_else(|| host.name.clone());
-    let node_name = node_name.ok_or_else(|| invalid("node_name", "the host has no name; set -node"))?;
-    let datacenter = file.datacenter.clone().unwrap_or_else(|| "dc1".to_owned()).to_lowercase();
-    let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
+    let node_name =
+        node_name.ok_or_else(|| invalid("node_name", "the host has no name; set -node"))?;
+    let datacenter = file
+        .datacenter
+        .clone()
+        .unwrap_or_else(|| "dc1".to_owned())
+        .to_lowercase();
+    let plain = |text: &str| {
+        text.bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+    };
     if datacenter.is_empty() || !plain(&datacenter) {
-        return Err(invalid("datacenter", format!("{datacenter:?} must consist of letters, digits, - and _")));
+        return Err(invalid(
+            "datacenter",
+            format!("{datacenter:?} must consist of letters, digits, - and _"),
+        ));
     }
-    if let Some(primary) = file.primary_datacenter.as_ref().filter(|primary| !plain(primary)) {
-        return Err(invalid("primary_datacenter", format!("{primary:?} must consist of letters, digits, - and _")));
+    if let Some(primary) = file
+        .primary_datacenter
+        .as_ref()
+        .filter(|primary| !plain(primary))
+    {
+        return Err(invalid(
+            "primary_datacenter",
+            format!("{primary:?} must consist of letters, digits, - and _"),
+        ));
     }
     let scripts = file.enable_script_checks.unwrap_or(false);
     let scripts_local = scripts || file.enable_local_script_checks.unwrap_or(false);
@@ -86,17 +125,33 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
         return Err(invalid("services", reason));
     }
     let domain = file.domain.clone().unwrap_or_else(|| "consul".to_owned());
-    let domains = [Some(&domain), file.alt_domain.as_ref()].into_iter().flatten();
-    let domains = domains.map(|domain| domain.trim_matches('.')).filter(|domain| !domain.is_empty());
-    let own_names: Vec<String> =
-        host.names().chain([node_name.clone()]).chain(domains.map(|domain| format!("*.{domain}"))).collect();
-    let (unsupported, unneeded): (Vec<_>, Vec<_>) = unneeded.iter().partition(|(key, _)| adjust::is_unsupported(key));
-    warnings
-        .extend(unsupported.iter().map(|(key, reason)| format!("{key} is not supported and has no effect: {reason}")));
-    let notes = unneeded.iter().map(|(key, reason)| format!("{key}: {reason}")).collect();
+    let domains = [Some(&domain), file.alt_domain.as_ref()]
+        .into_iter()
+        .flatten();
+    let domains = domains
+        .map(|domain| domain.trim_matches('.'))
+        .filter(|domain| !domain.is_empty());
+    let own_names: Vec<String> = host
+        .names()
+        .chain([node_name.clone()])
+        .chain(domains.map(|domain| format!("*.{domain}")))
+        .collect();
+    let (unsupported, unneeded): (Vec<_>, Vec<_>) = unneeded
+        .iter()
+        .partition(|(key, _)| adjust::is_unsupported(key));
+    warnings.extend(
+        unsupported
+            .iter()
+            .map(|(key, reason)| format!("{key} is not supported and has no effect: {reason}")),
+    );
+    let notes = unneeded
+        .iter()
+        .map(|(key, reason)| format!("{key}: {reason}"))
+        .collect();
     Ok(Config {
         dev,
-        node_name: NodeName::parse(&node_name).map_err(|error| invalid("node_name", error.to_string()))?,
+        node_name: NodeName::parse(&node_name)
+            .map_err(|error| invalid("node_name", error.to_string()))?,
         node_id: node_id(file.node_id.as_deref())?,
         node_meta: node_meta(&file.node_meta)?,
         datacenter,
@@ -108,7 +163,10 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
             .filter(|domain| !domain.is_empty()),
         net: NetSettings::resolve(&file, dev, host)?,
         data_dir,
-        pid_file: file.pid_file.clone().filter(|path| !path.as_os_str().is_empty()),
+        pid_file: file
+            .pid_file
+            .clone()
+            .filter(|path| !path.as_os_str().is_empty()),
         log: LogSettings::resolve(&file, dev, flags.as_consul, &mut warnings)?,
         recursors: adjust::recursors(&file.recursors, &mut warnings),
         recursors_at_random: match file.dns_config.recursor_strategy.as_deref() {
@@ -127,7 +185,9 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
         scripts,
         scripts_local,
         remote_exec: !file.disable_remote_exec.unwrap_or(true),
-        check_update_interval: file.check_update_interval.map_or(Duration::from_secs(300), GoDuration::to_std),
+        check_update_interval: file
+            .check_update_interval
+            .map_or(Duration::from_secs(300), GoDuration::to_std),
         check_output_max: match (file.discard_check_output, file.check_output_max_size) {
             (Some(true), _) => 0,
             (_, None) => OUTPUT_MAX,
@@ -163,16 +223,24 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
     })
 }
 
-/// Removes the join addresses that a cloud provider would have to be asked for, and returns a warning for each.
+/// Removes the join addresses that a cloud provider would have to be asked for, and returns a
+/// warning for each.
 fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
-    for (key, addresses) in [("start_join", &mut file.start_join), ("retry_join", &mut file.retry_join)] {
+    for (key, addresses) in [
+        ("start_join", &mut file.start_join),
+        ("retry_join", &mut file.retry_join),
+    ] {
         addresses.retain(|address| {
             // The other fields of the address may be secrets.
-            let provider = address.split_whitespace().find(|word| word.starts_with("provider="));
+            let provider = address
+                .split_whitespace()
+                .find(|word| word.starts_with("provider="));
             if let Some(provider) = provider {
-                warnings
-                    .push(format!("{key}: cloud auto-join ({provider}) is not available; use addresses or a DNS name"));
+                warnings.push(format!(
+                    "{key}: cloud auto-join ({provider}) is not available; use addresses or a DNS \
+                     name"
+                ));
             }
             provider.is_none()
         });
@@ -205,7 +273,12 @@ fn node_meta(pairs: &BTreeMap<String, String>) -> Result<callboard_proto::text::
 fn entries(given: &[serde_json::Value]) -> Result<Vec<ConfigEntry>, ConfigError> {
     let read = |(place, value): (usize, &serde_json::Value)| {
         let entry = ConfigEntry::parse(value.to_string().as_bytes());
-        entry.map_err(|error| invalid(&format!("config_entries.bootstrap[{place}]"), error.to_string()))
+        entry.map_err(|error| {
+            invalid(
+                &format!("config_entries.bootstrap[{place}]"),
+                error.to_string(),
+            )
+        })
     };
     given.iter().enumerate().map(read).collect()
 }

@@ -1,8 +1,8 @@
 //! Checks a configuration file against the known keys and their types.
 //!
-//! The macro `keys!` declares a struct together with its table of keys, so that they cannot differ. [`check`]
-//! normalizes a tree of JSON to this table: names in lower case, repeated blocks merged, ignored keys collected with
-//! the reason.
+//! The macro `keys!` declares a struct together with its table of keys, so that they cannot differ.
+//! [`check`] normalizes a tree of JSON to this table: names in lower case, repeated blocks merged,
+//! ignored keys collected with the reason.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -119,14 +119,24 @@ pub(super) use keys;
 pub(super) enum KeyError {
     /// The key is unknown.
     #[error("invalid config key {path}{}", suggestion(.nearest))]
-    Unknown { path: String, nearest: Option<String> },
+    Unknown {
+        path: String,
+        nearest: Option<String>,
+    },
     /// The value has the wrong type.
     #[error("{path}: expected {expected}, found {found}")]
-    Kind { path: String, found: String, expected: &'static str },
+    Kind {
+        path: String,
+        found: String,
+        expected: &'static str,
+    },
 }
 
 fn suggestion(nearest: &Option<String>) -> String {
-    nearest.as_ref().map(|key| format!("; did you mean {key}?")).unwrap_or_default()
+    nearest
+        .as_ref()
+        .map(|key| format!("; did you mean {key}?"))
+        .unwrap_or_default()
 }
 
 /// Ignored keys that were given, with the reason.
@@ -134,8 +144,13 @@ pub(super) type Unneeded = BTreeMap<String, &'static str>;
 
 /// Checks and normalizes a tree against the keys of `T`.
 pub(super) fn check<T: Shaped>(tree: Value, unneeded: &mut Unneeded) -> Result<Value, KeyError> {
-    let mut walk = Walk { root: &T::SHAPE, unneeded };
-    Ok(walk.value(tree, &T::SHAPE, "")?.unwrap_or_else(|| Value::Object(Map::new())))
+    let mut walk = Walk {
+        root: &T::SHAPE,
+        unneeded,
+    };
+    Ok(walk
+        .value(tree, &T::SHAPE, "")?
+        .unwrap_or_else(|| Value::Object(Map::new())))
 }
 
 struct Walk<'a> {
@@ -145,7 +160,12 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     /// Normalizes a value; `None` if it sets nothing.
-    fn value(&mut self, value: Value, shape: &'static Shape, path: &str) -> Result<Option<Value>, KeyError> {
+    fn value(
+        &mut self,
+        value: Value,
+        shape: &'static Shape,
+        path: &str,
+    ) -> Result<Option<Value>, KeyError> {
         if value.is_null() || (value == "" && !matches!(shape, Shape::Text)) {
             return Ok(None);
         }
@@ -155,9 +175,13 @@ impl Walk<'_> {
         }
         let converted = match shape {
             // A limit of -1 means what 0 means: no limit, or the default.
-            Shape::Count => {
-                loose::number(&value).map(|number| if number == -1 && is_limit(path) { 0.into() } else { number })
-            }
+            Shape::Count => loose::number(&value).map(|number| {
+                if number == -1 && is_limit(path) {
+                    0.into()
+                } else {
+                    number
+                }
+            }),
             Shape::Whole | Shape::Small | Shape::Decimal => loose::number(&value),
             Shape::Flag => loose::flag(&value),
             Shape::Duration if value == 0 => Some("0s".into()),
@@ -167,20 +191,32 @@ impl Walk<'_> {
         };
         let fits = match (shape, converted.unwrap_or(value)) {
             (Shape::Any, value) => value,
-            (Shape::Text, value @ Value::String(_)) | (Shape::Flag, value @ Value::Bool(_)) => value,
-            (Shape::Whole, Value::Number(number)) if number.is_i64() || number.is_u64() => Value::Number(number),
+            (Shape::Text, value @ Value::String(_)) | (Shape::Flag, value @ Value::Bool(_)) => {
+                value
+            }
+            (Shape::Whole, Value::Number(number)) if number.is_i64() || number.is_u64() => {
+                Value::Number(number)
+            }
             (Shape::Count, Value::Number(number)) if number.is_u64() => Value::Number(number),
-            (Shape::Small, Value::Number(number)) if number.as_u64().is_some_and(|n| u32::try_from(n).is_ok()) => {
+            (Shape::Small, Value::Number(number))
+                if number.as_u64().is_some_and(|n| u32::try_from(n).is_ok()) =>
+            {
                 Value::Number(number)
             }
             (Shape::Decimal, value @ Value::Number(_)) => value,
-            (Shape::Duration, Value::String(text)) if GoDuration::parse(&text).is_ok() => Value::String(text),
-            (Shape::List(each), Value::Array(items)) => Value::Array(self.items(items, each, path)?),
+            (Shape::Duration, Value::String(text)) if GoDuration::parse(&text).is_ok() => {
+                Value::String(text)
+            }
+            (Shape::List(each), Value::Array(items)) => {
+                Value::Array(self.items(items, each, path)?)
+            }
             // A single block or text stands for a list of one.
             (Shape::List(each), item @ (Value::Object(_) | Value::String(_))) => {
                 Value::Array(self.items(vec![item], each, path)?)
             }
-            (Shape::Map(_) | Shape::Table(_), Value::Array(blocks)) if blocks.iter().all(Value::is_object) => {
+            (Shape::Map(_) | Shape::Table(_), Value::Array(blocks))
+                if blocks.iter().all(Value::is_object) =>
+            {
                 // Repeated blocks are merged.
                 let mut joined = Value::Object(Map::new());
                 for block in blocks {
@@ -202,7 +238,11 @@ impl Walk<'_> {
             (Shape::Table(keys), Value::Object(map)) => self.table(map, keys, path)?,
             (shape, value) => {
                 return Err(KeyError::Kind {
-                    path: if path.is_empty() { "the file".to_owned() } else { path.to_owned() },
+                    path: if path.is_empty() {
+                        "the file".to_owned()
+                    } else {
+                        path.to_owned()
+                    },
                     found: describe(&value),
                     expected: shape.describe(),
                 });
@@ -211,7 +251,12 @@ impl Walk<'_> {
         Ok(Some(fits))
     }
 
-    fn items(&mut self, items: Vec<Value>, each: &'static Shape, path: &str) -> Result<Vec<Value>, KeyError> {
+    fn items(
+        &mut self,
+        items: Vec<Value>,
+        each: &'static Shape,
+        path: &str,
+    ) -> Result<Vec<Value>, KeyError> {
         let mut read = Vec::with_capacity(items.len());
         for (place, item) in items.into_iter().enumerate() {
             read.extend(self.value(item, each, &below(path, &place.to_string()))?);
@@ -219,18 +264,29 @@ impl Walk<'_> {
         Ok(read)
     }
 
-    fn table(&mut self, map: Map<String, Value>, keys: &'static [Key], path: &str) -> Result<Value, KeyError> {
+    fn table(
+        &mut self,
+        map: Map<String, Value>,
+        keys: &'static [Key],
+        path: &str,
+    ) -> Result<Value, KeyError> {
         let mut read = Value::Object(Map::new());
         for (name, value) in map {
             let small = name.to_ascii_lowercase();
             let Some(key) = keys.iter().find(|key| key.name == small) else {
                 let shown: String = name.chars().take(64).collect();
                 let nearest = nearest(self.root, path, &small);
-                return Err(KeyError::Unknown { path: below(path, &shown), nearest });
+                return Err(KeyError::Unknown {
+                    path: below(path, &shown),
+                    nearest,
+                });
             };
             if let Some(value) = self.value(value, &key.shape, &below(path, key.name))? {
                 // Two spellings of one key in a file are merged like two files.
-                merge(&mut read, Value::Object([(small, value)].into_iter().collect()));
+                merge(
+                    &mut read,
+                    Value::Object([(small, value)].into_iter().collect()),
+                );
             }
         }
         Ok(read)
@@ -267,14 +323,22 @@ fn describe(value: &Value) -> String {
 }
 
 fn is_limit(path: &str) -> bool {
-    path.starts_with("limits.") || ["_max", "_bytes", "a_record_limit"].iter().any(|end| path.ends_with(end))
+    path.starts_with("limits.")
+        || ["_max", "_bytes", "a_record_limit"]
+            .iter()
+            .any(|end| path.ends_with(end))
 }
 
 fn below(path: &str, name: &str) -> String {
-    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
+    if path.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{path}.{name}")
+    }
 }
 
-/// The known key that was probably meant: the one with the most similar name, preferably in the same section.
+/// The known key that was probably meant: the one with the most similar name, preferably in the
+/// same section.
 fn nearest(root: &'static Shape, table: &str, name: &str) -> Option<String> {
     let mut all = Vec::new();
     collect(root, "", &mut all);
@@ -283,7 +347,11 @@ fn nearest(root: &'static Shape, table: &str, name: &str) -> Option<String> {
         let distance = strsim::damerau_levenshtein(name, leaf);
         // A shared part of the name is a better hint than similar letters.
         let part = name.len() > 2 && (leaf.contains(name) || name.contains(leaf));
-        (if part { distance.min(1) } else { distance }, own != table, distance)
+        (
+            if part { distance.min(1) } else { distance },
+            own != table,
+            distance,
+        )
     };
     let best = all.into_iter().min_by_key(|path| far(path))?;
     // No hint if the name differs in more than a third of its letters.

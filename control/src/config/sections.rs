@@ -1,4 +1,5 @@
-//! The keys of the sections of a configuration file (`acl`, `ports`, `tls`, …), with Consul's names.
+//! The keys of the sections of a configuration file (`acl`, `ports`, `tls`, …), with Consul's
+//! names.
 //!
 //! Keys under `unneeded` are accepted and ignored; the reason is logged once at start.
 
@@ -11,7 +12,8 @@ use serde_json::Value;
 use super::schema::keys;
 
 pub(super) const RETIRED: &str = "Consul has retired it";
-const CACHE: &str = "permissions follow every change of the registry and are never cached for a time";
+const CACHE: &str =
+    "permissions follow every change of the registry and are never cached for a time";
 
 keys! {
     pub(super) struct AclKeys {
@@ -73,7 +75,8 @@ keys! {
         pub(super) agent_master: Option<String>,
         /// For requests without a token.
         pub(super) default: Option<String>,
-        /// The token with which a server replicates the primary datacenter. It needs `acl = "write"`.
+        /// The token with which a server replicates the primary datacenter. It needs `acl =
+        /// "write"`.
         pub(super) replication: Option<String>,
         /// For services and checks in configuration files.
         pub(super) config_file_service_registration: Option<String>,
@@ -87,7 +90,8 @@ keys! {
 
 keys! {
     pub(super) struct AutopilotKeys {
-        /// Removes failed servers from the voters while there are more than expected. Default: `true`.
+        /// Removes failed servers from the voters while there are more than expected. Default:
+        /// `true`.
         pub(super) cleanup_dead_servers: Option<bool>,
         /// The longest time without contact to the leader for a healthy server. Default: `"200ms"`.
         pub(super) last_contact_threshold: Option<GoDuration>,
@@ -170,12 +174,13 @@ keys! {
     pub(super) struct LimitKeys {
         /// The maximum number of HTTP connections of one address; 0 is unlimited. Default: `200`.
         pub(super) http_max_conns_per_client: Option<u64>,
-        /// The maximum number of connections of one address to `ports.server`; 0 is unlimited. Default: `1024`.
+        /// The maximum number of connections of one address to `ports.server`; 0 is unlimited.
+        /// Default: `1024`.
         pub(super) rpc_max_conns_per_client: Option<u64>,
         /// The largest value of a key in bytes, at most 2 MiB. Default: `524288`.
         pub(super) kv_max_value_size: Option<u64>,
-        /// The quota of the registry in bytes, at most 32 GiB; at it, the leader refuses writes that add data. Default:
-        /// `2147483648`.
+        /// The quota of the registry in bytes, at most 32 GiB; at it, the leader refuses writes
+        /// that add data. Default: `2147483648`.
         pub(super) registry_max_size: Option<u64>,
         /// The largest transaction in bytes, at most 2 MiB. Default: `524288`.
         pub(super) txn_max_req_len: Option<u64>,
@@ -193,8 +198,8 @@ keys! {
 
 keys! {
     pub(super) struct RequestKeys {
-        /// `disabled`; `permissive` logs requests beyond the limits, `enforcing` rejects them with 429. Default:
-        /// `"disabled"`.
+        /// `disabled`; `permissive` logs requests beyond the limits, `enforcing` rejects them
+        /// with 429. Default: `"disabled"`.
         pub(super) mode: Option<String>,
         /// Reads per second; -1 is unlimited. Default: `-1`.
         pub(super) read_rate: Option<f64>,
@@ -254,7 +259,8 @@ keys! {
         pub(super) server: Option<i64>,
         /// Gossip. Default: `8301`.
         pub(super) serf_lan: Option<i64>,
-        /// Links from other datacenters, on servers; TCP only. Default: `8302`, but closed on a server that has run without links.
+        /// Links from other datacenters, on servers; TCP only. Default: `8302`, but closed on a
+        /// server that has run without links.
         pub(super) serf_wan: Option<i64>,
         /// The first port for a `sidecar_service` that names none. Default: `21000`.
         pub(super) sidecar_min_port: Option<i64>,
@@ -285,7 +291,8 @@ keys! {
     }
 }
 
-const NO_CIRCONUS: &str = "metrics are not sent to Circonus; set statsd_address, dogstatsd_addr or statsite_address";
+const NO_CIRCONUS: &str =
+    "metrics are not sent to Circonus; set statsd_address, dogstatsd_addr or statsite_address";
 
 keys! {
     pub(super) struct TelemetryKeys {
@@ -386,7 +393,8 @@ keys! {
     pub(super) struct HistoryKeys {
         /// Keeps versions; `false` also deletes those that exist. Default: `true`.
         pub(super) enabled: Option<bool>,
-        /// The number of versions of one key or entry, with the current one, from 2 to 1,000. Default: `20`.
+        /// The number of versions of one key or entry, with the current one, from 2 to 1,000.
+        /// Default: `20`.
         pub(super) max_versions: Option<usize>,
         /// How long a version is kept after it was replaced. Default: `"720h"`.
         pub(super) max_age: Option<GoDuration>,
@@ -403,7 +411,8 @@ keys! {
         pub(super) rotate_bytes: Option<u64>,
         /// The number of rotated files to keep; 0 keeps all. Default: `10`.
         pub(super) rotate_max_files: Option<usize>,
-        /// Also log heartbeats, session renewals, coordinates and traffic summaries. Default: `false`.
+        /// Also log heartbeats, session renewals, coordinates and traffic summaries. Default:
+        /// `false`.
         pub(super) heartbeats: Option<bool>,
     }
 }

@@ -1,7 +1,8 @@
-//! Reads the configuration sources (files, directories, fragments) and merges them into one tree of known keys.
+//! Reads the configuration sources (files, directories, fragments) and merges them into one tree of
+//! known keys.
 //!
-//! Files and directories are read in the order given, files of a directory in lexical order, fragments last. The file
-//! extension or the flag -config-format decides the format.
+//! Files and directories are read in the order given, files of a directory in lexical order,
+//! fragments last. The file extension or the flag -config-format decides the format.
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +36,10 @@ impl Format {
             "json" => Ok(Format::Json),
             "hcl" => Ok(Format::Hcl),
             "toml" => Ok(Format::Toml),
-            _ => Err(invalid("-config-format", format!("{text:?} is invalid; accepted: hcl, json, toml"))),
+            _ => Err(invalid(
+                "-config-format",
+                format!("{text:?} is invalid; accepted: hcl, json, toml"),
+            )),
         }
     }
 
@@ -61,19 +65,23 @@ impl Format {
                 Ok(tree)
             }
             Format::Toml if is_dense(text) => Err(format!(
-                "too many values; at most {} separators are accepted, of which {} dots and opening brackets",
+                "too many values; at most {} separators are accepted, of which {} dots and \
+                 opening brackets",
                 hcl::VALUES_MAX,
                 hcl::CONTAINERS_MAX
             )),
             Format::Toml => toml::from_str(text).map_err(|error| {
                 // The limit of the library, which its message does not name.
-                error.to_string().replace("max recursion depth met", "nested deeper than 80 levels")
+                error
+                    .to_string()
+                    .replace("max recursion depth met", "nested deeper than 80 levels")
             }),
         }
     }
 }
 
-/// Whether parsing a TOML text may take too much memory. The parser keeps every token, and each dot may open a table.
+/// Whether parsing a TOML text may take too much memory. The parser keeps every token, and each dot
+/// may open a table.
 fn is_dense(text: &str) -> bool {
     let count = |marks: &[u8]| text.bytes().filter(|byte| marks.contains(byte)).count();
     count(b".[{") > hcl::CONTAINERS_MAX || count(b".[{]},=\n") > hcl::VALUES_MAX
@@ -83,7 +91,9 @@ fn is_dense(text: &str) -> bool {
 fn drop_zero_fractions(value: &mut Value) {
     match value {
         Value::Number(number) => {
-            let whole = number.as_f64().filter(|float| number.is_f64() && float.fract() == 0.0 && float.abs() < 9e15);
+            let whole = number
+                .as_f64()
+                .filter(|float| number.is_f64() && float.fract() == 0.0 && float.abs() < 9e15);
             if let Some(whole) = whole {
                 *value = (whole as i64).into();
             }
@@ -114,7 +124,11 @@ pub(super) struct Settled {
 
 impl Sources {
     /// Reads files and directories in the order given.
-    pub(super) fn paths(&mut self, paths: &[PathBuf], format: Option<Format>) -> Result<(), ConfigError> {
+    pub(super) fn paths(
+        &mut self,
+        paths: &[PathBuf],
+        format: Option<Format>,
+    ) -> Result<(), ConfigError> {
         for path in paths {
             if path.is_dir() {
                 self.folder(path, format)?;
@@ -127,8 +141,15 @@ impl Sources {
     }
 
     /// Reads the files of a directory with a known extension, in lexical order.
-    pub(super) fn folder(&mut self, folder: &Path, format: Option<Format>) -> Result<(), ConfigError> {
-        let failed = |source| ConfigError::Read { path: folder.to_owned(), source };
+    pub(super) fn folder(
+        &mut self,
+        folder: &Path,
+        format: Option<Format>,
+    ) -> Result<(), ConfigError> {
+        let failed = |source| ConfigError::Read {
+            path: folder.to_owned(),
+            source,
+        };
         let mut found = Vec::new();
         for entry in std::fs::read_dir(folder).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
@@ -139,11 +160,16 @@ impl Sources {
             }
         }
         found.sort_by(|one, other| one.0.cmp(&other.0));
-        found.iter().try_for_each(|(path, format)| self.file(path, *format))
+        found
+            .iter()
+            .try_for_each(|(path, format)| self.file(path, *format))
     }
 
     fn file(&mut self, path: &Path, format: Format) -> Result<(), ConfigError> {
-        let failed = |source| ConfigError::Read { path: path.to_owned(), source };
+        let failed = |source| ConfigError::Read {
+            path: path.to_owned(),
+            source,
+        };
         let origin = Origin::File(path.to_owned());
         let length = std::fs::metadata(path).map_err(failed)?.len();
         if length > FILE_MAX {
@@ -155,7 +181,12 @@ impl Sources {
     }
 
     /// Parses and merges a text. An empty one sets nothing.
-    pub(super) fn text(&mut self, origin: Origin, text: &str, format: Format) -> Result<(), ConfigError> {
+    pub(super) fn text(
+        &mut self,
+        origin: Origin,
+        text: &str,
+        format: Format,
+    ) -> Result<(), ConfigError> {
         // A setting on the command line may come from a file that begins with a byte-order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         if text.trim().is_empty() {
@@ -164,7 +195,8 @@ impl Sources {
         let mut repeated = None;
         match format.read(text, &mut repeated) {
             Ok(mut tree) => {
-                self.warnings.extend(repeated.map(|warning| format!("{origin}: {warning}")));
+                self.warnings
+                    .extend(repeated.map(|warning| format!("{origin}: {warning}")));
                 drop_zero_fractions(&mut tree);
                 self.tree(origin, tree)
             }
@@ -176,21 +208,34 @@ impl Sources {
     pub(super) fn tree(&mut self, origin: Origin, mut tree: Value) -> Result<(), ConfigError> {
         let (present, warnings) = old_keys::take(&mut tree);
         if !warnings.is_empty() {
-            self.warnings.extend(warnings.into_iter().map(|warning| format!("{origin}: {warning}")));
+            self.warnings.extend(
+                warnings
+                    .into_iter()
+                    .map(|warning| format!("{origin}: {warning}")),
+            );
             self.tree(origin.clone(), present)?;
         }
         let checked = schema::check::<FileConfig>(tree, &mut self.unneeded);
         let mut tree = match checked {
             Ok(tree) => tree,
-            Err(error) => return Err(ConfigError::Parse { origin, reason: error.to_string() }),
+            Err(error) => {
+                return Err(ConfigError::Parse {
+                    origin,
+                    reason: error.to_string(),
+                });
+            }
         };
-        self.warnings.extend(loose::mistaken_duration(&tree).map(|warning| format!("{origin}: {warning}")));
+        self.warnings
+            .extend(loose::mistaken_duration(&tree).map(|warning| format!("{origin}: {warning}")));
         if let Err(reason) = self.definitions.take(&mut tree) {
             return Err(ConfigError::Parse { origin, reason });
         }
         // Deserialize it alone first, so that an error names this source.
         if let Err(error) = serde_json::from_value::<FileConfig>(tree.clone()) {
-            return Err(ConfigError::Parse { origin, reason: error.to_string() });
+            return Err(ConfigError::Parse {
+                origin,
+                reason: error.to_string(),
+            });
         }
         if self.tree.is_null() {
             self.tree = tree;
@@ -207,9 +252,20 @@ impl Sources {
 
     /// The merged result.
     pub(super) fn finish(self) -> Result<Settled, ConfigError> {
-        let tree = if self.tree.is_null() { Value::Object(serde_json::Map::new()) } else { self.tree };
-        let file = serde_json::from_value(tree)
-            .map_err(|error| ConfigError::Parse { origin: Origin::Given("the settings"), reason: error.to_string() })?;
-        Ok(Settled { file, unneeded: self.unneeded, definitions: self.definitions, warnings: self.warnings })
+        let tree = if self.tree.is_null() {
+            Value::Object(serde_json::Map::new())
+        } else {
+            self.tree
+        };
+        let file = serde_json::from_value(tree).map_err(|error| ConfigError::Parse {
+            origin: Origin::Given("the settings"),
+            reason: error.to_string(),
+        })?;
+        Ok(Settled {
+            file,
+            unneeded: self.unneeded,
+            definitions: self.definitions,
+            warnings: self.warnings,
+        })
     }
 }

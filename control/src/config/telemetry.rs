@@ -31,7 +31,9 @@ impl TelemetrySettings {
     pub(super) fn resolve(keys: TelemetryKeys, host_name: Option<String>) -> TelemetrySettings {
         let given = |address: Option<String>| address.filter(|address| !address.is_empty());
         TelemetrySettings {
-            prometheus_retention: keys.prometheus_retention_time.map_or(RETENTION_DEFAULT, GoDuration::to_std),
+            prometheus_retention: keys
+                .prometheus_retention_time
+                .map_or(RETENTION_DEFAULT, GoDuration::to_std),
             host_name,
             disable_hostname: keys.disable_hostname.unwrap_or(false),
             prefix: keys.metrics_prefix.unwrap_or_else(|| "consul".to_owned()),

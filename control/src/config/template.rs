@@ -1,8 +1,9 @@
 //! Templates in addresses, for example `{{ GetPrivateIP }}` or
 //! `{{ GetAllInterfaces | include "network" "10.0.0.0/8" | attr "address" }}`.
 //!
-//! A template is a source of addresses and any number of steps that select or order them; the last step makes a text of
-//! them. Pure: the host's interfaces are an argument. Unknown functions and values are errors.
+//! A template is a source of addresses and any number of steps that select or order them; the last
+//! step makes a text of them. Pure: the host's interfaces are an argument. Unknown functions and
+//! values are errors.
 
 use std::net::IpAddr;
 
@@ -11,9 +12,9 @@ use regex::Regex;
 
 use super::host::{Host, is_shared};
 
-const SOURCES: &str = "GetPrivateIP, GetPrivateIPs, GetPublicIP, GetPublicIPs, GetInterfaceIP \"NAME\", \
-                       GetInterfaceIPs \"NAME\", GetAllInterfaces, GetDefaultInterfaces, GetPrivateInterfaces, \
-                       GetPublicInterfaces";
+const SOURCES: &str = "GetPrivateIP, GetPrivateIPs, GetPublicIP, GetPublicIPs, GetInterfaceIP \
+                       \"NAME\", GetInterfaceIPs \"NAME\", GetAllInterfaces, \
+                       GetDefaultInterfaces, GetPrivateInterfaces, GetPublicInterfaces";
 const STEPS: &str = "include, exclude, sort, limit, offset, unique, attr, join";
 const FIELDS: &str = "address, flags, name, network, rfc, type";
 const FLAGS: &str = "up, loopback, forwardable, global unicast, link-local unicast";
@@ -24,7 +25,8 @@ type Row = (String, IpAddr);
 /// Decides about one item; the error names an unknown value.
 type Test<T> = Result<Box<dyn Fn(&T) -> bool>, String>;
 
-/// Replaces each template by its addresses. In a list with other addresses, a template may match none.
+/// Replaces each template by its addresses. In a list with other addresses, a template may match
+/// none.
 pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -35,7 +37,8 @@ pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
         };
         out.push_str(before);
         let template = template.trim_matches('-').trim();
-        let found = evaluate(template, host).map_err(|reason| format!("in the template {template:?}: {reason}"))?;
+        let found = evaluate(template, host)
+            .map_err(|reason| format!("in the template {template:?}: {reason}"))?;
         if found.trim().is_empty() {
             let is_whole_word = !out.ends_with(|last: char| !last.is_whitespace())
                 && !after.starts_with(|next: char| !next.is_whitespace());
@@ -48,7 +51,9 @@ pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
         rest = after;
     }
     out.push_str(rest);
-    unmatched.filter(|_| out.trim().is_empty()).map_or(Ok(out), |template| Err(no_address(template)))
+    unmatched
+        .filter(|_| out.trim().is_empty())
+        .map_or(Ok(out), |template| Err(no_address(template)))
 }
 
 fn no_address(template: &str) -> String {
@@ -60,7 +65,11 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
     let mut steps = words.split(|word| *word == Word::Pipe);
     let mut rows = match source(steps.next().unwrap_or_default(), host)? {
         Source::Text(text) if steps.next().is_none() => return Ok(text),
-        Source::Text(_) => return Err("only the functions that end with Interfaces can be followed by |".to_owned()),
+        Source::Text(_) => {
+            return Err(
+                "only the functions that end with Interfaces can be followed by |".to_owned(),
+            );
+        }
         Source::Rows(rows) => rows,
     };
     while let Some(step) = steps.next() {
@@ -90,7 +99,10 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
             }
             ("unique", [field]) => {
                 let mut seen = Vec::new();
-                let keys = rows.iter().map(|row| attribute(row, field)).collect::<Result<Vec<_>, _>>()?;
+                let keys = rows
+                    .iter()
+                    .map(|row| attribute(row, field))
+                    .collect::<Result<Vec<_>, _>>()?;
                 let mut keys = keys.into_iter();
                 rows.retain(|_| {
                     keys.next().is_some_and(|key| {
@@ -102,12 +114,22 @@ fn evaluate(template: &str, host: &Host) -> Result<String, String> {
                 });
                 continue;
             }
-            ("attr", [field]) => rows.first().map_or(Ok(String::new()), |row| attribute(row, field))?,
+            ("attr", [field]) => rows
+                .first()
+                .map_or(Ok(String::new()), |row| attribute(row, field))?,
             ("join", [field, separator]) => {
-                let texts = rows.iter().map(|row| attribute(row, field)).collect::<Result<Vec<_>, _>>()?;
+                let texts = rows
+                    .iter()
+                    .map(|row| attribute(row, field))
+                    .collect::<Result<Vec<_>, _>>()?;
                 texts.join(separator)
             }
-            _ => return Err(format!("unknown step {name:?} with {} values; accepted: {STEPS}", arguments.len())),
+            _ => {
+                return Err(format!(
+                    "unknown step {name:?} with {} values; accepted: {STEPS}",
+                    arguments.len()
+                ));
+            }
         };
         return match steps.next() {
             None => Ok(last),
@@ -125,7 +147,13 @@ enum Source {
 fn source(words: &[Word], host: &Host) -> Result<Source, String> {
     let (name, arguments) = call(words)?;
     let rows = |wanted: &dyn Fn(&IpAddr) -> bool| {
-        Source::Rows(host.interfaces.iter().filter(|(_, ip)| wanted(ip)).cloned().collect())
+        Source::Rows(
+            host.interfaces
+                .iter()
+                .filter(|(_, ip)| wanted(ip))
+                .cloned()
+                .collect(),
+        )
     };
     let (found, several) = match (name, &arguments[..]) {
         ("GetPrivateIP", []) => (host.private(), false),
@@ -138,19 +166,37 @@ fn source(words: &[Word], host: &Host) -> Result<Source, String> {
         ("GetPrivateInterfaces", []) => return Ok(rows(&|ip| host.private().contains(ip))),
         ("GetPublicInterfaces", []) => return Ok(rows(&|ip| host.public().contains(ip))),
         ("GetDefaultInterfaces", []) => {
-            let default = host.interfaces.iter().find(|(_, ip)| *ip == host.outward).map(|(name, _)| name);
+            let default = host
+                .interfaces
+                .iter()
+                .find(|(_, ip)| *ip == host.outward)
+                .map(|(name, _)| name);
             return Ok(Source::Rows(
-                host.interfaces.iter().filter(|(name, _)| Some(name) == default).cloned().collect(),
+                host.interfaces
+                    .iter()
+                    .filter(|(name, _)| Some(name) == default)
+                    .cloned()
+                    .collect(),
             ));
         }
         _ => return Err(format!("unknown template {name:?}; accepted: {SOURCES}")),
     };
-    let kept = if several { &found[..] } else { &found[..found.len().min(1)] };
-    Ok(Source::Text(kept.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")))
+    let kept = if several {
+        &found[..]
+    } else {
+        &found[..found.len().min(1)]
+    };
+    Ok(Source::Text(
+        kept.iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(" "),
+    ))
 }
 
 fn number(text: &str) -> Result<usize, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a number"))
+    text.parse()
+        .map_err(|_| format!("{text:?} is not a number"))
 }
 
 fn kind(ip: &IpAddr) -> &'static str {
@@ -162,23 +208,36 @@ fn attribute((name, ip): &Row, field: &str) -> Result<String, String> {
         "address" | "host" => Ok(ip.to_string()),
         "name" => Ok(name.clone()),
         "type" => Ok(kind(ip).to_owned()),
-        _ => Err(format!("unknown attribute {field:?}; accepted: address, name, type")),
+        _ => Err(format!(
+            "unknown attribute {field:?}; accepted: address, name, type"
+        )),
     }
 }
 
 /// Whether a row has a value in a field. Several values are separated by `|`.
 fn selector(field: &str, value: &str) -> Test<Row> {
     let each = |parse: &dyn Fn(&str) -> Test<IpAddr>| {
-        let all = value.split('|').map(str::trim).map(parse).collect::<Result<Vec<_>, _>>()?;
-        Ok(Box::new(move |row: &Row| all.iter().any(|test| test(&row.1))) as Box<dyn Fn(&Row) -> bool>)
+        let all = value
+            .split('|')
+            .map(str::trim)
+            .map(parse)
+            .collect::<Result<Vec<_>, _>>()?;
+        Ok(
+            Box::new(move |row: &Row| all.iter().any(|test| test(&row.1)))
+                as Box<dyn Fn(&Row) -> bool>,
+        )
     };
     match field {
         "address" => each(&|text| {
-            let wanted: IpAddr = text.parse().map_err(|_| format!("{text:?} is not an IP address"))?;
+            let wanted: IpAddr = text
+                .parse()
+                .map_err(|_| format!("{text:?} is not an IP address"))?;
             Ok(Box::new(move |ip| *ip == wanted))
         }),
         "network" => each(&|text| {
-            let network: IpNet = text.parse().map_err(|_| format!("{text:?} is not a network such as 10.0.0.0/8"))?;
+            let network: IpNet = text
+                .parse()
+                .map_err(|_| format!("{text:?} is not a network such as 10.0.0.0/8"))?;
             Ok(Box::new(move |ip| network.contains(ip)))
         }),
         "type" => each(&|text| match text.to_ascii_lowercase().as_str() {
@@ -190,7 +249,8 @@ fn selector(field: &str, value: &str) -> Test<Row> {
         "flag" | "flags" => each(&flag),
         "rfc" => each(&rfc),
         "name" => {
-            let pattern = Regex::new(value).map_err(|_| format!("{value:?} is not a regular expression"))?;
+            let pattern =
+                Regex::new(value).map_err(|_| format!("{value:?} is not a regular expression"))?;
             Ok(Box::new(move |row| pattern.is_match(&row.0)))
         }
         _ => Err(format!("unknown field {field:?}; accepted: {FIELDS}")),
@@ -210,9 +270,9 @@ fn flag(text: &str) -> Test<IpAddr> {
         "up" => Ok(Box::new(|_| true)),
         "loopback" => Ok(Box::new(IpAddr::is_loopback)),
         "link-local unicast" => Ok(Box::new(is_link_local)),
-        "forwardable" | "global unicast" => {
-            Ok(Box::new(|ip| !(ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() || is_link_local(ip))))
-        }
+        "forwardable" | "global unicast" => Ok(Box::new(|ip| {
+            !(ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() || is_link_local(ip))
+        })),
         _ => Err(format!("unknown flag {text:?}; accepted: {FLAGS}")),
     }
 }
@@ -220,18 +280,28 @@ fn flag(text: &str) -> Test<IpAddr> {
 /// The addresses that an RFC reserves.
 fn rfc(text: &str) -> Test<IpAddr> {
     match text {
-        "1918" => Ok(Box::new(|ip| matches!(ip, IpAddr::V4(ip) if ip.is_private()))),
+        "1918" => Ok(Box::new(
+            |ip| matches!(ip, IpAddr::V4(ip) if ip.is_private()),
+        )),
         "3927" => Ok(Box::new(|ip| ip.is_ipv4() && is_link_local(ip))),
-        "4193" => Ok(Box::new(|ip| matches!(ip, IpAddr::V6(ip) if ip.is_unique_local()))),
+        "4193" => Ok(Box::new(
+            |ip| matches!(ip, IpAddr::V6(ip) if ip.is_unique_local()),
+        )),
         "6598" => Ok(Box::new(|ip| matches!(ip, IpAddr::V4(ip) if is_shared(ip)))),
-        _ => Err(format!("unknown RFC {text:?}; accepted: 1918, 3927, 4193, 6598")),
+        _ => Err(format!(
+            "unknown RFC {text:?}; accepted: 1918, 3927, 4193, 6598"
+        )),
     }
 }
 
-/// Sorts by fields separated by commas; a minus sign reverses one. `default` puts the interface of the default route
-/// first.
+/// Sorts by fields separated by commas; a minus sign reverses one. `default` puts the interface of
+/// the default route first.
 fn sort(rows: &mut [Row], fields: &str, host: &Host) -> Result<(), String> {
-    let default = host.interfaces.iter().find(|(_, ip)| *ip == host.outward).map(|(name, _)| name);
+    let default = host
+        .interfaces
+        .iter()
+        .find(|(_, ip)| *ip == host.outward)
+        .map(|(name, _)| name);
     // Stable: the first field is sorted last.
     for field in fields.split(',').map(str::trim).rev() {
         let name = field.trim_start_matches(['+', '-']);
@@ -241,7 +311,11 @@ fn sort(rows: &mut [Row], fields: &str, host: &Host) -> Result<(), String> {
             "type" => rows.sort_by_key(|row| row.1.is_ipv6()),
             "default" => rows.sort_by_key(|row| Some(&row.0) != default),
             "private" => rows.sort_by_key(|row| !host.private().contains(&row.1)),
-            _ => return Err(format!("unknown order {name:?}; accepted: address, default, name, private, type")),
+            _ => {
+                return Err(format!(
+                    "unknown order {name:?}; accepted: address, default, name, private, type"
+                ));
+            }
         }
         if field.starts_with('-') {
             rows.reverse();
@@ -287,7 +361,8 @@ fn words(template: &str) -> Result<Vec<Word>, String> {
                 after
             }
             _ => {
-                let end = rest.find(|letter: char| letter.is_whitespace() || "|\"`".contains(letter));
+                let end =
+                    rest.find(|letter: char| letter.is_whitespace() || "|\"`".contains(letter));
                 let (word, after) = rest.split_at(end.unwrap_or(rest.len()));
                 words.push(Word::Plain(word.to_owned()));
                 after

@@ -1,7 +1,8 @@
 //! Settings of TLS, per interface.
 //!
-//! `tls.defaults` applies to every interface that does not override it. The older top-level keys (`cert_file`,
-//! `verify_incoming`, …) have the same meaning. The files themselves are not opened here.
+//! `tls.defaults` applies to every interface that does not override it. The older top-level keys
+//! (`cert_file`, `verify_incoming`, …) have the same meaning. The files themselves are not opened
+//! here.
 
 use std::path::PathBuf;
 
@@ -32,8 +33,9 @@ pub struct TlsInterface {
     pub key_file: Option<PathBuf>,
     /// The oldest accepted TLS version.
     pub version_min: TlsVersion,
-    /// Whether clients must present a certificate. For connections between control nodes the default is yes if there
-    /// are CAs to verify them with: every node presents its certificate.
+    /// Whether clients must present a certificate. For connections between control nodes the
+    /// default is yes if there are CAs to verify them with: every node presents its
+    /// certificate.
     pub verify_incoming: bool,
     /// Whether servers must present a certificate of a trusted CA.
     pub verify_outgoing: bool,
@@ -50,8 +52,8 @@ pub struct TlsSettings {
     pub https: TlsInterface,
     /// Connections between control nodes.
     pub internal_rpc: TlsInterface,
-    /// The gRPC port with TLS, or what is wrong with its settings. Releases up to 0.3.0 ignored them, so they do not
-    /// keep the node from starting.
+    /// The gRPC port with TLS, or what is wrong with its settings. Releases up to 0.3.0 ignored
+    /// them, so they do not keep the node from starting.
     pub grpc: Result<TlsInterface, String>,
     /// Whether health checks use the CAs and the certificate of `internal_rpc`.
     pub for_checks: bool,
@@ -66,26 +68,54 @@ impl TlsSettings {
             ca_path: given.ca_path.clone().or_else(|| file.ca_path.clone()),
             cert_file: given.cert_file.clone().or_else(|| file.cert_file.clone()),
             key_file: given.key_file.clone().or_else(|| file.key_file.clone()),
-            tls_min_version: given.tls_min_version.clone().or_else(|| file.tls_min_version.clone()),
+            tls_min_version: given
+                .tls_min_version
+                .clone()
+                .or_else(|| file.tls_min_version.clone()),
             verify_incoming: given.verify_incoming.or(file.verify_incoming),
             verify_outgoing: given.verify_outgoing.or(file.verify_outgoing),
             verify_server_hostname: given.verify_server_hostname.or(file.verify_server_hostname),
-            server_name: given.server_name.clone().or_else(|| file.server_name.clone()),
+            server_name: given
+                .server_name
+                .clone()
+                .or_else(|| file.server_name.clone()),
             use_auto_cert: given.use_auto_cert,
         };
         Ok(TlsSettings {
-            for_checks: file.enable_agent_tls_for_checks.or(file.tls.enable_agent_tls_for_checks).unwrap_or(false),
-            https: interface("https", &file.tls.https, &defaults, file.verify_incoming_https)?,
-            internal_rpc: interface("internal_rpc", &file.tls.internal_rpc, &defaults, file.verify_incoming_rpc)?,
-            grpc: interface("grpc", &file.tls.grpc, &defaults, None).map_err(|error| error.to_string()),
+            for_checks: file
+                .enable_agent_tls_for_checks
+                .or(file.tls.enable_agent_tls_for_checks)
+                .unwrap_or(false),
+            https: interface(
+                "https",
+                &file.tls.https,
+                &defaults,
+                file.verify_incoming_https,
+            )?,
+            internal_rpc: interface(
+                "internal_rpc",
+                &file.tls.internal_rpc,
+                &defaults,
+                file.verify_incoming_rpc,
+            )?,
+            grpc: interface("grpc", &file.tls.grpc, &defaults, None)
+                .map_err(|error| error.to_string()),
         })
     }
 
-    /// Turns off the port of HTTPS if it has no certificate, and returns a warning. Consul listens there, but no client can
-    /// connect, and the test servers of Go programs are configured this way.
+    /// Turns off the port of HTTPS if it has no certificate, and returns a warning. Consul listens
+    /// there, but no client can connect, and the test servers of Go programs are configured
+    /// this way.
     pub(super) fn without_certificate(file: &mut FileConfig) -> Option<String> {
-        let files = [&file.tls.https.cert_file, &file.tls.defaults.cert_file, &file.cert_file];
-        let has_certificate = files.into_iter().flatten().any(|path| !path.as_os_str().is_empty());
+        let files = [
+            &file.tls.https.cert_file,
+            &file.tls.defaults.cert_file,
+            &file.cert_file,
+        ];
+        let has_certificate = files
+            .into_iter()
+            .flatten()
+            .any(|path| !path.as_os_str().is_empty());
         if has_certificate || file.ports.https.is_none_or(|port| port < 0) {
             return None;
         }
@@ -101,19 +131,34 @@ fn interface(
     verify_incoming: Option<bool>,
 ) -> Result<TlsInterface, ConfigError> {
     let path = |own: &Option<PathBuf>, default: &Option<PathBuf>| {
-        own.clone().or_else(|| default.clone()).filter(|path| !path.as_os_str().is_empty())
+        own.clone()
+            .or_else(|| default.clone())
+            .filter(|path| !path.as_os_str().is_empty())
     };
     let ca_file = path(&own.ca_file, &defaults.ca_file);
     let ca_path = path(&own.ca_path, &defaults.ca_path);
     let cert_file = path(&own.cert_file, &defaults.cert_file);
     let has_authorities = ca_file.is_some() || ca_path.is_some();
-    let incoming = own.verify_incoming.or(verify_incoming).or(defaults.verify_incoming);
-    let hostname = own.verify_server_hostname.or(defaults.verify_server_hostname).unwrap_or(false);
-    let version = own.tls_min_version.as_deref().or(defaults.tls_min_version.as_deref());
+    let incoming = own
+        .verify_incoming
+        .or(verify_incoming)
+        .or(defaults.verify_incoming);
+    let hostname = own
+        .verify_server_hostname
+        .or(defaults.verify_server_hostname)
+        .unwrap_or(false);
+    let version = own
+        .tls_min_version
+        .as_deref()
+        .or(defaults.tls_min_version.as_deref());
     let interface = TlsInterface {
-        verify_incoming: incoming.unwrap_or(name == "internal_rpc" && has_authorities && cert_file.is_some()),
+        verify_incoming: incoming
+            .unwrap_or(name == "internal_rpc" && has_authorities && cert_file.is_some()),
         // As with Consul, verifying the name of a server includes verifying its certificate.
-        verify_outgoing: own.verify_outgoing.or(defaults.verify_outgoing).unwrap_or(false)
+        verify_outgoing: own
+            .verify_outgoing
+            .or(defaults.verify_outgoing)
+            .unwrap_or(false)
             || (hostname && has_authorities),
         verify_server_hostname: hostname,
         ca_file,
@@ -128,7 +173,10 @@ fn interface(
                 return Err(invalid(&format!("tls.{name}.tls_min_version"), reason));
             }
         },
-        server_name: own.server_name.clone().or_else(|| defaults.server_name.clone()),
+        server_name: own
+            .server_name
+            .clone()
+            .or_else(|| defaults.server_name.clone()),
     };
     if interface.cert_file.is_some() != interface.key_file.is_some() {
         let reason = "cert_file and key_file must be given together";

@@ -24,11 +24,26 @@ impl WanSettings {
         // No start depends on another datacenter, so both lists are retried.
         let retry_join = [&*file.start_join_wan, &*file.retry_join_wan].concat();
         let own = file.datacenter.as_deref().unwrap_or("dc1").to_lowercase();
-        let primary =
-            file.primary_datacenter.as_deref().map(str::to_lowercase).filter(|name| !name.is_empty() && *name != own);
-        let wanted =
-            file.ports.serf_wan.map(|port| port >= 0).or((!retry_join.is_empty() || primary.is_some()).then_some(true));
-        let retry_interval = positive("retry_interval_wan", file.retry_interval_wan, Duration::from_secs(30))?;
-        Ok(WanSettings { wanted, primary, retry_join, retry_interval })
+        let primary = file
+            .primary_datacenter
+            .as_deref()
+            .map(str::to_lowercase)
+            .filter(|name| !name.is_empty() && *name != own);
+        let wanted = file
+            .ports
+            .serf_wan
+            .map(|port| port >= 0)
+            .or((!retry_join.is_empty() || primary.is_some()).then_some(true));
+        let retry_interval = positive(
+            "retry_interval_wan",
+            file.retry_interval_wan,
+            Duration::from_secs(30),
+        )?;
+        Ok(WanSettings {
+            wanted,
+            primary,
+            retry_join,
+            retry_interval,
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! Loads the certificates of all interfaces. `agent` and `validate` both do it here, so that they refuse the same.
+//! Loads the certificates of all interfaces. `agent` and `validate` both do it here, so that they
+//! refuse the same.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,8 +37,11 @@ impl Certificates {
     /// Tries every interface, so that a missing file of one does not hide a mistake in another.
     pub(crate) fn load(config: &Config) -> Certificates {
         let (mut loaded, tls, auto) = (Certificates::default(), &config.tls, &config.auto_encrypt);
-        loaded.renewal_file =
-            config.data_dir.as_ref().filter(|_| !config.dev).map(|it| it.join("renewed-certificate.pem"));
+        loaded.renewal_file = config
+            .data_dir
+            .as_ref()
+            .filter(|_| !config.dev)
+            .map(|it| it.join("renewed-certificate.pem"));
         if !config.net.https.is_empty() {
             match loaded.interface(Purpose::Https, &tls.https, auto.requests) {
                 Ok(https) => loaded.https = Some(https),
@@ -48,16 +52,24 @@ impl Certificates {
             loaded.errors.push(error);
         }
         if !config.net.grpc_tls.is_empty() {
-            let load = |own| loaded.interface(Purpose::Grpc, &own, auto.for_grpc).map_err(|error| error.to_string());
+            let load = |own| {
+                loaded
+                    .interface(Purpose::Grpc, &own, auto.for_grpc)
+                    .map_err(|error| error.to_string())
+            };
             match tls.grpc.clone().and_then(load) {
                 Ok(grpc) => loaded.grpc = Some(grpc),
-                Err(reason) => loaded.warnings.push(format!("gRPC with TLS (ports.grpc_tls) is not served: {reason}")),
+                Err(reason) => loaded.warnings.push(format!(
+                    "gRPC with TLS (ports.grpc_tls) is not served: {reason}"
+                )),
             }
         }
         if tls.for_checks {
             match loaded.interface(Purpose::InternalRpc, &tls.internal_rpc, true) {
                 Ok(checks) => loaded.checks = Some(checks),
-                Err(error) => loaded.warnings.push(format!("enable_agent_tls_for_checks has no effect: {error}")),
+                Err(error) => loaded.warnings.push(format!(
+                    "enable_agent_tls_for_checks has no effect: {error}"
+                )),
             }
         }
         loaded
@@ -65,9 +77,9 @@ impl Certificates {
 
     /// The context of health checks.
     pub(super) fn for_checks(&self) -> Context {
-        self.checks
-            .clone()
-            .map_or_else(Context::new, |tls| Context::with_agent_tls(Box::new(move || tls.credentials())))
+        self.checks.clone().map_or_else(Context::new, |tls| {
+            Context::with_agent_tls(Box::new(move || tls.credentials()))
+        })
     }
 
     /// The task that gets the certificate of this client agent from the servers, if it does.
@@ -79,7 +91,11 @@ impl Certificates {
             names: settings.names.clone(),
             addresses: settings.addresses.clone(),
             interfaces: self.without_own.clone(),
-            file: config.data_dir.as_ref().filter(|_| !config.dev).map(|folder| folder.join("auto-encrypt.json")),
+            file: config
+                .data_dir
+                .as_ref()
+                .filter(|_| !config.dev)
+                .map(|folder| folder.join("auto-encrypt.json")),
         })
     }
 
@@ -89,10 +105,18 @@ impl Certificates {
         if own.cert_file.is_some() || own.verify_incoming || own.verify_outgoing {
             let is_client = !config.cluster.server && !config.cluster.read_replica;
             let is_issued = config.auto_encrypt.requests;
-            let tls = self.interface(Purpose::InternalRpc, own, is_issued || (is_client && !own.verify_incoming))?;
+            let tls = self.interface(
+                Purpose::InternalRpc,
+                own,
+                is_issued || (is_client && !own.verify_incoming),
+            )?;
             self.links = Some(tls.clone());
             let rpc = RpcTls::new(tls, &server_name(config)).map_err(Error::ServerName)?;
-            self.rpc = Some(if is_issued { rpc.with_issued_certificate() } else { rpc });
+            self.rpc = Some(if is_issued {
+                rpc.with_issued_certificate()
+            } else {
+                rpc
+            });
         }
         Ok(())
     }
@@ -103,10 +127,15 @@ impl Certificates {
         own: &TlsInterface,
         may_lack_certificate: bool,
     ) -> Result<Arc<Tls>, TlsError> {
-        let load = if may_lack_certificate { Tls::load_for_client } else { Tls::load };
+        let load = if may_lack_certificate {
+            Tls::load_for_client
+        } else {
+            Tls::load
+        };
         let tls = load(purpose, tls_settings(own, self.renewal_file.clone()))?;
         self.all.push(tls.clone());
-        self.without_own.extend(own.cert_file.is_none().then(|| tls.clone()));
+        self.without_own
+            .extend(own.cert_file.is_none().then(|| tls.clone()));
         Ok(tls)
     }
 }

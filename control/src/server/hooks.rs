@@ -1,6 +1,7 @@
 //! Applies a reloaded configuration to the running node: one hook for each part.
 //!
-//! `reload` reads the files, compares them and names the settings that need a restart. `start` installs the hooks.
+//! `reload` reads the files, compares them and names the settings that need a restart. `start`
+//! installs the hooks.
 
 use std::sync::Arc;
 
@@ -21,15 +22,23 @@ use crate::server::settings;
 use crate::server::watches::Watches;
 
 /// The services and checks of the configuration files, as rows of this node.
-pub(super) fn definition_rows(config: &Config) -> Result<Vec<callboard_node::config_services::Definition>, String> {
+pub(super) fn definition_rows(
+    config: &Config,
+) -> Result<Vec<callboard_node::config_services::Definition>, String> {
     config.definitions.rows(&config.node_name)
 }
 
 pub(super) fn reload_log_level(reloader: &mut Reloader, log_level: LogLevel) {
-    reloader.on_reload("log_level", move |config| Box::pin(std::future::ready(log_level(config.log.level))));
+    reloader.on_reload("log_level", move |config| {
+        Box::pin(std::future::ready(log_level(config.log.level)))
+    });
 }
 
-pub(super) fn reload_http_limits(reloader: &mut Reloader, rules: Arc<ArcSwap<HttpLimits>>, cluster: Cluster) {
+pub(super) fn reload_http_limits(
+    reloader: &mut Reloader,
+    rules: Arc<ArcSwap<HttpLimits>>,
+    cluster: Cluster,
+) {
     reloader.on_reload("limits, http_config", move |config| {
         cluster.quota().set_max(config.limits.registry_max as u64);
         rules.store(Arc::new(settings::http_limits(&config)));
@@ -38,7 +47,10 @@ pub(super) fn reload_http_limits(reloader: &mut Reloader, rules: Arc<ArcSwap<Htt
 }
 
 /// Returns the limits of the history, which follow the settings.
-pub(super) fn reload_history(reloader: &mut Reloader, first: HistoryLimits) -> watch::Receiver<HistoryLimits> {
+pub(super) fn reload_history(
+    reloader: &mut Reloader,
+    first: HistoryLimits,
+) -> watch::Receiver<HistoryLimits> {
     let (sender, limits) = watch::channel(first);
     reloader.on_reload("history", move |config| {
         sender.send_replace(config.history);
@@ -53,7 +65,12 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
         let (identity, cluster) = (identity.clone(), cluster.clone());
         Box::pin(async move {
             identity.settings.store(Arc::new(settings::shown(&config)));
-            let row = node_row(&identity.node_name, &identity.node_id, identity.advertise, identity.advertise_wan);
+            let row = node_row(
+                &identity.node_name,
+                &identity.node_id,
+                identity.advertise,
+                identity.advertise_wan,
+            );
             let row = super::options::configured_row(row, &config);
             if row == identity.node() {
                 return Ok(());
@@ -66,13 +83,16 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
                 checks: Vec::new(),
                 checks_replace: false,
             };
-            let written = cluster.propose(Command::Register(Box::new(registration))).await;
+            let written = cluster
+                .propose(Command::Register(Box::new(registration)))
+                .await;
             written.map(|_| ()).map_err(|error| error.to_string())
         })
     });
 }
 
-/// Tokens that changed in the files replace those in use. The others stay, also when they were set over HTTP.
+/// Tokens that changed in the files replace those in use. The others stay, also when they were set
+/// over HTTP.
 pub(super) fn reload_tokens(reloader: &mut Reloader, acl: Arc<Acl>, started: Arc<Config>) {
     let seen = parking_lot::Mutex::new(started.acl.tokens.clone());
     reloader.on_reload("acl.tokens", move |config| {
@@ -81,7 +101,9 @@ pub(super) fn reload_tokens(reloader: &mut Reloader, acl: Arc<Acl>, started: Arc
         for token_use in acl::TokenUse::ALL {
             let now = config.acl.tokens.get(token_use);
             if before.get(token_use) != now {
-                let text = now.map(|token| token.reveal().to_string()).unwrap_or_default();
+                let text = now
+                    .map(|token| token.reveal().to_string())
+                    .unwrap_or_default();
                 if let Err(error) = acl.set_token(token_use, &text) {
                     result = Err(error.to_string());
                 }
@@ -93,7 +115,9 @@ pub(super) fn reload_tokens(reloader: &mut Reloader, acl: Arc<Acl>, started: Arc
 
 /// Certificates are read again from the same paths; changed paths need a restart.
 pub(super) fn reload_certificates(reloader: &mut Reloader, all: Vec<Arc<Tls>>) {
-    reloader.on_reload("certificates", move |_| Box::pin(std::future::ready(tls::reload_all(&all))));
+    reloader.on_reload("certificates", move |_| {
+        Box::pin(std::future::ready(tls::reload_all(&all)))
+    });
 }
 
 pub(super) fn reload_definitions(reloader: &mut Reloader, services: Arc<ConfigServices>) {
@@ -101,7 +125,10 @@ pub(super) fn reload_definitions(reloader: &mut Reloader, services: Arc<ConfigSe
         let services = services.clone();
         Box::pin(async move {
             let rows = definition_rows(&config)?;
-            services.apply(rows).await.map_err(|error| error.to_string())
+            services
+                .apply(rows)
+                .await
+                .map_err(|error| error.to_string())
         })
     });
 }

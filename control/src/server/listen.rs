@@ -1,6 +1,7 @@
 //! The sockets of a control node: TCP, UDP and Unix sockets.
 //!
-//! They are bound before anything else starts, so that a port in use is reported at once. Tests bring their own.
+//! They are bound before anything else starts, so that a port in use is reported at once. Tests
+//! bring their own.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,8 +15,8 @@ use tracing::warn;
 use crate::config::{Address, Config, SocketRights};
 use crate::error::Error;
 
-/// Connections that may wait to be accepted. Beyond this the kernel drops them and clients retry after a second: with
-/// the usual 128, five thousand reconnecting watchers needed half a minute.
+/// Connections that may wait to be accepted. Beyond this the kernel drops them and clients retry
+/// after a second: with the usual 128, five thousand reconnecting watchers needed half a minute.
 const BACKLOG: u32 = 4096;
 
 /// The sockets of a control node.
@@ -50,29 +51,62 @@ impl Listeners {
             None => Err(source),
         });
         let what = "the server port";
-        let rpc = rpc.map_err(|source| Error::Bind { what, address: Address::Ip(address), source })?;
+        let rpc = rpc.map_err(|source| Error::Bind {
+            what,
+            address: Address::Ip(address),
+            source,
+        })?;
         let address = SocketAddr::new(net.bind_gossip, net.serf_port);
         let gossip = match bind_both("gossip", address).await {
-            Err(Error::Bind { what, address: Address::Ip(address), source }) => {
-                match or_any(config, address, &source) {
-                    Some(any) => bind_both(what, any).await?,
-                    None => return Err(Error::Bind { what, address: Address::Ip(address), source }),
+            Err(Error::Bind {
+                what,
+                address: Address::Ip(address),
+                source,
+            }) => match or_any(config, address, &source) {
+                Some(any) => bind_both(what, any).await?,
+                None => {
+                    return Err(Error::Bind {
+                        what,
+                        address: Address::Ip(address),
+                        source,
+                    });
                 }
-            }
+            },
             bound => bound?,
         };
-        let (grpc, grpc_tls) = (listen_if_free(&config.net.grpc), listen_if_free(&config.net.grpc_tls));
+        let (grpc, grpc_tls) = (
+            listen_if_free(&config.net.grpc),
+            listen_if_free(&config.net.grpc_tls),
+        );
         let (http, https, dns) = (Vec::new(), Vec::new(), Vec::new());
-        let mut listeners = Listeners { http, https, grpc, grpc_tls, dns, rpc, gossip };
+        let mut listeners = Listeners {
+            http,
+            https,
+            grpc,
+            grpc_tls,
+            dns,
+            rpc,
+            gossip,
+        };
         for address in &config.net.http {
-            let failed = |source| Error::Bind { what: "HTTP", address: address.clone(), source };
+            let failed = |source| Error::Bind {
+                what: "HTTP",
+                address: address.clone(),
+                source,
+            };
             listeners.http.push(match address {
                 Address::Ip(address) => HttpListener::Tcp(listen(*address).map_err(failed)?),
-                Address::Unix(path) => HttpListener::Unix(listen_unix(path, &config.net.sockets).map_err(failed)?),
+                Address::Unix(path) => {
+                    HttpListener::Unix(listen_unix(path, &config.net.sockets).map_err(failed)?)
+                }
             });
         }
         for address in &config.net.https {
-            let failed = |source| Error::Bind { what: "HTTPS", address: address.clone(), source };
+            let failed = |source| Error::Bind {
+                what: "HTTPS",
+                address: address.clone(),
+                source,
+            };
             listeners.https.push(match address {
                 Address::Ip(address) => listen(*address).map_err(failed)?,
                 Address::Unix(_) => {
@@ -112,7 +146,8 @@ impl Listeners {
     /// # Errors
     /// If a socket cannot be used.
     pub fn grpc_addresses(&self) -> io::Result<(Option<SocketAddr>, Option<SocketAddr>)> {
-        let first = |listeners: &[TcpListener]| listeners.first().map(TcpListener::local_addr).transpose();
+        let first =
+            |listeners: &[TcpListener]| listeners.first().map(TcpListener::local_addr).transpose();
         Ok((first(&self.grpc)?, first(&self.grpc_tls)?))
     }
 
@@ -121,18 +156,26 @@ impl Listeners {
     /// # Errors
     /// If the socket cannot be used.
     pub fn dns_address(&self) -> io::Result<Option<SocketAddr>> {
-        self.dns.first().map(|(_, tcp)| tcp.local_addr()).transpose()
+        self.dns
+            .first()
+            .map(|(_, tcp)| tcp.local_addr())
+            .transpose()
     }
 }
 
-/// Listens for gRPC on the addresses that are free. The node starts without the others, because configurations for
-/// releases up to 0.3.0 name ports that were not opened, and several development nodes have the same default.
+/// Listens for gRPC on the addresses that are free. The node starts without the others, because
+/// configurations for releases up to 0.3.0 name ports that were not opened, and several development
+/// nodes have the same default.
 fn listen_if_free(addresses: &[SocketAddr]) -> Vec<TcpListener> {
     let open = |address: &SocketAddr| match listen(*address) {
         Ok(listener) => Some(listener),
         Err(error) => {
             let error = &error as &dyn std::error::Error;
-            warn!(%address, error, "gRPC (xDS) is not served here, because the port cannot be opened");
+            warn!(
+                %address,
+                error,
+                "gRPC (xDS) is not served here, because the port cannot be opened"
+            );
             None
         }
     };
@@ -141,22 +184,34 @@ fn listen_if_free(addresses: &[SocketAddr]) -> Vec<TcpListener> {
 
 /// Listens with a backlog that is large enough for all clients to reconnect at once.
 pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
     // The port can be bound again at once after a restart.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
-/// Listens on a Unix socket. Replaces the socket of a dead process; any other file at the path is an error.
+/// Listens on a Unix socket. Replaces the socket of a dead process; any other file at the path is
+/// an error.
 fn listen_unix(path: &Path, rights: &SocketRights) -> io::Result<UnixListener> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
     if std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket()) {
         match std::os::unix::net::UnixStream::connect(path) {
-            Ok(_) => return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process listens on this socket")),
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => std::fs::remove_file(path)?,
+            Ok(_) => {
+                return Err(io::Error::new(
+                    io::ErrorKind::AddrInUse,
+                    "another process listens on this socket",
+                ));
+            }
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                std::fs::remove_file(path)?
+            }
             Err(error) => return Err(error),
         }
     }
@@ -172,15 +227,23 @@ fn listen_unix(path: &Path, rights: &SocketRights) -> io::Result<UnixListener> {
 
 /// In `-dev` mode, use any free port when the default one is in use, for example by a second node.
 fn or_any(config: &Config, address: SocketAddr, error: &io::Error) -> Option<SocketAddr> {
-    let any = (config.dev && error.kind() == io::ErrorKind::AddrInUse).then(|| SocketAddr::new(address.ip(), 0))?;
+    let any = (config.dev && error.kind() == io::ErrorKind::AddrInUse)
+        .then(|| SocketAddr::new(address.ip(), 0))?;
     warn!(%address, "port in use; binding a free one instead");
     Some(any)
 }
 
-/// Binds UDP and TCP to one port. With port 0 the system picks a TCP port, which may be in use for UDP: then it tries
-/// again.
-async fn bind_both(what: &'static str, address: SocketAddr) -> Result<(UdpSocket, TcpListener), Error> {
-    let failed = |source| Error::Bind { what, address: Address::Ip(address), source };
+/// Binds UDP and TCP to one port. With port 0 the system picks a TCP port, which may be in use for
+/// UDP: then it tries again.
+async fn bind_both(
+    what: &'static str,
+    address: SocketAddr,
+) -> Result<(UdpSocket, TcpListener), Error> {
+    let failed = |source| Error::Bind {
+        what,
+        address: Address::Ip(address),
+        source,
+    };
     let mut tries = 16;
     loop {
         let tcp = listen(address).map_err(failed)?;

@@ -28,12 +28,18 @@ pub(crate) struct Writer {
 impl Writer {
     /// Writes to standard error and to a file.
     pub(crate) fn also_to(settings: &LogFile) -> io::Result<Writer> {
-        Ok(Writer { file: Some(Arc::new(Mutex::new(RotatedFile::open(settings, 0o666)?))), ..Writer::default() })
+        Ok(Writer {
+            file: Some(Arc::new(Mutex::new(RotatedFile::open(settings, 0o666)?))),
+            ..Writer::default()
+        })
     }
 
     /// Also writes to syslog.
     pub(crate) fn with_syslog(self, syslog: Syslog) -> Writer {
-        Writer { syslog: Some(Arc::new(syslog)), ..self }
+        Writer {
+            syslog: Some(Arc::new(syslog)),
+            ..self
+        }
     }
 
     /// Adds Consul's fields to events, which are JSON.
@@ -50,7 +56,10 @@ impl MakeWriter<'_> for Writer {
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> Writer {
-        Writer { level: Some(*event.level()), ..self.clone() }
+        Writer {
+            level: Some(*event.level()),
+            ..self.clone()
+        }
     }
 }
 
@@ -58,7 +67,11 @@ impl Write for Writer {
     /// Writes one event, which arrives as a whole.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let event = String::from_utf8_lossy(bytes);
-        let line = if self.json { line(&with_consul_fields(&event)) } else { line(&event) };
+        let line = if self.json {
+            line(&with_consul_fields(&event))
+        } else {
+            line(&event)
+        };
         if let Some(syslog) = &self.syslog {
             syslog.write(self.level.unwrap_or(Level::INFO), &line)?;
         }
@@ -76,12 +89,23 @@ impl Write for Writer {
 
 /// A JSON event that also has the fields that every line of Consul's JSON log has.
 fn with_consul_fields(event: &str) -> String {
-    let Ok(Value::Object(mut event)) = serde_json::from_str(event) else { return event.to_owned() };
-    let level = event.get("level").and_then(Value::as_str).unwrap_or_default().to_ascii_lowercase();
+    let Ok(Value::Object(mut event)) = serde_json::from_str(event) else {
+        return event.to_owned();
+    };
+    let level = event
+        .get("level")
+        .and_then(Value::as_str)
+        .unwrap_or_default()
+        .to_ascii_lowercase();
     let same = |from: Option<&Value>| from.cloned().unwrap_or_default();
     let message = same(event.get("fields").and_then(|fields| fields.get("message")));
     let (module, timestamp) = (same(event.get("target")), same(event.get("timestamp")));
-    let added = [("@level", level.into()), ("@message", message), ("@module", module), ("@timestamp", timestamp)];
+    let added = [
+        ("@level", level.into()),
+        ("@message", message),
+        ("@module", module),
+        ("@timestamp", timestamp),
+    ];
     event.extend(added.map(|(name, value)| (name.to_owned(), value)));
     Value::Object(event).to_string()
 }
@@ -104,7 +128,10 @@ mod tests {
             line("joining failed address=provider=x token=abc\n"),
             "joining failed address=provider=x token=<hidden>\n"
         );
-        assert_eq!(line("note=a\r\n2026 INFO forged"), "note=a\\r\\n2026 INFO forged\n");
+        assert_eq!(
+            line("note=a\r\n2026 INFO forged"),
+            "note=a\\r\\n2026 INFO forged\n"
+        );
     }
 
     #[test]

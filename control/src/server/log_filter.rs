@@ -1,4 +1,5 @@
-//! Which events the log contains: by the level in the settings, or by target in the variable `CALLBOARD_LOG`.
+//! Which events the log contains: by the level in the settings, or by target in the variable
+//! `CALLBOARD_LOG`.
 
 use tracing_subscriber::EnvFilter;
 
@@ -27,7 +28,10 @@ const MOVED: [(&str, &str); 25] = [
     ("log_file", "callboard_control::server::log_file"),
     ("private_files", "callboard_cluster::private_files"),
     ("reload", "callboard_control::server::reload"),
-    ("service_manager", "callboard_control::server::service_manager"),
+    (
+        "service_manager",
+        "callboard_control::server::service_manager",
+    ),
     ("session", "callboard_node::session"),
     ("telemetry", "callboard_node::telemetry"),
     ("tls", "callboard_cluster::tls"),
@@ -39,7 +43,8 @@ const MOVED: [(&str, &str); 25] = [
 
 /// The filter for a level of the settings.
 pub(crate) fn of_level(level: &str) -> EnvFilter {
-    // The Raft engine logs every step at info, and other libraries below info. `CALLBOARD_LOG` selects them by target.
+    // The Raft engine logs every step at info, and other libraries below info. `CALLBOARD_LOG`
+    // selects them by target.
     match level {
         "debug" | "trace" => EnvFilter::new(format!("info,callboard={level},openraft=error")),
         level => EnvFilter::new(format!("{level},openraft=error")),
@@ -52,24 +57,41 @@ pub(crate) fn of_level(level: &str) -> EnvFilter {
 /// If it is malformed.
 pub(crate) fn from_environment() -> Result<Option<EnvFilter>, Error> {
     let text = std::env::var_os(VARIABLE).unwrap_or_default();
-    (!text.is_empty()).then(|| parse(&text.to_string_lossy())).transpose()
+    (!text.is_empty())
+        .then(|| parse(&text.to_string_lossy()))
+        .transpose()
 }
 
 fn parse(text: &str) -> Result<EnvFilter, Error> {
     // First, so that a directive for the present name of a target replaces its alias.
-    let directives: Vec<String> = text.split(',').flat_map(aliases).chain([text.to_owned()]).collect();
+    let directives: Vec<String> = text
+        .split(',')
+        .flat_map(aliases)
+        .chain([text.to_owned()])
+        .collect();
     let filter = EnvFilter::builder().parse(directives.join(","));
-    filter.map_err(|error| Error::LogFilter { text: text.to_owned(), reason: error.to_string() })
+    filter.map_err(|error| Error::LogFilter {
+        text: text.to_owned(),
+        reason: error.to_string(),
+    })
 }
 
 /// Translates a directive for a target of release 0.3.0 to the targets that replace it.
 fn aliases(directive: &str) -> Vec<String> {
-    let Some(rest) = directive.strip_prefix(RELEASED_CRATE) else { return Vec::new() };
+    let Some(rest) = directive.strip_prefix(RELEASED_CRATE) else {
+        return Vec::new();
+    };
     let Some(path) = rest.strip_prefix("::") else {
-        return ["api", "cli", "cluster", "node", "xds"].map(|name| format!("callboard_{name}{rest}")).into();
+        return ["api", "cli", "cluster", "node", "xds"]
+            .map(|name| format!("callboard_{name}{rest}"))
+            .into();
     };
     let (module, rest) = path.split_at(path.find([':', '=', '[']).unwrap_or(path.len()));
-    MOVED.iter().filter(|(name, _)| *name == module).map(|(_, target)| format!("{target}{rest}")).collect()
+    MOVED
+        .iter()
+        .filter(|(name, _)| *name == module)
+        .map(|(_, target)| format!("{target}{rest}"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -77,18 +99,35 @@ mod tests {
     use super::*;
 
     fn directives(text: &str) -> Vec<String> {
-        parse(text).unwrap().to_string().split(',').map(str::to_owned).collect()
+        parse(text)
+            .unwrap()
+            .to_string()
+            .split(',')
+            .map(str::to_owned)
+            .collect()
     }
 
     #[test]
     fn released_targets_select_the_same_events() {
         for (text, expected) in [
             ("warn,callboard_control=debug", "callboard_cluster=debug"),
-            ("callboard_control::cluster::gossip=trace", "callboard_cluster::gossip=trace"),
+            (
+                "callboard_control::cluster::gossip=trace",
+                "callboard_cluster::gossip=trace",
+            ),
             ("callboard_control::http", "callboard_api=trace"),
-            ("callboard_control=debug,callboard_xds=error", "callboard_xds=error"),
+            (
+                "callboard_control=debug,callboard_xds=error",
+                "callboard_xds=error",
+            ),
         ] {
-            assert!(directives(text).iter().any(|directive| directive == expected), "{text}: {:?}", directives(text));
+            assert!(
+                directives(text)
+                    .iter()
+                    .any(|directive| directive == expected),
+                "{text}: {:?}",
+                directives(text)
+            );
         }
         assert_eq!(directives("openraft=info"), ["openraft=info"]);
     }

@@ -1,8 +1,9 @@
 //! Starts every part of a control node and stops it again.
 //!
-//! The only module that sees the settings: `options` derives the options of each part from them, `hooks` applies
-//! changed settings to the running node, `self_registration` keeps the node's own catalog entries, `open_access` warns of
-//! what the settings leave open. `listen` binds the sockets, and `watches` runs the watches of the configuration.
+//! The only module that sees the settings: `options` derives the options of each part from them,
+//! `hooks` applies changed settings to the running node, `self_registration` keeps the node's own
+//! catalog entries, `open_access` warns of what the settings leave open. `listen` binds the
+//! sockets, and `watches` runs the watches of the configuration.
 
 pub(crate) mod certificates;
 mod hooks;

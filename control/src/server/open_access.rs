@@ -16,7 +16,8 @@ use crate::config::{Address, Config};
 fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
     let needs_no_token = !config.acl.enabled || config.acl.fallback == Fallback::Allow;
     let (net, rpc) = (&config.net, &config.tls.internal_rpc);
-    let on_network = |address: &Address| matches!(address, Address::Ip(address) if !address.ip().is_loopback());
+    let on_network =
+        |address: &Address| matches!(address, Address::Ip(address) if !address.ip().is_loopback());
     let node_port = !net.bind.is_loopback();
     let gossip = !net.bind_gossip.is_loopback();
     let found = [
@@ -32,7 +33,8 @@ fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
         ),
         (
             config.scripts && needs_no_token,
-            "every client of the HTTP API can run programs on this host, because script checks need no token",
+            "every client of the HTTP API can run programs on this host, because script checks \
+             need no token",
             "acl.enabled, or enable_local_script_checks instead of enable_script_checks",
         ),
         (
@@ -41,7 +43,11 @@ fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
             "acl.enabled and acl.default_policy",
         ),
     ];
-    found.into_iter().filter(|(open, ..)| *open).map(|(_, what, setting)| (what, setting)).collect()
+    found
+        .into_iter()
+        .filter(|(open, ..)| *open)
+        .map(|(_, what, setting)| (what, setting))
+        .collect()
 }
 
 /// Logs what the settings leave open.
@@ -51,8 +57,13 @@ pub(super) fn warn_of_open_access(config: &Config) {
     }
 }
 
-/// Logs once whether requests without a token may write, as soon as the policies of the anonymous token are known.
-pub(super) async fn warn_of_anonymous_writes(cluster: Cluster, acl: Arc<Acl>, stop: CancellationToken) {
+/// Logs once whether requests without a token may write, as soon as the policies of the anonymous
+/// token are known.
+pub(super) async fn warn_of_anonymous_writes(
+    cluster: Cluster,
+    acl: Arc<Acl>,
+    stop: CancellationToken,
+) {
     let mut subscription = cluster.hub().subscribe(&[Topic::Acl(AclTopic::Tokens)]);
     while cluster.registry().acl_token(ANONYMOUS).is_none() {
         tokio::select! {
@@ -61,14 +72,20 @@ pub(super) async fn warn_of_anonymous_writes(cluster: Cluster, acl: Arc<Acl>, st
         }
     }
     // An unknown default token allows nothing.
-    let Ok(access) = acl.access(&cluster.registry(), None) else { return };
+    let Ok(access) = acl.access(&cluster.registry(), None) else {
+        return;
+    };
     let writable = [Resource::Key, Resource::Node, Resource::Service]
         .into_iter()
         .filter(|resource| access.may_all_under(*resource, "", Level::Write))
         .map(Resource::as_str);
     let writable = writable.collect::<Vec<_>>().join(", ");
     if !writable.is_empty() {
-        warn!(writable, "requests without a token may write; restrict the anonymous token and acl.tokens.default");
+        warn!(
+            writable,
+            "requests without a token may write; restrict the anonymous token and \
+             acl.tokens.default"
+        );
     }
 }
 
@@ -81,20 +98,31 @@ mod tests {
         let file = folder.path().join("a.hcl");
         std::fs::write(&file, settings).unwrap();
         let found = open_access(&Config::check(vec![file], None).unwrap());
-        found.into_iter().map(|(_, setting)| setting.split([' ', ',', '.']).next().unwrap()).collect()
+        found
+            .into_iter()
+            .map(|(_, setting)| setting.split([' ', ',', '.']).next().unwrap())
+            .collect()
     }
 
     #[test]
     fn only_what_others_can_reach_is_reported() {
         assert_eq!(open("bind_addr = \"127.0.0.1\""), Vec::<&str>::new());
         assert_eq!(open("bind_addr = \"10.0.0.1\""), ["tls", "encrypt"]);
-        assert_eq!(open("bind_addr = \"127.0.0.1\"\nclient_addr = \"0.0.0.0\""), ["acl"]);
+        assert_eq!(
+            open("bind_addr = \"127.0.0.1\"\nclient_addr = \"0.0.0.0\""),
+            ["acl"]
+        );
         let scripts = "bind_addr = \"127.0.0.1\"\nenable_script_checks = true\n";
         assert_eq!(open(scripts), ["acl"]);
         assert_eq!(
-            open(&format!("{scripts}acl {{\n enabled = true\n default_policy = \"deny\"\n}}")),
+            open(&format!(
+                "{scripts}acl {{\n enabled = true\n default_policy = \"deny\"\n}}"
+            )),
             Vec::<&str>::new()
         );
-        assert_eq!(open("bind_addr = \"127.0.0.1\"\nenable_local_script_checks = true"), Vec::<&str>::new());
+        assert_eq!(
+            open("bind_addr = \"127.0.0.1\"\nenable_local_script_checks = true"),
+            Vec::<&str>::new()
+        );
     }
 }

@@ -7,7 +7,8 @@ use callboard_cluster::acl::{AclSettings, SharedTokens};
 use callboard_cluster::identity::{Identity, node_row, with_meta};
 use callboard_cluster::tls::{TlsSettings, TlsVersion};
 use callboard_cluster::{
-    BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions, Network, RpcTls,
+    BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions,
+    Network, RpcTls,
 };
 use callboard_node::connect::AuthorityOptions;
 use callboard_node::dns::{DnsOptions, RecursorStrategy};
@@ -29,9 +30,15 @@ pub(super) fn identity(
     grpc: (Option<SocketAddr>, Option<SocketAddr>),
 ) -> Identity {
     let local = cluster.local_member();
-    let port = |address: Option<SocketAddr>| address.map_or(-1, |address| i32::from(address.port()));
+    let port =
+        |address: Option<SocketAddr>| address.map_or(-1, |address| i32::from(address.port()));
     let net = &config.net;
-    let row = node_row(&config.node_name, local.node_id.as_str(), net.advertise, net.advertise_wan);
+    let row = node_row(
+        &config.node_name,
+        local.node_id.as_str(),
+        net.advertise,
+        net.advertise_wan,
+    );
     Identity {
         node_name: config.node_name.clone(),
         node_id: Text::from(local.node_id.as_str()),
@@ -58,9 +65,19 @@ pub(super) fn identity(
 }
 
 /// Adds the configured metadata and tagged addresses to the row of this node.
-pub(super) fn configured_row(mut row: callboard_proto::Node, config: &Config) -> callboard_proto::Node {
-    let own = row.tagged_addresses.iter().map(|(tag, address)| (tag.clone(), address.clone()));
-    let given = config.net.tagged.iter().map(|(tag, address)| (Text::from(tag.as_str()), Text::from(address.as_str())));
+pub(super) fn configured_row(
+    mut row: callboard_proto::Node,
+    config: &Config,
+) -> callboard_proto::Node {
+    let own = row
+        .tagged_addresses
+        .iter()
+        .map(|(tag, address)| (tag.clone(), address.clone()));
+    let given = config
+        .net
+        .tagged
+        .iter()
+        .map(|(tag, address)| (Text::from(tag.as_str()), Text::from(address.as_str())));
     row.tagged_addresses = own.chain(given).collect();
     with_meta(row, &config.node_meta)
 }
@@ -92,9 +109,14 @@ pub(super) fn cluster_options(
         accept_plain: !cluster.encrypt_verify_incoming,
         send_plain: !cluster.encrypt_verify_outgoing,
     })?;
-    let (mut gossip, allowed) = (GossipSockets::new(gossip.0, gossip.1), config.net.gossip_from.clone());
+    let (mut gossip, allowed) = (
+        GossipSockets::new(gossip.0, gossip.1),
+        config.net.gossip_from.clone(),
+    );
     if !allowed.is_empty() {
-        gossip = callboard_cluster::only_from(gossip, move |ip| allowed.iter().any(|network| network.contains(&ip)));
+        gossip = callboard_cluster::only_from(gossip, move |ip| {
+            allowed.iter().any(|network| network.contains(&ip))
+        });
     }
     let network = Network {
         rpc: Box::new(rpc),
@@ -109,7 +131,10 @@ pub(super) fn cluster_options(
         wan_port: config.net.serf_wan_port,
         server: cluster.server && !cluster.read_replica,
         observer: !cluster.server && !cluster.read_replica,
-        gossip_options: GossipOptions { failed_retention: cluster.reconnect_timeout, coordinates: cluster.coordinates },
+        gossip_options: GossipOptions {
+            failed_retention: cluster.reconnect_timeout,
+            coordinates: cluster.coordinates,
+        },
     };
     let raft_multiplier = u32::try_from(cluster.raft_multiplier).unwrap_or(1);
     let (leader_wait, autopilot) = (cluster.leader_wait, cluster.autopilot.clone());
@@ -138,13 +163,18 @@ pub(super) fn acl_settings(config: &Config) -> AclSettings {
         node_name: config.node_name.as_str().into(),
         initial_management: acl.initial_management.clone(),
         tokens: acl.tokens.clone(),
-        tokens_file: folder.filter(|_| acl.token_persistence).map(|folder| folder.join("acl-tokens.json")),
+        tokens_file: folder
+            .filter(|_| acl.token_persistence)
+            .map(|folder| folder.join("acl-tokens.json")),
         reset_file: folder.map(|folder| folder.join("acl-bootstrap-reset")),
         expiration: None,
     }
 }
 
-pub(super) fn tls_settings(interface: &TlsInterface, renewal_file: Option<std::path::PathBuf>) -> TlsSettings {
+pub(super) fn tls_settings(
+    interface: &TlsInterface,
+    renewal_file: Option<std::path::PathBuf>,
+) -> TlsSettings {
     TlsSettings {
         renewal_file,
         ca_file: interface.ca_file.clone(),
@@ -163,12 +193,22 @@ pub(super) fn tls_settings(interface: &TlsInterface, renewal_file: Option<std::p
 
 /// The configured primary datacenter.
 pub(super) fn primary(config: &Config) -> &str {
-    config.cluster.wan.primary.as_deref().unwrap_or(&config.datacenter)
+    config
+        .cluster
+        .wan
+        .primary
+        .as_deref()
+        .unwrap_or(&config.datacenter)
 }
 
 pub(super) fn authority_options(config: &Config, identity: &Identity) -> AuthorityOptions {
-    // Without a policy of its own, a call that matches no intention is decided like a request that matches no ACL rule.
-    let ruled = if config.acl.enabled { config.acl.fallback } else { Fallback::Allow };
+    // Without a policy of its own, a call that matches no intention is decided like a request that
+    // matches no ACL rule.
+    let ruled = if config.acl.enabled {
+        config.acl.fallback
+    } else {
+        Fallback::Allow
+    };
     let fallback = config.connect.default_intention_policy.unwrap_or(ruled);
     AuthorityOptions {
         primary: primary(config).into(),
@@ -184,18 +224,29 @@ pub(super) fn authority_options(config: &Config, identity: &Identity) -> Authori
 
 pub(super) fn dns_options(config: &Config) -> DnsOptions {
     let dns = &config.dns;
-    let seconds = |duration: GoDuration| u32::try_from(duration.to_std().as_secs()).unwrap_or(u32::MAX);
-    let zone = Zone::new(&config.domain, config.alt_domain.as_deref(), &config.datacenter);
+    let seconds =
+        |duration: GoDuration| u32::try_from(duration.to_std().as_secs()).unwrap_or(u32::MAX);
+    let zone = Zone::new(
+        &config.domain,
+        config.alt_domain.as_deref(),
+        &config.datacenter,
+    );
     let mut options = DnsOptions::new(zone);
     options.translates_addresses = config.http.translate_addresses;
     options.node = Some(config.node_name.clone());
     let settings = &mut options.settings;
     settings.node_ttl = dns.node_ttl.map_or(settings.node_ttl, seconds);
-    settings.service_ttl = dns.service_ttl.iter().map(|(rule, ttl)| (rule, seconds(*ttl))).collect();
+    settings.service_ttl = dns
+        .service_ttl
+        .iter()
+        .map(|(rule, ttl)| (rule, seconds(*ttl)))
+        .collect();
     settings.udp_answer_limit = dns.udp_answer_limit.unwrap_or(settings.udp_answer_limit);
     settings.a_record_limit = dns.a_record_limit.unwrap_or(settings.a_record_limit);
     settings.enable_truncate = dns.enable_truncate.unwrap_or(settings.enable_truncate);
-    settings.node_meta_txt = dns.enable_additional_node_meta_txt.unwrap_or(settings.node_meta_txt);
+    settings.node_meta_txt = dns
+        .enable_additional_node_meta_txt
+        .unwrap_or(settings.node_meta_txt);
     settings.soa.refresh = dns.soa.refresh.unwrap_or(settings.soa.refresh);
     settings.soa.retry = dns.soa.retry.unwrap_or(settings.soa.retry);
     settings.soa.expire = dns.soa.expire.unwrap_or(settings.soa.expire);
@@ -203,7 +254,9 @@ pub(super) fn dns_options(config: &Config) -> DnsOptions {
     options.only_passing = dns.only_passing.unwrap_or(options.only_passing);
     options.compress = !dns.disable_compression.unwrap_or(!options.compress);
     options.recursors = config.recursors.clone();
-    options.recursor_timeout = dns.recursor_timeout.map_or(options.recursor_timeout, GoDuration::to_std);
+    options.recursor_timeout = dns
+        .recursor_timeout
+        .map_or(options.recursor_timeout, GoDuration::to_std);
     options.recursor_strategy = match config.recursors_at_random {
         true => RecursorStrategy::Random,
         false => RecursorStrategy::Sequential,

@@ -19,13 +19,16 @@ pub(super) fn log(
     if !is_local_experiment(config) {
         log_needs(config, http, https, dns, grpc.or(grpc_tls));
     }
-    let [http, https, dns, grpc, grpc_tls] = [http, https, dns, grpc, grpc_tls].map(|address| address.map(display));
+    let [http, https, dns, grpc, grpc_tls] =
+        [http, https, dns, grpc, grpc_tls].map(|address| address.map(display));
     info!(http, https, dns, grpc, grpc_tls, "serving");
 }
 
-/// Whether this is a development node on loopback without access control, whose user needs no list of credentials.
+/// Whether this is a development node on loopback without access control, whose user needs no list
+/// of credentials.
 pub(super) fn is_local_experiment(config: &Config) -> bool {
-    let is_local = config.net.bind.is_loopback() && config.net.client.iter().all(IpAddr::is_loopback);
+    let is_local =
+        config.net.bind.is_loopback() && config.net.client.iter().all(IpAddr::is_loopback);
     config.dev && is_local && !config.acl.enabled
 }
 
@@ -36,23 +39,44 @@ fn log_needs(
     dns: Option<SocketAddr>,
     grpc: Option<SocketAddr>,
 ) {
-    let token = if config.acl.enabled { "a token with the rights for the request" } else { "nothing" };
+    let token = if config.acl.enabled {
+        "a token with the rights for the request"
+    } else {
+        "nothing"
+    };
     let https_needs = match config.tls.https.verify_incoming {
         true => format!("a certificate of tls.https.ca_file, and {token}"),
         false => token.to_owned(),
     };
-    let gossip = match (&config.cluster.encrypt, config.cluster.encrypt_verify_incoming) {
+    let gossip = match (
+        &config.cluster.encrypt,
+        config.cluster.encrypt_verify_incoming,
+    ) {
         (Some(_), true) => "the gossip key (encrypt)",
-        (Some(_), false) => "the gossip key for keyring operations only, because encrypt_verify_incoming is false",
+        (Some(_), false) => {
+            "the gossip key for keyring operations only, because encrypt_verify_incoming is false"
+        }
         (None, _) => "nothing",
     };
     let lines = [
-        ("between nodes", true, node_port(&config.tls.internal_rpc, &server_name(config))),
+        (
+            "between nodes",
+            true,
+            node_port(&config.tls.internal_rpc, &server_name(config)),
+        ),
         ("gossip", true, gossip.to_owned()),
         ("HTTP", http.is_some(), token.to_owned()),
         ("HTTPS", https.is_some(), https_needs),
-        ("gRPC (xDS)", grpc.is_some(), format!("{token}; proxies need service:write")),
-        ("DNS", dns.is_some(), "nothing; responses have what the DNS token may read".to_owned()),
+        (
+            "gRPC (xDS)",
+            grpc.is_some(),
+            format!("{token}; proxies need service:write"),
+        ),
+        (
+            "DNS",
+            dns.is_some(),
+            "nothing; responses have what the DNS token may read".to_owned(),
+        ),
     ];
     for (port, _, needs) in lines.into_iter().filter(|(_, is_open, _)| *is_open) {
         info!(port, needs, "what callers need on a port");
@@ -63,7 +87,9 @@ fn log_needs(
 fn node_port(tls: &TlsInterface, server: &str) -> String {
     let has_authorities = tls.ca_file.is_some() || tls.ca_path.is_some();
     if tls.cert_file.is_none() && !tls.verify_outgoing {
-        return "nothing: every host that reaches the port can change the registry; set tls.internal_rpc".to_owned();
+        return "nothing: every host that reaches the port can change the registry; set \
+                tls.internal_rpc"
+            .to_owned();
     }
     let caller = match (has_authorities, tls.verify_incoming) {
         (true, true) => "a certificate of ca_file",
@@ -72,7 +98,10 @@ fn node_port(tls: &TlsInterface, server: &str) -> String {
     };
     match tls.verify_server_hostname && has_authorities {
         true => format!("{caller}; for consensus a certificate for {server}"),
-        false => format!("{caller}; consensus is open to the same callers, because verify_server_hostname is not set"),
+        false => format!(
+            "{caller}; consensus is open to the same callers, because verify_server_hostname is \
+             not set"
+        ),
     }
 }
 
@@ -91,8 +120,17 @@ mod tests {
         tls.cert_file = Some("c".into());
         check(&tls, &["ca_file is not set"]);
         tls.ca_file = Some("ca".into());
-        check(&tls, &["verify_incoming is false", "verify_server_hostname is not set"]);
+        check(
+            &tls,
+            &[
+                "verify_incoming is false",
+                "verify_server_hostname is not set",
+            ],
+        );
         (tls.verify_incoming, tls.verify_server_hostname) = (true, true);
-        check(&tls, &["a certificate of ca_file; for consensus a certificate for server.dc1.consul"]);
+        check(
+            &tls,
+            &["a certificate of ca_file; for consensus a certificate for server.dc1.consul"],
+        );
     }
 }

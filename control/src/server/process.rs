@@ -1,4 +1,5 @@
-//! The parts that the process passes to the server: its flags, its log stream and its log level control.
+//! The parts that the process passes to the server: its flags, its log stream and its log level
+//! control.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! Reloads the configuration while the node runs.
 //!
-//! An invalid file changes nothing. Each part that supports a reload registers a hook; settings that need a restart are
-//! logged by name. A signal, the HTTP API or a changed file starts a reload.
+//! An invalid file changes nothing. Each part that supports a reload registers a hook; settings
+//! that need a restart are logged by name. A signal, the HTTP API or a changed file starts a
+//! reload.
 
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -18,7 +19,9 @@ use crate::config::{AgentFlags, Config, ConfigError};
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies new settings, or returns why it keeps the old ones.
-pub type Hook = Box<dyn Fn(Arc<Config>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
+pub type Hook = Box<
+    dyn Fn(Arc<Config>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync,
+>;
 
 /// Why a reload failed.
 #[derive(Debug, thiserror::Error)]
@@ -47,14 +50,22 @@ impl Reloader {
     /// Starts with the settings that the node was started with.
     #[must_use]
     pub fn new(flags: AgentFlags, started: Arc<Config>) -> Reloader {
-        Reloader { flags, started, hooks: Vec::new(), turn: tokio::sync::Mutex::new(()) }
+        Reloader {
+            flags,
+            started,
+            hooks: Vec::new(),
+            turn: tokio::sync::Mutex::new(()),
+        }
     }
 
     /// Registers a hook. `name` appears in its errors.
     pub fn on_reload(
         &mut self,
         name: &'static str,
-        hook: impl Fn(Arc<Config>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync + 'static,
+        hook: impl Fn(Arc<Config>) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>
+        + Send
+        + Sync
+        + 'static,
     ) {
         self.hooks.push((name, Box::new(hook)));
     }
@@ -75,7 +86,11 @@ impl Reloader {
         let flags = self.flags.clone();
         let read = tokio::task::spawn_blocking(move || Config::load(&flags)).await;
         let config = Arc::new(read.map_err(ReloadError::Interrupted)??);
-        for warning in config.warnings.iter().filter(|warning| !self.started.warnings.contains(warning)) {
+        for warning in config
+            .warnings
+            .iter()
+            .filter(|warning| !self.started.warnings.contains(warning))
+        {
             warn!(setting = warning, "setting should be changed");
         }
         let mut refused = Vec::new();
@@ -133,7 +148,11 @@ impl Reloader {
             }
         }
         files.sort();
-        let written = |path: &PathBuf| std::fs::metadata(path).and_then(|found| found.modified()).ok();
+        let written = |path: &PathBuf| {
+            std::fs::metadata(path)
+                .and_then(|found| found.modified())
+                .ok()
+        };
         files
             .into_iter()
             .map(|path| {

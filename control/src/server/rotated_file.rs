@@ -1,6 +1,7 @@
 //! A file of lines that is rotated by size and age.
 //!
-//! A rotated file has the nanoseconds since 1970 in its name. The oldest files beyond the configured number are removed.
+//! A rotated file has the nanoseconds since 1970 in its name. The oldest files beyond the
+//! configured number are removed.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -10,7 +11,8 @@ use std::time::{Instant, SystemTime};
 
 use crate::config::LogFile;
 
-/// The width of the time in a name. A date or a counter in the name of another program's file is shorter.
+/// The width of the time in a name. A date or a counter in the name of another program's file is
+/// shorter.
 const TIME_DIGITS: usize = 19;
 
 /// The open file.
@@ -25,11 +27,16 @@ pub(super) struct RotatedFile {
 impl Write for RotatedFile {
     /// Writes one line, which arrives as a whole.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let is_full =
-            |length: u64| self.settings.bytes_max.is_some_and(|max| length > 0 && length + line.len() as u64 > max);
+        let is_full = |length: u64| {
+            self.settings
+                .bytes_max
+                .is_some_and(|max| length > 0 && length + line.len() as u64 > max)
+        };
         match self.settings.path.metadata() {
             Ok(found) if found.ino() == self.inode => {
-                if found.is_file() && (is_full(found.len()) || self.started.elapsed() >= self.settings.age_max) {
+                if found.is_file()
+                    && (is_full(found.len()) || self.started.elapsed() >= self.settings.age_max)
+                {
                     self.rotate()?;
                 }
             }
@@ -50,15 +57,27 @@ impl RotatedFile {
         if let Some(directory) = settings.path.parent() {
             std::fs::create_dir_all(directory)?;
         }
-        let file = File::options().append(true).create(true).mode(mode).open(&settings.path)?;
+        let file = File::options()
+            .append(true)
+            .create(true)
+            .mode(mode)
+            .open(&settings.path)?;
         let inode = file.metadata()?.ino();
-        Ok(RotatedFile { settings: settings.clone(), mode, file, inode, started: Instant::now() })
+        Ok(RotatedFile {
+            settings: settings.clone(),
+            mode,
+            file,
+            inode,
+            started: Instant::now(),
+        })
     }
 
     /// Renames the file and starts a new one.
     fn rotate(&mut self) -> io::Result<()> {
         let path = &self.settings.path;
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let now = SystemTime::now()
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
         std::fs::rename(path, rotated_name(path, now.as_nanos()))?;
         *self = RotatedFile::open(&self.settings, self.mode)?;
         if let Some(kept) = self.settings.kept {
@@ -74,20 +93,33 @@ impl RotatedFile {
 /// The name of a rotated file: `name-TIME.ending`.
 fn rotated_name(path: &Path, time: u128) -> PathBuf {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-    let ending = path.extension().map(|ending| format!(".{}", ending.to_string_lossy())).unwrap_or_default();
+    let ending = path
+        .extension()
+        .map(|ending| format!(".{}", ending.to_string_lossy()))
+        .unwrap_or_default();
     path.with_file_name(format!("{stem}-{time:0TIME_DIGITS$}{ending}"))
 }
 
 /// The regular files whose names [`rotated_name`] gives for `path`, oldest first.
 fn rotated_files(path: &Path) -> io::Result<Vec<PathBuf>> {
-    let stem = format!("{}-", path.file_stem().unwrap_or_default().to_string_lossy());
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let stem = format!(
+        "{}-",
+        path.file_stem().unwrap_or_default().to_string_lossy()
+    );
+    let folder = path
+        .parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name();
-        let time = name.to_str().and_then(|name| name.strip_prefix(&stem)?.get(..TIME_DIGITS)?.parse().ok());
-        if time.is_some_and(|time| rotated_name(path, time).ends_with(&name)) && entry.file_type()?.is_file() {
+        let time = name
+            .to_str()
+            .and_then(|name| name.strip_prefix(&stem)?.get(..TIME_DIGITS)?.parse().ok());
+        if time.is_some_and(|time| rotated_name(path, time).ends_with(&name))
+            && entry.file_type()?.is_file()
+        {
             found.push(entry.path());
         }
     }
@@ -106,14 +138,23 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("below/a.log");
         let age_max = Duration::from_secs(3600);
-        let settings = LogFile { path: path.clone(), bytes_max: Some(10), age_max, kept: Some(2) };
+        let settings = LogFile {
+            path: path.clone(),
+            bytes_max: Some(10),
+            age_max,
+            kept: Some(2),
+        };
         let mut file = RotatedFile::open(&settings, 0o600).unwrap();
         for number in 0..5 {
-            file.write_all(format!("line {number}\n").as_bytes()).unwrap();
+            file.write_all(format!("line {number}\n").as_bytes())
+                .unwrap();
         }
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "line 4\n");
-        let old: Vec<String> =
-            rotated_files(&path).unwrap().iter().map(|path| std::fs::read_to_string(path).unwrap()).collect();
+        let old: Vec<String> = rotated_files(&path)
+            .unwrap()
+            .iter()
+            .map(|path| std::fs::read_to_string(path).unwrap())
+            .collect();
         assert_eq!(old, ["line 2\n", "line 3\n"]);
         std::fs::remove_file(&path).unwrap();
         file.write_all(b"again\n").unwrap();
@@ -123,19 +164,42 @@ mod tests {
     #[test]
     fn rotation_removes_only_its_own_files() {
         let folder = tempfile::tempdir().unwrap();
-        let others =
-            ["20261228.snap", "20261228.log", "20261228120000.log", "2.log", "2", "1700000000000000000.log.gz"]
-                .map(|end| folder.path().join(format!("callboard-{end}")));
-        others.iter().for_each(|path| std::fs::write(path, "other").unwrap());
+        let others = [
+            "20261228.snap",
+            "20261228.log",
+            "20261228120000.log",
+            "2.log",
+            "2",
+            "1700000000000000000.log.gz",
+        ]
+        .map(|end| folder.path().join(format!("callboard-{end}")));
+        others
+            .iter()
+            .for_each(|path| std::fs::write(path, "other").unwrap());
         std::fs::create_dir(folder.path().join("callboard-1700000000000000000.log")).unwrap();
-        let logs =
-            ["callboard.jsonl", "callboard.log", "callboard", "callboard.log.1"].map(|name| folder.path().join(name));
+        let logs = [
+            "callboard.jsonl",
+            "callboard.log",
+            "callboard",
+            "callboard.log.1",
+        ]
+        .map(|name| folder.path().join(name));
         for path in &logs {
-            let settings = LogFile { path: path.clone(), bytes_max: Some(1), age_max: Duration::MAX, kept: Some(2) };
+            let settings = LogFile {
+                path: path.clone(),
+                bytes_max: Some(1),
+                age_max: Duration::MAX,
+                kept: Some(2),
+            };
             let mut file = RotatedFile::open(&settings, 0o600).unwrap();
             (0..5).for_each(|_| file.write_all(b"line\n").unwrap());
         }
-        others.iter().for_each(|path| assert!(path.exists(), "{}", path.display()));
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), others.len() + 1 + 3 * logs.len());
+        others
+            .iter()
+            .for_each(|path| assert!(path.exists(), "{}", path.display()));
+        assert_eq!(
+            std::fs::read_dir(folder.path()).unwrap().count(),
+            others.len() + 1 + 3 * logs.len()
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps the node's own catalog entries, and writes the configured tokens and config entries when this node becomes
-//! leader.
+//! Keeps the node's own catalog entries, and writes the configured tokens and config entries when
+//! this node becomes leader.
 //!
 //! Runs as a task of `server` for the lifetime of the node.
 
@@ -23,8 +23,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause after a leader failed to register itself.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Keeps the node's own row in the catalog equal to [`Identity`]. A leader also writes its own health check; the health
-/// of other nodes is written by the leader's reconciliation.
+/// Keeps the node's own row in the catalog equal to [`Identity`]. A leader also writes its own
+/// health check; the health of other nodes is written by the leader's reconciliation.
 pub(super) async fn keep_registered(
     replication: Replication,
     cluster: Cluster,
@@ -35,12 +35,18 @@ pub(super) async fn keep_registered(
     stop: CancellationToken,
 ) {
     let mut status = cluster.subscribe();
-    let mut subscription = cluster.hub().subscribe(&[Topic::Nodes, Topic::Acl(AclTopic::Tokens)]);
+    let mut subscription = cluster
+        .hub()
+        .subscribe(&[Topic::Nodes, Topic::Acl(AclTopic::Tokens)]);
     let mut led = false;
     loop {
         let (leads, known, stopped) = {
             let status = status.borrow_and_update();
-            (status.ready, status.leader.is_some(), status.fatal.is_some())
+            (
+                status.ready,
+                status.leader.is_some(),
+                status.fatal.is_some(),
+            )
         };
         if stopped || cluster.is_leaving() {
             return;
@@ -49,8 +55,11 @@ pub(super) async fn keep_registered(
         // A secondary gets its tokens and config entries from the primary.
         let is_primary = !replication.is_secondary();
         if leads && !led && acl.is_enabled() {
-            // Written before the node's own row: a client that sees the node can rely on the tokens.
-            let management = is_primary.then(|| initial.due(&cluster.registry())).flatten();
+            // Written before the node's own row: a client that sees the node can rely on the
+            // tokens.
+            let management = is_primary
+                .then(|| initial.due(&cluster.registry()))
+                .flatten();
             let seed = acl::seed::command(management, acl::now());
             let seed = acl.settings().with_secret(&cluster, seed, management).await;
             if let Err(error) = cluster.propose(Command::Acl(seed)).await {
@@ -63,22 +72,36 @@ pub(super) async fn keep_registered(
         if leads && !led {
             write_config_entries(&cluster, if is_primary { &first } else { &[] }).await;
             if let Err(error) = cluster.deregister_former_names().await {
-                error!(error = &error as &dyn std::error::Error, "could not deregister the former name of this node");
+                error!(
+                    error = &error as &dyn std::error::Error,
+                    "could not deregister the former name of this node"
+                );
             }
         }
         let registration = if leads && !led && identity.server {
             Some(identity.registration())
         } else if known && !written(&cluster, &identity) {
             let (node, node_update) = (identity.node(), NodeUpdate::Put);
-            Some(Registration { node, node_update, instance: None, checks: Vec::new(), checks_replace: false })
+            Some(Registration {
+                node,
+                node_update,
+                instance: None,
+                checks: Vec::new(),
+                checks_replace: false,
+            })
         } else {
             None
         };
         led = leads;
         if let Some(registration) = registration
-            && let Err(error) = cluster.propose(Command::Register(Box::new(registration))).await
+            && let Err(error) = cluster
+                .propose(Command::Register(Box::new(registration)))
+                .await
         {
-            error!(error = &error as &dyn std::error::Error, "could not register this node in the catalog; retrying");
+            error!(
+                error = &error as &dyn std::error::Error,
+                "could not register this node in the catalog; retrying"
+            );
             led = false;
         }
         let (mut changes, leader) = (status.clone(), status.borrow().leader.clone());
@@ -98,13 +121,22 @@ pub(super) async fn keep_registered(
 /// Whether the catalog holds this node's current data.
 fn written(cluster: &Cluster, identity: &Identity) -> bool {
     let wanted = identity.node();
-    cluster.registry().node(&identity.node_name).is_some_and(|row| {
-        (&row.id, &row.address, &row.meta, &row.tagged_addresses)
-            == (&wanted.id, &wanted.address, &wanted.meta, &wanted.tagged_addresses)
-    })
+    cluster
+        .registry()
+        .node(&identity.node_name)
+        .is_some_and(|row| {
+            (&row.id, &row.address, &row.meta, &row.tagged_addresses)
+                == (
+                    &wanted.id,
+                    &wanted.address,
+                    &wanted.meta,
+                    &wanted.tagged_addresses,
+                )
+        })
 }
 
-/// Writes the config entries of the configuration whose names do not exist yet. An existing entry is never changed.
+/// Writes the config entries of the configuration whose names do not exist yet. An existing entry
+/// is never changed.
 async fn write_config_entries(cluster: &Cluster, first: &[ConfigEntry]) {
     for entry in first {
         let body = match serde_json::to_string(entry) {
@@ -118,7 +150,13 @@ async fn write_config_entries(cluster: &Cluster, first: &[ConfigEntry]) {
                 continue;
             }
         };
-        if let Err(error) = cluster.propose(Command::ConfigSet { body, cas: Some(Index::ZERO) }).await {
+        if let Err(error) = cluster
+            .propose(Command::ConfigSet {
+                body,
+                cas: Some(Index::ZERO),
+            })
+            .await
+        {
             let (kind, name) = (entry.kind().as_str(), entry.name());
             error!(
                 kind,

@@ -1,11 +1,11 @@
-//! Tells the service manager that started this process what the node does, for units with `Type=notify` or
-//! `Type=notify-reload`. Without one (`NOTIFY_SOCKET` is not set) nothing happens.
+//! Tells the service manager that started this process what the node does, for units with
+//! `Type=notify` or `Type=notify-reload`. Without one (`NOTIFY_SOCKET` is not set) nothing happens.
 
 use sd_notify::NotifyState;
 use tracing::warn;
 
-/// The node serves clients. Whether the cluster has a leader does not matter: a manager would end a node that waits for
-/// others.
+/// The node serves clients. Whether the cluster has a leader does not matter: a manager would end a
+/// node that waits for others.
 pub(crate) fn ready() {
     notify(&[NotifyState::Ready]);
 }
@@ -14,7 +14,10 @@ pub(crate) fn ready() {
 pub(crate) fn reloading() {
     match NotifyState::monotonic_usec_now() {
         Ok(now) => notify(&[NotifyState::Reloading, now]),
-        Err(error) => warn!(error = &error as &dyn std::error::Error, "reading the monotonic clock failed"),
+        Err(error) => warn!(
+            error = &error as &dyn std::error::Error,
+            "reading the monotonic clock failed"
+        ),
     }
 }
 
@@ -25,6 +28,9 @@ pub(crate) fn stopping() {
 
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        warn!(error = &error as &dyn std::error::Error, "notifying the service manager failed");
+        warn!(
+            error = &error as &dyn std::error::Error,
+            "notifying the service manager failed"
+        );
     }
 }

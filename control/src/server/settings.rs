@@ -1,4 +1,5 @@
-//! Derives the settings that can change while the node runs, and the settings that `/v1/agent/self` shows.
+//! Derives the settings that can change while the node runs, and the settings that `/v1/agent/self`
+//! shows.
 //!
 //! Pure. `server` calls it at start and after every reload.
 
@@ -45,11 +46,20 @@ pub(crate) fn http_limits(config: &Config) -> HttpLimits {
 pub(crate) fn naming(config: &Config) -> Naming {
     let telemetry = &config.telemetry;
     // Consul uses the host name here; release 0.3.0 used the node name.
-    let mut hosts = telemetry.host_name.iter().cloned().chain([config.node_name.to_string()]).collect::<Vec<_>>();
+    let mut hosts = telemetry
+        .host_name
+        .iter()
+        .cloned()
+        .chain([config.node_name.to_string()])
+        .collect::<Vec<_>>();
     hosts.dedup();
     Naming {
         prefix: telemetry.prefix.clone(),
-        hosts: if telemetry.disable_hostname { Vec::new() } else { hosts },
+        hosts: if telemetry.disable_hostname {
+            Vec::new()
+        } else {
+            hosts
+        },
         prometheus: !telemetry.prometheus_retention.is_zero(),
     }
 }
@@ -57,7 +67,10 @@ pub(crate) fn naming(config: &Config) -> Naming {
 /// Where metrics are sent.
 pub(crate) fn receivers(config: &Config) -> impl Iterator<Item = Receiver> {
     let telemetry = &config.telemetry;
-    let dogstatsd = telemetry.dogstatsd.clone().map(|(address, tags)| Receiver::Dogstatsd(address, tags));
+    let dogstatsd = telemetry
+        .dogstatsd
+        .clone()
+        .map(|(address, tags)| Receiver::Dogstatsd(address, tags));
     let statsd = telemetry.statsd.clone().map(Receiver::Statsd);
     let statsite = telemetry.statsite.clone().map(Receiver::Statsite);
     [statsd, dogstatsd, statsite].into_iter().flatten()
@@ -66,7 +79,8 @@ pub(crate) fn receivers(config: &Config) -> impl Iterator<Item = Receiver> {
 /// The settings shown by `/v1/agent/self`, without secrets.
 pub(crate) fn shown(config: &Config) -> Value {
     let (net, cluster, tls) = (&config.net, &config.cluster, &config.tls);
-    let texts = |list: &[crate::config::Address]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let texts =
+        |list: &[crate::config::Address]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
     let client: Vec<String> = net.client.iter().map(ToString::to_string).collect();
     let recursors: Vec<String> = config.recursors.iter().map(ToString::to_string).collect();
     let dns: Vec<String> = net.dns.iter().map(ToString::to_string).collect();

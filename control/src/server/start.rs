@@ -1,6 +1,7 @@
 //! Starts every part of a control node in order, and stops them again.
 //!
-//! Sockets come first, so that a port in use is reported at once; then the registry; then the parts that read it.
+//! Sockets come first, so that a port in use is reported at once; then the registry; then the parts
+//! that read it.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use callboard_cluster::auto_encrypt::AutoEncrypt;
 use callboard_cluster::links::Links;
 use callboard_cluster::sockets::Listener;
 use callboard_cluster::{
-    Cluster, RpcHandlers, acl, expire_decisions, private_files, retry_join, state_expiry, tls, trim_history,
+    Cluster, RpcHandlers, acl, expire_decisions, private_files, retry_join, state_expiry, tls,
+    trim_history,
 };
 use callboard_consensus::Role;
 use callboard_node::change_log::ChangeLog;
@@ -42,8 +44,8 @@ use tracing::{error, warn};
 
 use super::certificates::Certificates;
 use super::hooks::{
-    definition_rows, reload_certificates, reload_definitions, reload_history, reload_http_limits, reload_identity,
-    reload_log_level, reload_tokens, reload_watches,
+    definition_rows, reload_certificates, reload_definitions, reload_history, reload_http_limits,
+    reload_identity, reload_log_level, reload_tokens, reload_watches,
 };
 use super::initial_token::InitialToken;
 use super::open_access::{warn_of_anonymous_writes, warn_of_open_access};
@@ -93,7 +95,8 @@ impl Server {
     /// Starts a control node. It serves clients when this returns.
     ///
     /// # Errors
-    /// If the data directory or a socket cannot be used. Everything that was started is stopped again.
+    /// If the data directory or a socket cannot be used. Everything that was started is stopped
+    /// again.
     pub async fn start(
         config: Config,
         listeners: Listeners,
@@ -105,8 +108,14 @@ impl Server {
         warn_of_open_access(&config);
         secure_data_folder(&config);
         let audit_log = audit_log(&config)?;
-        let http = listeners.http_address().map_err(|source| Error::Socket { what: "HTTP", source })?;
-        let https = listeners.https_address().map_err(|source| Error::Socket { what: "HTTPS", source })?;
+        let http = listeners.http_address().map_err(|source| Error::Socket {
+            what: "HTTP",
+            source,
+        })?;
+        let https = listeners.https_address().map_err(|source| Error::Socket {
+            what: "HTTPS",
+            source,
+        })?;
         let mut certificates = Certificates::load(&config);
         if let Some(error) = certificates.errors.pop() {
             return Err(error);
@@ -114,17 +123,37 @@ impl Server {
         for warning in &certificates.warnings {
             warn!(setting = warning, "setting should be changed");
         }
-        let auto_encrypt = certificates.auto_encrypt(&config).inspect(AutoEncrypt::restore);
-        let dns_address = listeners.dns_address().map_err(|source| Error::Socket { what: "DNS", source })?;
-        let grpc = listeners.grpc_addresses().map_err(|source| Error::Socket { what: "gRPC", source })?;
+        let auto_encrypt = certificates
+            .auto_encrypt(&config)
+            .inspect(AutoEncrypt::restore);
+        let dns_address = listeners.dns_address().map_err(|source| Error::Socket {
+            what: "DNS",
+            source,
+        })?;
+        let grpc = listeners.grpc_addresses().map_err(|source| Error::Socket {
+            what: "gRPC",
+            source,
+        })?;
         let acl = Acl::new(acl_settings(&config))?;
         let rpc_tls = certificates.rpc.clone();
         let node_id = consul.as_ref().and_then(ConsulData::node_id);
         let wan_port = wan::open(&config);
-        let mut options = cluster_options(&config, node_id, listeners.rpc, listeners.gossip, rpc_tls, acl.tokens())?;
-        options.network.wan_port = wan_port.as_ref().map_or(config.net.serf_wan_port, Listener::port);
+        let mut options = cluster_options(
+            &config,
+            node_id,
+            listeners.rpc,
+            listeners.gossip,
+            rpc_tls,
+            acl.tokens(),
+        )?;
+        options.network.wan_port = wan_port
+            .as_ref()
+            .map_or(config.net.serf_wan_port, Listener::port);
         let (cluster, rpc) = Cluster::start(options).await?;
-        let links = Links::new(cluster.clone(), wan::link_options(&config, &wan_port, certificates.links.clone()));
+        let links = Links::new(
+            cluster.clone(),
+            wan::link_options(&config, &wan_port, certificates.links.clone()),
+        );
         let acl = Arc::new(acl.in_cluster(cluster.clone()));
         // The first start has created files.
         secure_data_folder(&config);
@@ -137,11 +166,20 @@ impl Server {
             ..CheckSettings::default()
         };
         let checks = Checks::new(cluster.clone(), check_settings, acl.clone());
-        let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min: config.session_ttl_min })
-            .with_presences_of(&checks);
+        let sessions = Sessions::new(
+            cluster.clone(),
+            SessionSettings {
+                ttl_min: config.session_ttl_min,
+            },
+        )
+        .with_presences_of(&checks);
         let authority = Authority::new(cluster.clone(), authority_options(&config, &identity));
         let (call, calls) = Exec::calls();
-        let events = Events::new(cluster.clone(), identity.node_name.clone(), config.remote_exec.then_some(call));
+        let events = Events::new(
+            cluster.clone(),
+            identity.node_name.clone(),
+            config.remote_exec.then_some(call),
+        );
         cluster.quota().set_max(config.limits.registry_max as u64);
         let limits = Arc::new(ArcSwap::from_pointee(settings::http_limits(&config)));
         let folder = config.data_dir.as_ref().filter(|_| !config.dev);
@@ -152,13 +190,17 @@ impl Server {
         });
         let local = LocalState::open(cluster.clone(), acl.clone(), identity.clone(), state).await;
         let local = local.map_err(Error::LocalState)?;
-        // The local state has adopted its rows from the old copy of the registry, which may be deleted.
+        // The local state has adopted its rows from the old copy of the registry, which may be
+        // deleted.
         cluster.follow_servers();
         let services = Arc::new(ConfigServices::open(
             local.clone(),
             checks.clone(),
             identity.clone(),
-            (config.net.sidecar_ports.first, config.net.sidecar_ports.last),
+            (
+                config.net.sidecar_ports.first,
+                config.net.sidecar_ports.last,
+            ),
             list,
         )?);
         let mut reloader = Reloader::new(process.flags, config.clone());
@@ -180,7 +222,13 @@ impl Server {
             let reloader = reloader.clone();
             move || {
                 let reloader = reloader.clone();
-                Box::pin(async move { reloader.reload().await.map(|_| ()).map_err(|error| error.to_string()) }) as _
+                Box::pin(async move {
+                    reloader
+                        .reload()
+                        .await
+                        .map(|_| ())
+                        .map_err(|error| error.to_string())
+                }) as _
             }
         };
         let copies = Copies::open(
@@ -190,8 +238,17 @@ impl Server {
             folder.map(|folder| folder.join("copies")),
             stop.clone(),
         );
-        let finder = dns::Finder { cluster: cluster.clone(), acl: acl.clone(), copies: copies.clone() };
-        let replication = Replication::new(cluster.clone(), links.clone(), acl.clone(), authority.clone());
+        let finder = dns::Finder {
+            cluster: cluster.clone(),
+            acl: acl.clone(),
+            copies: copies.clone(),
+        };
+        let replication = Replication::new(
+            cluster.clone(),
+            links.clone(),
+            acl.clone(),
+            authority.clone(),
+        );
         let leave = CancellationToken::new();
         let changes = ChangeLog::default();
         let snapshots = ScheduledSnapshots::new(cluster.clone(), config.snapshots.clone());
@@ -215,7 +272,10 @@ impl Server {
             acl: acl.clone(),
             identity: identity.clone(),
             telemetry: telemetry.clone(),
-            sidecar_ports: (config.net.sidecar_ports.first, config.net.sidecar_ports.last),
+            sidecar_ports: (
+                config.net.sidecar_ports.first,
+                config.net.sidecar_ports.last,
+            ),
             limits,
             monitor: process.monitor,
             read_locally,
@@ -242,10 +302,12 @@ impl Server {
             access_control: Some(api.clone()),
             name_lookup: Some(finder.clone().for_agents()),
             streams: Some(callboard_xds::answer_agents(xds.clone())),
-            issuer: config
-                .auto_encrypt
-                .issues
-                .then(|| Arc::new(AgentIssuer { authority: authority.clone(), acl: acl.clone() }) as _),
+            issuer: config.auto_encrypt.issues.then(|| {
+                Arc::new(AgentIssuer {
+                    authority: authority.clone(),
+                    acl: acl.clone(),
+                }) as _
+            }),
         });
         for address in &config.cluster.join {
             if let Err(error) = cluster.gossip().join(address).await {
@@ -257,10 +319,18 @@ impl Server {
             tasks.spawn(auto_encrypt.run(cluster.clone(), stop.clone()));
         }
         if !config.cluster.retry_join.is_empty() {
-            tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
+            tasks.spawn(join_or_stop(
+                cluster.clone(),
+                config.cluster.clone(),
+                stop.clone(),
+            ));
         }
         if let Ok(port) = wan_port {
-            let origin = Origin { cluster: cluster.clone(), acl: acl.clone(), telemetry: telemetry.clone() };
+            let origin = Origin {
+                cluster: cluster.clone(),
+                acl: acl.clone(),
+                telemetry: telemetry.clone(),
+            };
             tasks.spawn(copies.clone().run());
             tasks.spawn(links.clone().serve(
                 Box::new(port),
@@ -293,10 +363,19 @@ impl Server {
         ));
         let defined = definition_rows(&config);
         // This must precede the restart of the checks from the last run.
-        checks.set_own(defined.iter().flatten().flat_map(|row| &row.checks).map(|new| &new.check));
+        checks.set_own(
+            defined
+                .iter()
+                .flatten()
+                .flat_map(|row| &row.checks)
+                .map(|new| &new.check),
+        );
         match defined {
             Ok(rows) => services.apply_first(rows).await,
-            Err(reason) => error!(reason, "services of the configuration files are not registered"),
+            Err(reason) => error!(
+                reason,
+                "services of the configuration files are not registered"
+            ),
         }
         if let Some(consul) = consul
             && let Err(error) = consul.adopt(&local, &checks, &own_node).await
@@ -311,18 +390,46 @@ impl Server {
             tasks.spawn(reloader.clone().follow_files(stop.clone()));
         }
         if acl.is_enabled() {
-            tasks.spawn(warn_of_anonymous_writes(cluster.clone(), acl.clone(), stop.clone()));
-            tasks.spawn(acl::delete_expired_tokens(cluster.clone(), acl::now, stop.clone()));
+            tasks.spawn(warn_of_anonymous_writes(
+                cluster.clone(),
+                acl.clone(),
+                stop.clone(),
+            ));
+            tasks.spawn(acl::delete_expired_tokens(
+                cluster.clone(),
+                acl::now,
+                stop.clone(),
+            ));
         }
         tasks.spawn(expire_decisions(cluster.clone(), stop.clone()));
         tasks.spawn(publish_verdicts(cluster.clone(), traffic, stop.clone()));
-        tasks.spawn(acl::follow_leader(acl.clone(), cluster.clone(), stop.clone()));
-        tasks.spawn(presence_loss::watch(cluster.clone(), checks.clone(), sessions.clone(), stop.clone()));
-        let last_heartbeat =
-            folder.filter(|_| cluster.is_server()).map(|folder| folder.join("local-state/last-heartbeat"));
-        tasks.spawn(watch_with(checks, last_heartbeat, certificates.for_checks(), stop.clone()));
+        tasks.spawn(acl::follow_leader(
+            acl.clone(),
+            cluster.clone(),
+            stop.clone(),
+        ));
+        tasks.spawn(presence_loss::watch(
+            cluster.clone(),
+            checks.clone(),
+            sessions.clone(),
+            stop.clone(),
+        ));
+        let last_heartbeat = folder
+            .filter(|_| cluster.is_server())
+            .map(|folder| folder.join("local-state/last-heartbeat"));
+        tasks.spawn(watch_with(
+            checks,
+            last_heartbeat,
+            certificates.for_checks(),
+            stop.clone(),
+        ));
         if !cluster.is_client_agent() {
-            tasks.spawn(change_log::follow(changes, cluster.clone(), events.clone(), stop.clone()));
+            tasks.spawn(change_log::follow(
+                changes,
+                cluster.clone(),
+                events.clone(),
+                stop.clone(),
+            ));
         }
         tasks.spawn(event::listen(events, stop.clone()));
         if config.remote_exec {
@@ -330,30 +437,63 @@ impl Server {
             tasks.spawn(exec::listen(exec, calls, stop.clone()));
         }
         tasks.spawn(session::watch(sessions, stop.clone()));
-        tasks.spawn(telemetry::follow(telemetry.clone(), cluster.clone(), stop.clone()));
+        tasks.spawn(telemetry::follow(
+            telemetry.clone(),
+            cluster.clone(),
+            stop.clone(),
+        ));
         for receiver in settings::receivers(&config) {
-            tasks.spawn(telemetry::push(telemetry.clone(), cluster.clone(), receiver, stop.clone()));
+            tasks.spawn(telemetry::push(
+                telemetry.clone(),
+                cluster.clone(),
+                receiver,
+                stop.clone(),
+            ));
         }
         tasks.spawn(connect::watch(authority, stop.clone()));
-        let mut grpc_listeners: Vec<GrpcListener> = listeners.grpc.into_iter().map(GrpcListener::Plain).collect();
+        let mut grpc_listeners: Vec<GrpcListener> = listeners
+            .grpc
+            .into_iter()
+            .map(GrpcListener::Plain)
+            .collect();
         if let Some(tls) = &certificates.grpc {
-            grpc_listeners
-                .extend(listeners.grpc_tls.into_iter().map(|listener| GrpcListener::Tls(listener, tls.clone())));
+            grpc_listeners.extend(
+                listeners
+                    .grpc_tls
+                    .into_iter()
+                    .map(|listener| GrpcListener::Tls(listener, tls.clone())),
+            );
         }
         tasks.spawn(callboard_xds::serve(xds, grpc_listeners, stop.clone()));
         let mut http_listeners = listeners.http;
         if let Some(tls) = &certificates.https {
-            http_listeners.extend(listeners.https.into_iter().map(|listener| HttpListener::Tls(listener, tls.clone())));
+            http_listeners.extend(
+                listeners
+                    .https
+                    .into_iter()
+                    .map(|listener| HttpListener::Tls(listener, tls.clone())),
+            );
         }
         if !certificates.all.is_empty() {
-            tasks.spawn(state_expiry(certificates.all.clone(), cluster.clone(), stop.clone()));
+            tasks.spawn(state_expiry(
+                certificates.all.clone(),
+                cluster.clone(),
+                stop.clone(),
+            ));
             tasks.spawn(tls::watch(certificates.all, stop.clone()));
         }
         tasks.spawn(serve(api, http_listeners, stop.clone()));
         if !listeners.dns.is_empty() {
             let counters = telemetry.dns().clone();
             let (udp, tcp) = listeners.dns.into_iter().unzip();
-            tasks.spawn(dns::serve(finder, dns_options(&config), counters, udp, tcp, stop.clone()));
+            tasks.spawn(dns::serve(
+                finder,
+                dns_options(&config),
+                counters,
+                udp,
+                tcp,
+                stop.clone(),
+            ));
         }
         port_report::log(&config, http, https, dns_address, grpc);
         let (node_name, leave_later) = (config.node_name.clone(), CancellationToken::new());
@@ -382,8 +522,8 @@ impl Server {
         }
     }
 
-    /// Whether this node has voters, so that a leader can be expected soon. A node that waits to be admitted may wait
-    /// for long.
+    /// Whether this node has voters, so that a leader can be expected soon. A node that waits to be
+    /// admitted may wait for long.
     #[must_use]
     pub fn expects_leader(&self) -> bool {
         !self.cluster.status().voters.is_empty()
@@ -406,8 +546,8 @@ impl Server {
     /// Runs until the node is stopped or its Raft log cannot be written.
     ///
     /// # Errors
-    /// [`Error::LogFailed`] in the second case. Every acknowledged write is on disk. [`Error::Identity`] if this
-    /// node must not go on with its identity.
+    /// [`Error::LogFailed`] in the second case. Every acknowledged write is on disk.
+    /// [`Error::Identity`] if this node must not go on with its identity.
     pub async fn run(self) -> Result<(), Error> {
         let mut status = self.cluster.subscribe();
         let failed = tokio::select! {
@@ -448,23 +588,37 @@ impl Server {
 }
 
 fn audit_log(config: &Config) -> Result<Option<AuditLog>, Error> {
-    let Some(settings) = &config.audit_log else { return Ok(None) };
+    let Some(settings) = &config.audit_log else {
+        return Ok(None);
+    };
     let log = RotatedFile::open(settings, 0o640).and_then(AuditLog::start);
-    log.map(Some).map_err(|source| Error::LogFile { path: settings.path.clone(), source })
+    log.map(Some).map_err(|source| Error::LogFile {
+        path: settings.path.clone(),
+        source,
+    })
 }
 
 /// Removes the permissions of other users from the data directory.
 fn secure_data_folder(config: &Config) {
-    let Some(folder) = config.data_dir.as_ref().filter(|_| !config.dev) else { return };
+    let Some(folder) = config.data_dir.as_ref().filter(|_| !config.dev) else {
+        return;
+    };
     if let Err(error) = private_files::secure_data_folder(folder) {
         let error = &error as &dyn std::error::Error;
-        warn!(folder = %folder.display(), error, "could not restrict the data directory to this user; it contains secrets");
+        warn!(
+            folder = %folder.display(),
+            error,
+            "could not restrict the data directory to this user; it contains secrets"
+        );
     }
 }
 
-/// The files that a Consul agent left in the data directory. A server refuses those of a Consul server.
+/// The files that a Consul agent left in the data directory. A server refuses those of a Consul
+/// server.
 fn consul_data(config: &Config) -> Result<Option<ConsulData>, Error> {
-    let Some(folder) = config.data_dir.as_ref().filter(|_| !config.dev) else { return Ok(None) };
+    let Some(folder) = config.data_dir.as_ref().filter(|_| !config.dev) else {
+        return Ok(None);
+    };
     if config.cluster.server && is_of_consul_server(folder) {
         return Err(Error::ConsulServerData(folder.clone()));
     }
@@ -473,9 +627,17 @@ fn consul_data(config: &Config) -> Result<Option<ConsulData>, Error> {
 
 /// Joins the `retry_join` members; stops the node after `retry_max` attempts.
 async fn join_or_stop(cluster: Cluster, settings: ClusterSettings, stop: CancellationToken) {
-    let ClusterSettings { retry_join: addresses, retry_interval, retry_max, .. } = settings;
+    let ClusterSettings {
+        retry_join: addresses,
+        retry_interval,
+        retry_max,
+        ..
+    } = settings;
     if !retry_join(cluster, addresses, retry_interval, retry_max, stop.clone()).await {
-        error!(tries = retry_max, "no member of retry_join responds; stopping this node");
+        error!(
+            tries = retry_max,
+            "no member of retry_join responds; stopping this node"
+        );
         stop.cancel();
     }
 }
@@ -483,5 +645,9 @@ async fn join_or_stop(cluster: Cluster, settings: ClusterSettings, stop: Cancell
 /// An address that clients on this host can use, if the bound one is a wildcard.
 #[must_use]
 pub fn reachable(address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() { SocketAddr::new(Ipv4Addr::LOCALHOST.into(), address.port()) } else { address }
+    if address.ip().is_unspecified() {
+        SocketAddr::new(Ipv4Addr::LOCALHOST.into(), address.port())
+    } else {
+        address
+    }
 }

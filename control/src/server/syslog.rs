@@ -1,6 +1,7 @@
 //! Sends log lines to the local syslog daemon, which adds the time.
 //!
-//! A daemon that is absent or stalls does not stop the node. The number of lost lines is reported when it is back.
+//! A daemon that is absent or stalls does not stop the node. The number of lost lines is reported
+//! when it is back.
 
 use std::io::{self, Write as _};
 use std::os::unix::net::UnixDatagram;
@@ -25,16 +26,29 @@ impl Syslog {
     pub(crate) fn open(settings: &SyslogSettings) -> io::Result<Syslog> {
         let socket = UnixDatagram::unbound()?;
         socket.set_write_timeout(Some(WAIT))?;
-        Ok(Syslog { settings: settings.clone(), socket, lost: Mutex::new(0) })
+        Ok(Syslog {
+            settings: settings.clone(),
+            socket,
+            lost: Mutex::new(0),
+        })
     }
 
     pub(crate) fn write(&self, level: Level, line: &str) -> io::Result<()> {
         let mut lost = self.lost.lock();
-        if *lost > 0 && self.send(Level::WARN, &format!("{lost} log lines did not reach syslog")).is_ok() {
+        if *lost > 0
+            && self
+                .send(
+                    Level::WARN,
+                    &format!("{lost} log lines did not reach syslog"),
+                )
+                .is_ok()
+        {
             *lost = 0;
             self.socket.set_nonblocking(false)?;
         }
-        let Err(error) = self.send(level, line) else { return Ok(()) };
+        let Err(error) = self.send(level, line) else {
+            return Ok(());
+        };
         *lost += 1;
         if *lost == 1 {
             self.socket.set_nonblocking(true)?;
@@ -56,8 +70,17 @@ impl Syslog {
             Level::DEBUG => 6,
             _ => 7,
         };
-        let SyslogSettings { socket, facility, tag } = &self.settings;
-        let message = format!("<{}>{tag}[{}]: {}", facility * 8 + severity, std::process::id(), line.trim_end());
+        let SyslogSettings {
+            socket,
+            facility,
+            tag,
+        } = &self.settings;
+        let message = format!(
+            "<{}>{tag}[{}]: {}",
+            facility * 8 + severity,
+            std::process::id(),
+            line.trim_end()
+        );
         self.socket.send_to(message.as_bytes(), socket)
     }
 }

@@ -11,11 +11,21 @@ use tracing::error;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Uses each new token of a file, until stopped. The first one replaces a token that the node has stored.
-pub(super) async fn follow(acl: Arc<Acl>, (token_use, path): (TokenUse, PathBuf), stop: CancellationToken) {
+/// Uses each new token of a file, until stopped. The first one replaces a token that the node has
+/// stored.
+pub(super) async fn follow(
+    acl: Arc<Acl>,
+    (token_use, path): (TokenUse, PathBuf),
+    stop: CancellationToken,
+) {
     let file = match TokenFile::open(&path) {
         Ok(file) => file,
-        Err(error) => return error!(error, "a token file has become unreadable; restart the node to follow it"),
+        Err(error) => {
+            return error!(
+                error,
+                "a token file has become unreadable; restart the node to follow it"
+            );
+        }
     };
     let mut used = None;
     loop {
@@ -27,7 +37,11 @@ pub(super) async fn follow(acl: Arc<Acl>, (token_use, path): (TokenUse, PathBuf)
                 "could not store the token of a file; using it all the same"
             );
         }
-        if stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_none() {
+        if stop
+            .run_until_cancelled(tokio::time::sleep(INTERVAL))
+            .await
+            .is_none()
+        {
             return;
         }
     }

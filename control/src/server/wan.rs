@@ -1,4 +1,5 @@
-//! Decides whether a server opens its port for other datacenters, and derives the options of its links.
+//! Decides whether a server opens its port for other datacenters, and derives the options of its
+//! links.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -25,9 +26,11 @@ fn file(config: &Config) -> Option<PathBuf> {
     data_dir(config).map(|folder| folder.join(FILE))
 }
 
-/// Opens the port, or says why this node has no links. Call it before the data directory is written.
+/// Opens the port, or says why this node has no links. Call it before the data directory is
+/// written.
 ///
-/// The node starts in either case, because configurations for earlier releases name a port that was not opened.
+/// The node starts in either case, because configurations for earlier releases name a port that was
+/// not opened.
 pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
     let tls = tls_settings(&config.tls.internal_rpc, None);
     let is_verified = tls.verify_outgoing && tls.verifies_server_names();
@@ -35,16 +38,23 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
     let has_run = data_dir(config).is_some_and(|folder| folder.join("log.redb").exists());
     let address = SocketAddr::new(config.net.bind_wan, config.net.serf_wan_port);
     let opened = match config.cluster.wan.wanted {
-        _ if !config.cluster.server || config.cluster.read_replica => return Err("Must be a server to join WAN cluster".to_owned()),
+        _ if !config.cluster.server || config.cluster.read_replica => {
+            return Err("Must be a server to join WAN cluster".to_owned());
+        }
         Some(false) => Err("ports.serf_wan is -1".to_owned()),
-        _ if !is_verified && (config.acl.enabled || tls.has_certificate()) => {
-            Err("with access control or TLS, links need ca_file, verify_outgoing and verify_server_hostname in tls.internal_rpc".to_owned())
-        }
+        _ if !is_verified && (config.acl.enabled || tls.has_certificate()) => Err(
+            "with access control or TLS, links need ca_file, verify_outgoing and \
+             verify_server_hostname in tls.internal_rpc"
+                .to_owned(),
+        ),
         // Its firewall may not cover the port.
-        None if has_run && !file(config).is_some_and(|file| file.exists()) => {
-            Err("this server has run without links; set ports.serf_wan or retry_join_wan to open their port".to_owned())
-        }
-        _ => listen(address).map_err(|error| format!("the port for links, {address}, cannot be opened: {error}")),
+        None if has_run && !file(config).is_some_and(|file| file.exists()) => Err(
+            "this server has run without links; set ports.serf_wan or retry_join_wan to open \
+             their port"
+                .to_owned(),
+        ),
+        _ => listen(address)
+            .map_err(|error| format!("the port for links, {address}, cannot be opened: {error}")),
     };
     match &opened {
         Ok(_) if super::port_report::is_local_experiment(config) => {}
@@ -54,17 +64,29 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
             } else {
                 "nothing; set tls.internal_rpc, or ports.serf_wan = -1"
             };
-            info!(port = "between datacenters", needs, "what callers need on a port");
+            info!(
+                port = "between datacenters",
+                needs, "what callers need on a port"
+            );
         }
-        Err(reason) if config.cluster.wan.retry_join.is_empty() && config.cluster.wan.primary.is_none() => {
+        Err(reason)
+            if config.cluster.wan.retry_join.is_empty() && config.cluster.wan.primary.is_none() =>
+        {
             info!(reason, "no links to other datacenters");
         }
-        Err(reason) => warn!(reason, "no links, although retry_join_wan or primary_datacenter needs them"),
+        Err(reason) => warn!(
+            reason,
+            "no links, although retry_join_wan or primary_datacenter needs them"
+        ),
     }
     opened
 }
 
-pub(super) fn link_options(config: &Config, port: &Result<TcpListener, String>, tls: Option<Arc<Tls>>) -> LinkOptions {
+pub(super) fn link_options(
+    config: &Config,
+    port: &Result<TcpListener, String>,
+    tls: Option<Arc<Tls>>,
+) -> LinkOptions {
     LinkOptions {
         disabled: port.as_ref().err().cloned(),
         dialer: Arc::new(TcpDialer),

@@ -14,7 +14,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
-/// The pause after a failed query. It does not grow, so that a watch goes on soon after a leader or its token exists.
+/// The pause after a failed query. It does not grow, so that a watch goes on soon after a leader or
+/// its token exists.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// The running watches.
@@ -28,7 +29,12 @@ pub(crate) struct Watches {
 
 impl Watches {
     pub(crate) fn new(tasks: TaskTracker, stop: CancellationToken) -> Watches {
-        Watches { api: OnceLock::new(), running: Mutex::default(), tasks, stop }
+        Watches {
+            api: OnceLock::new(),
+            running: Mutex::default(),
+            tasks,
+            stop,
+        }
     }
 
     /// Starts the first watches.
@@ -37,9 +43,12 @@ impl Watches {
         self.apply(definitions);
     }
 
-    /// Starts new watches and stops those that are no longer defined. The others go on, without a run of their handler.
+    /// Starts new watches and stops those that are no longer defined. The others go on, without a
+    /// run of their handler.
     pub(crate) fn apply(&self, definitions: &[WatchDefinition]) {
-        let Some(api) = self.api.get().and_then(Weak::upgrade) else { return };
+        let Some(api) = self.api.get().and_then(Weak::upgrade) else {
+            return;
+        };
         let mut running = self.running.lock();
         let mut before = std::mem::take(&mut *running);
         for definition in definitions {
@@ -48,7 +57,8 @@ impl Watches {
                 continue;
             }
             let stop = self.stop.child_token();
-            self.tasks.spawn(follow(api.clone(), definition.clone(), stop.clone()));
+            self.tasks
+                .spawn(follow(api.clone(), definition.clone(), stop.clone()));
             running.push((definition.clone(), stop.drop_guard()));
         }
     }
@@ -84,20 +94,38 @@ async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationTo
         if last_failure.take().is_some() {
             info!(watch, "the query of a watch succeeds again");
         }
-        let Some(change) = progress.advance(found) else { continue };
+        let Some(change) = progress.advance(found) else {
+            continue;
+        };
         match definition.handler.run(&change, &context, &stop).await {
             Ok(Some(output)) => debug!(watch, output, "ran the handler of a watch"),
             Ok(None) => return,
-            Err(error) => warn!(watch, error = &error as &dyn std::error::Error, "the handler of a watch failed"),
+            Err(error) => warn!(
+                watch,
+                error = &error as &dyn std::error::Error,
+                "the handler of a watch failed"
+            ),
         }
     }
 }
 
 async fn poll(api: &Api, definition: &WatchDefinition, index: u64) -> anyhow::Result<Found> {
-    let target = definition.target.clone().parameter_if("index", &index.to_string(), index > 0);
-    let (head, body) = read_locally(api, target.as_str(), definition.token.as_ref()).await?.into_parts();
+    let target = definition
+        .target
+        .clone()
+        .parameter_if("index", &index.to_string(), index > 0);
+    let (head, body) = read_locally(api, target.as_str(), definition.token.as_ref())
+        .await?
+        .into_parts();
     if !definition.kind.is_result(head.status) {
-        anyhow::bail!("{}: {}", head.status, one_line(String::from_utf8_lossy(&body).trim()));
+        anyhow::bail!(
+            "{}: {}",
+            head.status,
+            one_line(String::from_utf8_lossy(&body).trim())
+        );
     }
-    definition.kind.decode(head.status, &head.headers, &body).context("unexpected response")
+    definition
+        .kind
+        .decode(head.status, &head.headers, &body)
+        .context("unexpected response")
 }

@@ -6,7 +6,8 @@ use tonic::metadata::MetadataMap;
 use crate::build::ClientKind;
 use crate::message::Node;
 
-/// The header with the node name of a client agent that relays the stream. IDs of proxies are unique only on their node.
+/// The header with the node name of a client agent that relays the stream. IDs of proxies are
+/// unique only on their node.
 pub(crate) const AGENT_HEADER: &str = "x-callboard-agent";
 /// The header in which a client agent passes on its `translate_wan_addrs`, as 0 or 1.
 pub(crate) const TRANSLATE_HEADER: &str = "x-callboard-translate-addresses";
@@ -39,9 +40,17 @@ impl Client {
             ClientKind::Grpc
         };
         let mut metadata = node.metadata.unwrap_or_default().fields;
-        let mut text = |key: &str| metadata.remove(key)?.string_value.filter(|text| !text.is_empty());
-        let header = headers.get("x-consul-token").and_then(|token| token.to_str().ok());
-        let token = text("token").or_else(|| header.filter(|token| !token.is_empty()).map(str::to_owned));
+        let mut text = |key: &str| {
+            metadata
+                .remove(key)?
+                .string_value
+                .filter(|text| !text.is_empty())
+        };
+        let header = headers
+            .get("x-consul-token")
+            .and_then(|token| token.to_str().ok());
+        let token =
+            text("token").or_else(|| header.filter(|token| !token.is_empty()).map(str::to_owned));
         Client {
             kind,
             id: node.id,

@@ -1,7 +1,8 @@
 //! The resources of called services, built once for all clients that need the same ones.
 //!
-//! The first stream that wakes after a change builds the new resources from the current state of the registry; the
-//! others reuse them. All resources of a service come from one state, so routes never name clusters that are not there.
+//! The first stream that wakes after a change builds the new resources from the current state of
+//! the registry; the others reuse them. All resources of a service come from one state, so routes
+//! never name clusters that are not there.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
@@ -56,17 +57,26 @@ pub(crate) struct FeedKey {
 }
 
 impl FeedKey {
-    /// The service, and the named port that a gRPC client selects. Envoy calls proxies, which have one port.
+    /// The service, and the named port that a gRPC client selects. Envoy calls proxies, which have
+    /// one port.
     fn called(&self) -> (&str, Option<&str>) {
-        if self.client == ClientKind::Envoy { (&self.service, None) } else { ports::split(&self.service) }
+        if self.client == ClientKind::Envoy {
+            (&self.service, None)
+        } else {
+            ports::split(&self.service)
+        }
     }
 }
 
-/// The fingerprint of a client's permissions; `None` if it may read every instance, so that all such clients share feeds.
+/// The fingerprint of a client's permissions; `None` if it may read every instance, so that all
+/// such clients share feeds.
 pub(crate) fn rights(access: &Access) -> Option<String> {
     let reads_all = |resource| access.may_all_under(resource, "", Level::Read);
     let is_limited = !reads_all(AclResource::Node) || !reads_all(AclResource::Service);
-    access.fingerprint().filter(|_| is_limited).map(str::to_owned)
+    access
+        .fingerprint()
+        .filter(|_| is_limited)
+        .map(str::to_owned)
 }
 
 /// The feeds that have readers.
@@ -78,7 +88,10 @@ pub(crate) struct Feeds {
 impl Feeds {
     /// `ignored_rules` counts the rules that clients ignore.
     pub(crate) fn new(ignored_rules: Gauge) -> Feeds {
-        Feeds { feeds: Arc::default(), ignored: IgnoredRules::counted_by(ignored_rules) }
+        Feeds {
+            feeds: Arc::default(),
+            ignored: IgnoredRules::counted_by(ignored_rules),
+        }
     }
 
     pub(crate) fn get(&self, key: FeedKey) -> Arc<Feed> {
@@ -111,10 +124,15 @@ pub(crate) struct Feed {
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        let Some(feeds) = self.feeds.upgrade() else { return };
+        let Some(feeds) = self.feeds.upgrade() else {
+            return;
+        };
         let mut feeds = feeds.lock();
         // A newer feed may already have replaced this one under the key.
-        if feeds.get(&self.key).is_some_and(|feed| feed.strong_count() == 0) {
+        if feeds
+            .get(&self.key)
+            .is_some_and(|feed| feed.strong_count() == 0)
+        {
             feeds.remove(&self.key);
         }
     }
@@ -153,10 +171,21 @@ pub(crate) struct Built {
 impl Built {
     /// The topics that can change the resources.
     pub(crate) fn topics(&self) -> impl Iterator<Item = Topic> {
-        let services = self.chain.targets.values().filter_map(|target| ServiceName::parse(&target.service).ok());
-        let rules = CHAIN_KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]);
+        let services = self
+            .chain
+            .targets
+            .values()
+            .filter_map(|target| ServiceName::parse(&target.service).ok());
+        let rules = CHAIN_KINDS
+            .into_iter()
+            .map(Topic::Config)
+            .chain([Topic::CaRoots]);
         let rules = rules.chain(self.expiry.as_ref().map(|expiry| expiry.topic.clone()));
-        rules.chain(services.map(|name| Topic::Service(name.folded())).collect::<Vec<_>>())
+        rules.chain(
+            services
+                .map(|name| Topic::Service(name.folded()))
+                .collect::<Vec<_>>(),
+        )
     }
 }
 
@@ -171,46 +200,78 @@ pub(crate) struct Source<'a> {
 }
 
 impl Feed {
-    /// The resources in the current state. `None` if the config entries contradict each other, which writes prevent.
+    /// The resources in the current state. `None` if the config entries contradict each other,
+    /// which writes prevent.
     pub(crate) fn read(&self, source: &Source<'_>) -> Option<Arc<Built>> {
         let mut built = self.built.lock();
         // Read under the lock, so that an older state never replaces a newer one.
         let registry = source.cluster.registry();
-        if let Some(built) = built.as_ref().filter(|built| built.age == self.age(&registry, &built.chain))
+        if let Some(built) = built
+            .as_ref()
+            .filter(|built| built.age == self.age(&registry, &built.chain))
             && !built.expiry.as_ref().is_some_and(Expiry::is_over)
         {
             return Some(built.clone());
         }
         match self.build(source, &registry, built.as_deref()) {
             Ok(new) => *built = Some(Arc::new(new)),
-            Err(error) => warn!(service = self.key.service, error, "the rules of a service cannot be sent over xDS"),
+            Err(error) => warn!(
+                service = self.key.service,
+                error, "the rules of a service cannot be sent over xDS"
+            ),
         }
         built.clone()
     }
 
     fn age(&self, registry: &Registry, chain: &Chain) -> Age {
-        let services = chain.targets.values().filter_map(|target| ServiceName::parse(&target.service).ok());
+        let services = chain
+            .targets
+            .values()
+            .filter_map(|target| ServiceName::parse(&target.service).ok());
         let of_service = |name: ServiceName| match self.key.client {
             ClientKind::Envoy => registry.mesh_index(&name),
             _ => registry.service_index(&name),
         };
         Age {
             restore_generation: registry.restore_generation(),
-            rules: CHAIN_KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(registry.ca_index(), Ord::max),
+            rules: CHAIN_KINDS
+                .into_iter()
+                .map(|kind| registry.config_index(kind))
+                .fold(registry.ca_index(), Ord::max),
             instances: services.map(of_service).max().unwrap_or_default(),
             confirmed: self.removals.lock().confirmed.len(),
         }
     }
 
-    fn build(&self, source: &Source<'_>, registry: &Arc<Registry>, before: Option<&Built>) -> Result<Built, String> {
+    fn build(
+        &self,
+        source: &Source<'_>,
+        registry: &Arc<Registry>,
+        before: Option<&Built>,
+    ) -> Result<Built, String> {
         let trust_domain = domain(registry.trust_domain());
-        let settings: UpstreamConfig = serde_json::from_str(&self.key.settings).map_err(|error| error.to_string())?;
-        let override_protocol =
-            if self.key.client == ClientKind::Envoy { settings.protocol.clone() } else { String::new() };
-        let (service, request) = (self.key.called().0, &ChainRequest { override_protocol, ..ChainRequest::default() });
+        let settings: UpstreamConfig =
+            serde_json::from_str(&self.key.settings).map_err(|error| error.to_string())?;
+        let override_protocol = if self.key.client == ClientKind::Envoy {
+            settings.protocol.clone()
+        } else {
+            String::new()
+        };
+        let (service, request) = (
+            self.key.called().0,
+            &ChainRequest {
+                override_protocol,
+                ..ChainRequest::default()
+            },
+        );
         let (service, datacenter) = spill::split(service);
         let datacenter = datacenter.unwrap_or(source.datacenter);
-        let asked = Asked { service, datacenter, trust_domain: &trust_domain, request };
+        let asked = Asked {
+            service,
+            datacenter,
+            trust_domain: &trust_domain,
+            request,
+        };
         let mut chain = registry.chain(asked).map_err(|error| error.to_string())?;
         let mut ignored = match self.key.client {
             ClientKind::Envoy => Vec::new(),
@@ -231,7 +292,8 @@ impl Feed {
                     continue;
                 }
             }
-            let (mut now, listed, mut capacity) = self.backends(registry, copy.as_ref(), target, source)?;
+            let (mut now, listed, mut capacity) =
+                self.backends(registry, copy.as_ref(), target, source)?;
             is_known |= !listed.is_empty();
             if let Some(old) = before.and_then(|before| before.backends.get(&target.id)) {
                 for kept in self.kept(source.cluster, target, old, &now, &listed) {
@@ -242,7 +304,9 @@ impl Feed {
             backends.insert(target.id.clone(), now);
             capacities.insert(target.id.clone(), capacity);
         }
-        let shares = before.map_or(&Shares::default(), |before| &before.shares).next(registry, &mut chain, &capacities);
+        let shares = before
+            .map_or(&Shares::default(), |before| &before.shares)
+            .next(registry, &mut chain, &capacities);
         shares.move_unserved_splits(registry, &mut chain, &capacities);
         if !shares.returning.is_empty() {
             triggers.after(shares::STEP);
@@ -257,7 +321,8 @@ impl Feed {
             shares: &shares.by_target,
         };
         let resources = build::build(&input);
-        let encode = |cluster: &ClusterMessage| Arc::new(Resource::new(cluster.name.clone(), cluster));
+        let encode =
+            |cluster: &ClusterMessage| Arc::new(Resource::new(cluster.name.clone(), cluster));
         Ok(Built {
             age: self.age(registry, &chain),
             listener: resources.listener.map(Arc::new),
@@ -274,8 +339,8 @@ impl Feed {
         })
     }
 
-    /// The callable instances of a target that the client may read, the addresses of all registered ones, and their
-    /// capacity. Those of a remote target are in `copy`.
+    /// The callable instances of a target that the client may read, the addresses of all registered
+    /// ones, and their capacity. Those of a remote target are in `copy`.
     fn backends(
         &self,
         registry: &Arc<Registry>,
@@ -283,49 +348,84 @@ impl Feed {
         target: &Target,
         source: &Source<'_>,
     ) -> Result<(Vec<Backend>, Addresses, Capacity), String> {
-        let (registry, access) = copy.map_or((registry, source.access), |copy| (&copy.registry, &copy.access));
+        let (registry, access) = copy.map_or((registry, source.access), |copy| {
+            (&copy.registry, &copy.access)
+        });
         let datacenter = &Text::from(target.datacenter.as_str());
         let translates = copy.is_some() && self.key.remote.translates_addresses;
         let mut capacity = Capacity::default();
         capacity.is_cut_off = copy.is_some_and(|copy| !copy.is_live);
         // A stored rule may name a service that cannot exist, which must not stop the other rules.
-        let Ok(name) = ServiceName::parse(&target.service) else { return Ok(Default::default()) };
-        let filter = Filter::<ServiceEntry>::parse(&target.subset.filter).map_err(|error| error.to_string())?;
+        let Ok(name) = ServiceName::parse(&target.service) else {
+            return Ok(Default::default());
+        };
+        let filter = Filter::<ServiceEntry>::parse(&target.subset.filter)
+            .map_err(|error| error.to_string())?;
         let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = match self.key.client {
             ClientKind::Envoy => registry.mesh_service(&name).collect(),
             _ => registry.service(&name).collect(),
         };
         let (mut callable, mut listed) = (Vec::new(), Addresses::new());
         for (node, instance) in rows {
-            let translated = translates.then(|| (Arc::new(node_for_wan(node)), Arc::new(instance_for_wan(instance))));
-            let (node, instance) = translated.as_ref().map_or((node, instance), |(node, instance)| (node, instance));
+            let translated = translates.then(|| {
+                (
+                    Arc::new(node_for_wan(node)),
+                    Arc::new(instance_for_wan(instance)),
+                )
+            });
+            let (node, instance) = translated
+                .as_ref()
+                .map_or((node, instance), |(node, instance)| (node, instance));
             // Both gRPC and Envoy need an IP address.
-            let address = if instance.address.is_empty() { &node.address } else { &instance.address };
-            let Ok(address) = address.parse::<IpAddr>() else { continue };
-            let Some(port) = instance.port_of(self.key.called().1) else { continue };
+            let address = if instance.address.is_empty() {
+                &node.address
+            } else {
+                &instance.address
+            };
+            let Ok(address) = address.parse::<IpAddr>() else {
+                continue;
+            };
+            let Some(port) = instance.port_of(self.key.called().1) else {
+                continue;
+            };
             listed.insert((address, port));
             let permitted = access.permit(AclResource::Service, &target.service, Level::Read);
-            if let Err(denial) =
-                permitted.and_then(|()| access.permit(AclResource::Node, node.name.as_str(), Level::Read))
+            if let Err(denial) = permitted
+                .and_then(|()| access.permit(AclResource::Node, node.name.as_str(), Level::Read))
             {
                 self.denial_logged.call_once(|| {
-                    warn!(service = self.key.service, %denial, "an xDS client does not get all instances");
+                    warn!(
+                        service = self.key.service,
+                        %denial,
+                        "an xDS client does not get all instances"
+                    );
                 });
                 continue;
             }
             let weight = weight(registry, node, instance, target.subset.only_passing);
-            let is_meant =
-                target.subset.filter.is_empty() || filter.matches(&service_entry(registry, node, instance, datacenter));
+            let is_meant = target.subset.filter.is_empty()
+                || filter.matches(&service_entry(registry, node, instance, datacenter));
             if port == 0 || !is_meant {
                 continue;
             }
             capacity.add(weight, instance.weights.passing.into());
             if weight > 0 {
-                let zone = instance.meta.get(ZONE).or_else(|| node.meta.get(ZONE)).cloned().unwrap_or_default();
+                let zone = instance
+                    .meta
+                    .get(ZONE)
+                    .or_else(|| node.meta.get(ZONE))
+                    .cloned()
+                    .unwrap_or_default();
                 let is_suspect = registry
                     .checks_of(&node.name, &instance.id)
                     .any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
-                callable.push(Backend { address, port, weight, zone, is_suspect });
+                callable.push(Backend {
+                    address,
+                    port,
+                    weight,
+                    zone,
+                    is_suspect,
+                });
             }
         }
         Ok((callable, listed, capacity))
@@ -355,11 +455,21 @@ impl Feed {
         let (service, instances) = (target.service.as_str(), missing.len());
         warn!(
             service,
-            instances, "nearly all instances disappeared at once; clients keep them while they accept connections"
+            instances,
+            "nearly all instances disappeared at once; clients keep them while they accept \
+             connections"
         );
-        let (removals, hub, id) = (self.removals.clone(), cluster.hub().clone(), target.id.clone());
-        let topic = ServiceName::parse(service).map_or(Topic::Services, |name| Topic::Service(name.folded()));
-        let addresses = missing.iter().map(|backend| SocketAddr::new(backend.address, backend.port)).collect();
+        let (removals, hub, id) = (
+            self.removals.clone(),
+            cluster.hub().clone(),
+            target.id.clone(),
+        );
+        let topic = ServiceName::parse(service)
+            .map_or(Topic::Services, |name| Topic::Service(name.folded()));
+        let addresses = missing
+            .iter()
+            .map(|backend| SocketAddr::new(backend.address, backend.port))
+            .collect();
         tokio::spawn(async move {
             removal::gone(addresses).await;
             let mut removals = removals.lock();
@@ -387,32 +497,50 @@ struct Removals {
 fn weight(registry: &Registry, node: &Node, instance: &Instance, only_passing: bool) -> u32 {
     let checks = registry.checks_of(&node.name, &InstanceId::none());
     let checks = checks.chain(registry.checks_of(&node.name, &instance.id));
-    match checks.map(|check| check.status).max().unwrap_or(CheckStatus::Passing) {
+    match checks
+        .map(|check| check.status)
+        .max()
+        .unwrap_or(CheckStatus::Passing)
+    {
         CheckStatus::Passing => instance.weights.passing.into(),
         CheckStatus::Warning if !only_passing => instance.weights.warning.into(),
         CheckStatus::Warning | CheckStatus::Critical => 0,
     }
 }
 
-/// The settings for calls from one service to another: the caller's settings, or the defaults of the called service if
-/// the caller has none.
+/// The settings for calls from one service to another: the caller's settings, or the defaults of
+/// the called service if the caller has none.
 pub(crate) fn settings(registry: &Registry, caller: &str, service: &str) -> UpstreamConfig {
-    let of = |name: &str| match registry.config(EntryKind::ServiceDefaults, name).map(|row| &*row.entry) {
+    let of = |name: &str| match registry
+        .config(EntryKind::ServiceDefaults, name)
+        .map(|row| &*row.entry)
+    {
         Some(ConfigEntry::Defaults(defaults)) => defaults.upstream_config.as_ref(),
         _ => None,
     };
     let Some(own) = of(caller).filter(|_| !caller.is_empty()) else {
-        return of(service).and_then(|called| called.defaults.clone()).unwrap_or_default();
+        return of(service)
+            .and_then(|called| called.defaults.clone())
+            .unwrap_or_default();
     };
     let common = own.defaults.clone().unwrap_or_default();
-    let Some(special) = own.overrides.iter().find(|one| one.name.eq_ignore_ascii_case(service)) else { return common };
+    let Some(special) = own
+        .overrides
+        .iter()
+        .find(|one| one.name.eq_ignore_ascii_case(service))
+    else {
+        return common;
+    };
     UpstreamConfig {
         connect_timeout_ms: match special.connect_timeout_ms {
             0 => common.connect_timeout_ms,
             time => time,
         },
         limits: special.limits.clone().or(common.limits),
-        passive_health_check: special.passive_health_check.clone().or(common.passive_health_check),
+        passive_health_check: special
+            .passive_health_check
+            .clone()
+            .or(common.passive_health_check),
         ..UpstreamConfig::default()
     }
 }

@@ -1,4 +1,5 @@
-//! The config rules that connected xDS clients ignore: logged when the first client gets one, and counted in the metrics.
+//! The config rules that connected xDS clients ignore: logged when the first client gets one, and
+//! counted in the metrics.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use tracing::warn;
 
-/// The ignored rules of all services that xDS clients of this node call, with the number of their holders.
+/// The ignored rules of all services that xDS clients of this node call, with the number of their
+/// holders.
 #[derive(Default)]
 pub(crate) struct IgnoredRules {
     holders: Mutex<HashMap<String, usize>>,
@@ -22,7 +24,10 @@ pub(crate) struct Held {
 
 impl IgnoredRules {
     pub(crate) fn counted_by(count: Gauge) -> Arc<IgnoredRules> {
-        Arc::new(IgnoredRules { holders: Mutex::default(), count })
+        Arc::new(IgnoredRules {
+            holders: Mutex::default(),
+            count,
+        })
     }
 
     pub(crate) fn hold(self: &Arc<Self>, service: &str, rules: Vec<String>) -> Held {
@@ -35,7 +40,10 @@ impl IgnoredRules {
                 warn!(service, rule, "xDS clients ignore a rule");
             }
         }
-        Held { all: self.clone(), rules }
+        Held {
+            all: self.clone(),
+            rules,
+        }
     }
 }
 
@@ -43,7 +51,9 @@ impl Drop for Held {
     fn drop(&mut self) {
         let mut holders = self.all.holders.lock();
         for rule in &self.rules {
-            let Some(held) = holders.get_mut(rule) else { continue };
+            let Some(held) = holders.get_mut(rule) else {
+                continue;
+            };
             *held -= 1;
             if *held == 0 {
                 holders.remove(rule);

@@ -1,9 +1,11 @@
-//! xDS: gRPC applications and Envoy get their services from this node without another library or proxy.
+//! xDS: gRPC applications and Envoy get their services from this node without another library or
+//! proxy.
 //!
-//! A client opens one stream and names the resources that it wants; `stream` sends them, and again after each change.
-//! `feed` builds the resources of a service once for all clients that need the same ones, with `build`. `client`
-//! identifies the client, `proxy` builds what an Envoy in the mesh needs, and `serve` has the ports. A client agent
-//! without a copy of the registry forwards the streams to a server (`relay`).
+//! A client opens one stream and names the resources that it wants; `stream` sends them, and again
+//! after each change. `feed` builds the resources of a service once for all clients that need the
+//! same ones, with `build`. `client` identifies the client, `proxy` builds what an Envoy in the
+//! mesh needs, and `serve` has the ports. A client agent without a copy of the registry forwards
+//! the streams to a server (`relay`).
 //!
 //! Only the aggregated state-of-the-world stream is served, which all clients support.
 
@@ -62,6 +64,16 @@ impl Xds {
     ) -> Arc<Xds> {
         let feeds = feed::Feeds::new(telemetry.xds().ignored_rules.clone());
         let started = tokio::time::Instant::now();
-        Arc::new(Xds { cluster, acl, authority, identity, telemetry, others, feeds, started, stop })
+        Arc::new(Xds {
+            cluster,
+            acl,
+            authority,
+            identity,
+            telemetry,
+            others,
+            feeds,
+            started,
+            stop,
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! The resources for an Envoy in the mesh: the upstreams and the callers of its registration as a proxy.
+//! The resources for an Envoy in the mesh: the upstreams and the callers of its registration as a
+//! proxy.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,8 +19,8 @@ use tonic::Status;
 
 use crate::Xds;
 use crate::build::{
-    ANY_DATACENTER, ClientKind, Inbound, Input, Resource, exposed, inbound, intention_filters, secrets, tcp_callers,
-    upstream_listener, with_tls,
+    ANY_DATACENTER, ClientKind, Inbound, Input, Resource, exposed, inbound, intention_filters,
+    secrets, tcp_callers, upstream_listener, with_tls,
 };
 use crate::client::Client;
 use crate::feed::{Built, FeedKey, rights, settings};
@@ -28,8 +29,12 @@ use crate::services::read;
 use crate::view::{Kind, View, Wanted};
 
 /// The kinds of config entries that apply to a proxy itself.
-const KINDS: [EntryKind; 4] =
-    [EntryKind::ServiceIntentions, EntryKind::ServiceDefaults, EntryKind::ProxyDefaults, EntryKind::Mesh];
+const KINDS: [EntryKind; 4] = [
+    EntryKind::ServiceIntentions,
+    EntryKind::ServiceDefaults,
+    EntryKind::ProxyDefaults,
+    EntryKind::Mesh,
+];
 
 /// The registration of a proxy.
 struct Registration {
@@ -46,7 +51,8 @@ pub(crate) async fn view(xds: &Xds, client: &Client) -> Result<View, Status> {
     loop {
         let registry = xds.cluster.registry();
         let view = view_in(xds, client, &registry).await?;
-        // The subscription misses changes from before it began, such as the root that the first certificate creates.
+        // The subscription misses changes from before it began, such as the root that the first
+        // certificate creates.
         if inputs(xds, client, &registry)? == inputs(xds, client, &xds.cluster.registry())? {
             return Ok(view);
         }
@@ -54,9 +60,17 @@ pub(crate) async fn view(xds: &Xds, client: &Client) -> Result<View, Status> {
 }
 
 /// What a view depends on, apart from its feeds.
-fn inputs(xds: &Xds, client: &Client, registry: &Registry) -> Result<impl PartialEq + use<>, Status> {
+fn inputs(
+    xds: &Xds,
+    client: &Client,
+    registry: &Registry,
+) -> Result<impl PartialEq + use<>, Status> {
     let found = registration(registry, client, &xds.identity.node_name)?;
-    Ok((found.instance, registry.ca_index(), KINDS.map(|kind| registry.config_index(kind))))
+    Ok((
+        found.instance,
+        registry.ca_index(),
+        KINDS.map(|kind| registry.config_index(kind)),
+    ))
 }
 
 async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result<View, Status> {
@@ -75,25 +89,41 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
         mesh: entry(EntryKind::Mesh, "mesh"),
     };
     let own = ProxySettings::read(&found.proxy, &entries, &xds.identity.datacenter);
-    let notes = own.notes.iter().map(|note| format!("proxy of {service}: {note}"));
+    let notes = own
+        .notes
+        .iter()
+        .map(|note| format!("proxy of {service}: {note}"));
     let ignored = Some(xds.feeds.ignored.hold(service, notes.collect()));
     let token = xds.acl.token_of(client.token.as_ref());
     let remote = xds.others.key(&token, client.translates_addresses);
     let mut feeds = Vec::with_capacity(own.upstreams.len());
     for upstream in &own.upstreams {
-        let settings =
-            own_settings(settings(registry, service, spill::split(&upstream.service).0), upstream.config.clone());
-        feeds.push(xds.feeds.get(FeedKey {
-            service: upstream.service.clone(),
-            client: ClientKind::Envoy,
-            zone: client.zone.clone(),
-            rights: rights(&access),
-            remote: remote.clone(),
-            settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
-        }));
+        let settings = own_settings(
+            settings(registry, service, spill::split(&upstream.service).0),
+            upstream.config.clone(),
+        );
+        feeds.push(
+            xds.feeds.get(FeedKey {
+                service: upstream.service.clone(),
+                client: ClientKind::Envoy,
+                zone: client.zone.clone(),
+                rights: rights(&access),
+                remote: remote.clone(),
+                settings: serde_json::to_string(&settings)
+                    .map_err(|error| Status::internal(error.to_string()))?,
+            }),
+        );
     }
-    let topics = [Topic::Services, Topic::Checks, Topic::Service(found.instance.service.folded()), Topic::CaRoots];
-    let topics = topics.into_iter().chain(KINDS.map(Topic::Config)).chain(Topic::PERMISSIONS);
+    let topics = [
+        Topic::Services,
+        Topic::Checks,
+        Topic::Service(found.instance.service.folded()),
+        Topic::CaRoots,
+    ];
+    let topics = topics
+        .into_iter()
+        .chain(KINDS.map(Topic::Config))
+        .chain(Topic::PERMISSIONS);
     let (built, subscription) = read(xds, &access, &token, &feeds, topics);
     let mut wanted = Wanted::default();
     let id = |name: &str| service_uri(registry.trust_domain(), ANY_DATACENTER, name);
@@ -112,44 +142,94 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
     for secret in secrets(&leaf.chain, leaf.key.reveal(), &roots(registry)) {
         wanted.add(Kind::Secret, Arc::new(secret));
     }
-    Ok(View { wanted, errors: Vec::new(), feeds, subscription, ignored })
+    Ok(View {
+        wanted,
+        errors: Vec::new(),
+        feeds,
+        subscription,
+        ignored,
+    })
 }
 
 /// All roots, in PEM.
 fn roots(registry: &Registry) -> String {
-    registry.ca_roots().flat_map(|root| [root.certificate.trim_end(), "\n"]).collect()
+    registry
+        .ca_roots()
+        .flat_map(|root| [root.certificate.trim_end(), "\n"])
+        .collect()
 }
 
-/// Finds the proxy with the ID of the client: on the node that it names, else on this one, else on any.
-fn registration(registry: &Registry, client: &Client, own: &NodeName) -> Result<Registration, Status> {
-    let named = client.node_name.as_deref().and_then(|name| NodeName::parse(name).ok());
-    let first = [named.as_ref(), Some(own)].into_iter().flatten().filter_map(|name| registry.node(name));
+/// Finds the proxy with the ID of the client: on the node that it names, else on this one, else on
+/// any.
+fn registration(
+    registry: &Registry,
+    client: &Client,
+    own: &NodeName,
+) -> Result<Registration, Status> {
+    let named = client
+        .node_name
+        .as_deref()
+        .and_then(|name| NodeName::parse(name).ok());
+    let first = [named.as_ref(), Some(own)]
+        .into_iter()
+        .flatten()
+        .filter_map(|name| registry.node(name));
     let nodes = first.chain(registry.nodes());
     let found = nodes.filter_map(|node| Some((node, registry.instance(&node.name, &client.id)?)));
-    let Some((node, instance)) = found.into_iter().find(|(_, instance)| &*instance.kind == "connect-proxy") else {
-        return Err(Status::not_found(format!("no sidecar proxy with the ID {:?} is registered", client.id)));
+    let Some((node, instance)) = found
+        .into_iter()
+        .find(|(_, instance)| &*instance.kind == "connect-proxy")
+    else {
+        return Err(Status::not_found(format!(
+            "no sidecar proxy with the ID {:?} is registered",
+            client.id
+        )));
     };
     let proxy = serde_json::from_str::<Value>(&instance.proxy).map_err(|error| error.to_string());
-    let proxy = proxy.and_then(|proxy| ProxyRequest::read(&proxy, Unknown::Ignore).map_err(|error| error.to_string()));
-    let proxy = proxy.map_err(|error| Status::failed_precondition(format!("the proxy {:?}: {error}", client.id)))?;
-    Ok(Registration { node: node.clone(), instance: instance.clone(), proxy })
+    let proxy = proxy.and_then(|proxy| {
+        ProxyRequest::read(&proxy, Unknown::Ignore).map_err(|error| error.to_string())
+    });
+    let proxy = proxy.map_err(|error| {
+        Status::failed_precondition(format!("the proxy {:?}: {error}", client.id))
+    })?;
+    Ok(Registration {
+        node: node.clone(),
+        instance: instance.clone(),
+        proxy,
+    })
 }
 
 /// The settings for calls to an upstream, with those that its definition contains.
 fn own_settings(common: UpstreamConfig, own: UpstreamConfig) -> UpstreamConfig {
     UpstreamConfig {
-        connect_timeout_ms: if own.connect_timeout_ms > 0 { own.connect_timeout_ms } else { common.connect_timeout_ms },
+        connect_timeout_ms: if own.connect_timeout_ms > 0 {
+            own.connect_timeout_ms
+        } else {
+            common.connect_timeout_ms
+        },
         limits: own.limits.or(common.limits),
         passive_health_check: own.passive_health_check.or(common.passive_health_check),
         ..own
     }
 }
 
-fn add_upstream(wanted: &mut Wanted, name: &str, socket: &Socket, built: &Built, tls: &TlsLimits, trust_domain: &str) {
+fn add_upstream(
+    wanted: &mut Wanted,
+    name: &str,
+    socket: &Socket,
+    built: &Built,
+    tls: &TlsLimits,
+    trust_domain: &str,
+) {
     for cluster in &built.clusters {
         // The name of a cluster ends with its target.
-        let target = cluster.name.strip_prefix(&format!("{name}/")).unwrap_or_default();
-        let Some(target) = built.chain.targets.get(target) else { continue };
+        let target = cluster
+            .name
+            .strip_prefix(&format!("{name}/"))
+            .unwrap_or_default();
+        let Some(target) = built.chain.targets.get(target) else {
+            continue;
+        };
         let node = built.chain.nodes.get(&format!("resolver:{}", target.id));
         let failover = node.and_then(|node| node.resolver.as_ref()?.failover.as_ref());
         let others = failover.into_iter().flat_map(|failover| &failover.targets);
@@ -160,11 +240,26 @@ fn add_upstream(wanted: &mut Wanted, name: &str, socket: &Socket, built: &Built,
             .collect();
         peers.sort_unstable();
         peers.dedup();
-        let cluster = with_tls(cluster.clone(), tls, &peers, &target.sni, &built.chain.protocol);
-        wanted.add(Kind::Cluster, Arc::new(Resource::new(cluster.name.clone(), &cluster)));
+        let cluster = with_tls(
+            cluster.clone(),
+            tls,
+            &peers,
+            &target.sni,
+            &built.chain.protocol,
+        );
+        wanted.add(
+            Kind::Cluster,
+            Arc::new(Resource::new(cluster.name.clone(), &cluster)),
+        );
     }
-    built.endpoints.iter().for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
-    built.routes.iter().for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
+    built
+        .endpoints
+        .iter()
+        .for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
+    built
+        .routes
+        .iter()
+        .for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
     let address = match socket {
         Socket::Port(address) => Address::of(address.ip(), address.port()),
         Socket::Unix(path, mode) => Address::unix(path, *mode),
@@ -191,18 +286,29 @@ fn add_inbound(
     settings: &ProxySettings,
     id: &dyn Fn(&str) -> String,
 ) {
-    let Registration { node, instance, proxy } = found;
+    let Registration {
+        node,
+        instance,
+        proxy,
+    } = found;
     let service = proxy.destination_service_name.as_str();
     // A host name cannot be bound.
-    let bind = settings.bind_address.or(instance.address.parse().ok()).unwrap_or(match node.address.parse() {
-        Ok(IpAddr::V6(_)) => std::net::Ipv6Addr::UNSPECIFIED.into(),
-        _ => std::net::Ipv4Addr::UNSPECIFIED.into(),
-    });
+    let bind = settings
+        .bind_address
+        .or(instance.address.parse().ok())
+        .unwrap_or(match node.address.parse() {
+            Ok(IpAddr::V6(_)) => std::net::Ipv6Addr::UNSPECIFIED.into(),
+            _ => std::net::Ipv4Addr::UNSPECIFIED.into(),
+        });
     let public = match settings.bind_port.map_or(instance.port, u16::from) {
         0 => Address::unix(&instance.socket_path, 0),
         port => Address::of(bind, port),
     };
-    let host = if proxy.local_service_address.is_empty() { "127.0.0.1" } else { &proxy.local_service_address };
+    let host = if proxy.local_service_address.is_empty() {
+        "127.0.0.1"
+    } else {
+        &proxy.local_service_address
+    };
     let local = match proxy.local_service_socket_path.as_str() {
         "" => Address::of(host, local_port(registry, node, proxy)),
         path => Address::unix(path, 0),
@@ -212,17 +318,30 @@ fn add_inbound(
         settings,
         public,
         local,
-        intentions: &decisions(registry.intentions_to(service), |intention| registry.required_jwt(intention).is_some()),
+        intentions: &decisions(registry.intentions_to(service), |intention| {
+            registry.required_jwt(intention).is_some()
+        }),
         default: xds.authority.default_action(),
         id,
     };
     let (listener, application) = inbound(&input);
     let (listeners, clusters) = exposed(settings, bind, host);
-    wanted.add(Kind::Secret, Arc::new(tcp_callers(input.allowed_callers(), &roots(registry))));
-    intention_filters(&input).into_iter().for_each(|filter| wanted.add(Kind::Filter, Arc::new(filter)));
-    listeners.into_iter().chain([listener]).for_each(|listener| wanted.add(Kind::Listener, Arc::new(listener)));
+    wanted.add(
+        Kind::Secret,
+        Arc::new(tcp_callers(input.allowed_callers(), &roots(registry))),
+    );
+    intention_filters(&input)
+        .into_iter()
+        .for_each(|filter| wanted.add(Kind::Filter, Arc::new(filter)));
+    listeners
+        .into_iter()
+        .chain([listener])
+        .for_each(|listener| wanted.add(Kind::Listener, Arc::new(listener)));
     for cluster in clusters.iter().chain([&application]) {
-        wanted.add(Kind::Cluster, Arc::new(Resource::new(cluster.name.clone(), cluster)));
+        wanted.add(
+            Kind::Cluster,
+            Arc::new(Resource::new(cluster.name.clone(), cluster)),
+        );
     }
 }
 
@@ -234,7 +353,9 @@ fn local_port(registry: &Registry, node: &Node, proxy: &ProxyRequest) -> u16 {
         &proxy.destination_service_id
     };
     match proxy.local_service_port {
-        0 => registry.instance(&node.name, id).map_or(0, |instance| instance.port),
+        0 => registry
+            .instance(&node.name, id)
+            .map_or(0, |instance| instance.port),
         port => port,
     }
 }

@@ -1,7 +1,7 @@
 //! The resources of one type that a client has rejected (a NACK).
 //!
-//! Clients apply the valid listeners and clusters of a rejected response. With other types, Envoy stops at the first
-//! invalid resource, so those of a rejected response are sent again one by one.
+//! Clients apply the valid listeners and clusters of a rejected response. With other types, Envoy
+//! stops at the first invalid resource, so those of a rejected response are sent again one by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,11 @@ impl Rejected {
 
     /// Records a response with these changed resources.
     pub(crate) fn sent(&mut self, kind: Kind, names: &[String]) {
-        self.sent = if kind.is_complete() { vec![ALL.to_owned()] } else { names.to_vec() };
+        self.sent = if kind.is_complete() {
+            vec![ALL.to_owned()]
+        } else {
+            names.to_vec()
+        };
     }
 
     /// Records that the client accepted the last response.
@@ -48,12 +52,23 @@ impl Rejected {
     pub(crate) fn nack(&mut self, xds: &Xds, client: &Client, kind: Kind, reason: &str) {
         let metrics = xds.telemetry.xds();
         metrics.refused.inc();
-        warn!(client = client.id, kind = kind.url(), reason, "an xDS client refused resources");
+        warn!(
+            client = client.id,
+            kind = kind.url(),
+            reason,
+            "an xDS client refused resources"
+        );
         let [name] = match <[String; 1]>::try_from(std::mem::take(&mut self.sent)) {
             Ok(one) => one,
             Err(several) => return self.suspects.extend(several),
         };
-        let short = |text: &str| text.trim().chars().take(TEXT_MAX).collect::<String>().replace(char::is_control, " ");
+        let short = |text: &str| {
+            text.trim()
+                .chars()
+                .take(TEXT_MAX)
+                .collect::<String>()
+                .replace(char::is_control, " ")
+        };
         let rejection = Rejection {
             node: xds.identity.node_name.to_string(),
             client: short(&client.id),
@@ -72,6 +87,7 @@ impl Rejected {
     /// Forgets the resources that the client no longer asks for.
     pub(crate) fn retain(&mut self, names: &BTreeSet<String>) {
         self.suspects.retain(|name| names.contains(name));
-        self.listed.retain(|name, _| name == ALL || names.contains(name));
+        self.listed
+            .retain(|name, _| name == ALL || names.contains(name));
     }
 }

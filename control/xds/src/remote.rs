@@ -104,8 +104,16 @@ impl Triggers {
         // Not the topic of the service itself, which would wake all its watchers.
         let topic = ServiceName::parse(&spill::in_datacenter(service, ALL))
             .map_or(Topic::Services, |name| Topic::Service(name.folded()));
-        let (is_over, end, hub) = (Arc::<AtomicBool>::default(), CancellationToken::new(), cluster.hub().clone());
-        let expiry = Expiry { topic: topic.clone(), is_over: is_over.clone(), _task: end.clone().drop_guard() };
+        let (is_over, end, hub) = (
+            Arc::<AtomicBool>::default(),
+            CancellationToken::new(),
+            cluster.hub().clone(),
+        );
+        let expiry = Expiry {
+            topic: topic.clone(),
+            is_over: is_over.clone(),
+            _task: end.clone().drop_guard(),
+        };
         tokio::spawn(end.run_until_cancelled_owned(async move {
             select_all(self.0).await;
             is_over.store(true, Ordering::Release);

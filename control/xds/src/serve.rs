@@ -32,19 +32,21 @@ use crate::message::{DiscoveryRequest, DiscoveryResponse};
 use crate::stream::{self, Responses};
 
 /// The path of the aggregated stream.
-const STREAM: &str = "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
+const STREAM: &str =
+    "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
 /// The maximum number of connections; further ones wait.
 const CONNECTIONS_MAX: usize = 16_384;
-/// The maximum number of streams of all connections. gRPC opens one for each called service, and they may share a
-/// connection.
+/// The maximum number of streams of all connections. gRPC opens one for each called service, and
+/// they may share a connection.
 const STREAMS_MAX: u32 = 131_072;
-/// How long a TLS handshake may take, and the first request after it. Connections without a request would use up the
-/// connection limit.
+/// How long a TLS handshake may take, and the first request after it. Connections without a request
+/// would use up the connection limit.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The idle time before a keep-alive ping, and the timeout of that ping.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the streams of a server that is cut off get to send their status before the connection closes.
+/// How long the streams of a server that is cut off get to send their status before the connection
+/// closes.
 const LAST_STATUS: Duration = Duration::from_millis(100);
 /// The flow control window, in bytes. Requests are short.
 const WINDOW: u32 = 64 * 1024;
@@ -71,10 +73,19 @@ impl GrpcListener {
 }
 
 /// Serves until `stop` is cancelled.
-pub fn serve(xds: Arc<Xds>, listeners: Vec<GrpcListener>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+pub fn serve(
+    xds: Arc<Xds>,
+    listeners: Vec<GrpcListener>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (permits, connections) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), TaskTracker::new());
-        let loops = listeners.iter().map(|listener| accept(&xds, listener, &permits, &connections, &stop));
+        let (permits, connections) = (
+            Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            TaskTracker::new(),
+        );
+        let loops = listeners
+            .iter()
+            .map(|listener| accept(&xds, listener, &permits, &connections, &stop));
         futures_util::future::join_all(loops).await;
         connections.close();
         connections.wait().await;
@@ -89,7 +100,9 @@ async fn accept(
     stop: &CancellationToken,
 ) {
     loop {
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else {
+            return;
+        };
         let accepted = tokio::select! {
             accepted = listener.socket().accept() => accepted,
             () = stop.cancelled() => return,
@@ -98,18 +111,27 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 // Usually file descriptors have run out: wait for some to be closed.
-                warn!(error = &error as &dyn std::error::Error, "could not accept a gRPC connection; retrying");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "could not accept a gRPC connection; retrying"
+                );
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }
         };
-        // A client tries its next address only if the connection fails; after a failed stream it would stay.
+        // A client tries its next address only if the connection fails; after a failed stream it
+        // would stay.
         if xds.cluster.is_cut_off() {
             continue;
         }
-        let Ok(descriptor) = Descriptor::take(Purpose::Client) else { continue };
+        let Ok(descriptor) = Descriptor::take(Purpose::Client) else {
+            continue;
+        };
         if let Err(error) = stream.set_nodelay(true) {
-            debug!(error = &error as &dyn std::error::Error, "setting TCP_NODELAY failed");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                "setting TCP_NODELAY failed"
+            );
         }
         // Read for each connection, because certificates can be reloaded.
         let acceptor = match listener {
@@ -127,16 +149,29 @@ async fn accept(
     }
 }
 
-async fn connection(xds: Arc<Xds>, stream: TcpStream, from: SocketAddr, acceptor: Option<TlsAcceptor>) {
-    let Some(acceptor) = acceptor else { return requests(xds, stream, from).await };
+async fn connection(
+    xds: Arc<Xds>,
+    stream: TcpStream,
+    from: SocketAddr,
+    acceptor: Option<TlsAcceptor>,
+) {
+    let Some(acceptor) = acceptor else {
+        return requests(xds, stream, from).await;
+    };
     match tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => requests(xds, stream, from).await,
-        Ok(Err(error)) => debug!(error = &error as &dyn std::error::Error, %from, "TLS handshake failed"),
+        Ok(Err(error)) => {
+            debug!(error = &error as &dyn std::error::Error, %from, "TLS handshake failed")
+        }
         Err(_) => debug!(%from, "TLS handshake timed out"),
     }
 }
 
-async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(xds: Arc<Xds>, stream: S, from: SocketAddr) {
+async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    xds: Arc<Xds>,
+    stream: S,
+    from: SocketAddr,
+) {
     let begun = CancellationToken::new();
     let (begins, cluster) = (begun.clone(), xds.cluster.clone());
     let service = service_fn(move |request| {
@@ -160,7 +195,10 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(xds: Arc<X
         .keep_alive_timeout(PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     let is_unused = async {
-        if tokio::time::timeout(HANDSHAKE_MAX, begun.cancelled()).await.is_ok() {
+        if tokio::time::timeout(HANDSHAKE_MAX, begun.cancelled())
+            .await
+            .is_ok()
+        {
             std::future::pending::<()>().await;
         }
     };
@@ -169,9 +207,16 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(xds: Arc<X
         tokio::time::sleep(LAST_STATUS).await;
     };
     tokio::select! {
-        () = is_cut_off => debug!(%from, "closed a gRPC connection because this node has no leader"),
+        () = is_cut_off => debug!(
+            %from,
+            "closed a gRPC connection because this node has no leader"
+        ),
         served = serving => if let Err(error) = served {
-            debug!(error = &error as &dyn std::error::Error, %from, "gRPC connection closed with an error");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                %from,
+                "gRPC connection closed with an error"
+            );
         },
         () = is_unused => debug!(%from, "closed a gRPC connection without a request"),
     }
@@ -189,12 +234,18 @@ async fn answer(xds: Arc<Xds>, request: Request<Incoming>) -> Response<Body> {
         return Status::unimplemented(format!("{path} is not served; {STREAM} is")).into_http();
     }
     if xds.telemetry.xds().streams.get() >= i64::from(STREAMS_MAX) {
-        return Status::resource_exhausted(format!("this node serves at most {STREAMS_MAX} xDS streams")).into_http();
+        return Status::resource_exhausted(format!(
+            "this node serves at most {STREAMS_MAX} xDS streams"
+        ))
+        .into_http();
     }
-    Grpc::new(SmallBuffers).streaming(Aggregated(xds), request).await
+    Grpc::new(SmallBuffers)
+        .streaming(Aggregated(xds), request)
+        .await
 }
 
-/// Protocol buffers without the 16 KB that tonic reserves for each stream. Its buffers grow with the messages.
+/// Protocol buffers without the 16 KB that tonic reserves for each stream. Its buffers grow with
+/// the messages.
 struct SmallBuffers;
 
 impl Codec for SmallBuffers {
@@ -222,6 +273,10 @@ impl StreamingService<DiscoveryRequest> for Aggregated {
 
     fn call(&mut self, request: tonic::Request<Streaming<DiscoveryRequest>>) -> Self::Future {
         let (headers, _, requests) = request.into_parts();
-        std::future::ready(Ok(tonic::Response::new(stream::open(self.0.clone(), headers, requests))))
+        std::future::ready(Ok(tonic::Response::new(stream::open(
+            self.0.clone(),
+            headers,
+            requests,
+        ))))
     }
 }

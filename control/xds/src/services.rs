@@ -17,8 +17,8 @@ use crate::feed::{Built, Feed, FeedKey, Source, rights, settings};
 use crate::message::{ResourceError, ResourceName, RpcStatus};
 use crate::view::{Kind, Names, View, Wanted};
 
-/// Builds the view of a gRPC client. Every service name gets resources, even if the service is not registered yet.
-/// `known` collects the services that have had an instance during this stream.
+/// Builds the view of a gRPC client. Every service name gets resources, even if the service is not
+/// registered yet. `known` collects the services that have had an instance during this stream.
 ///
 /// # Errors
 /// Names the missing permission if the client may see none of its services.
@@ -45,41 +45,69 @@ pub(crate) fn view(
         services.entry(name).or_default();
     }
     let registry = xds.cluster.registry();
-    let access = xds.acl.access(&registry, client.token.as_ref()).map_err(|error| denied(error.to_string()))?;
+    let access = xds
+        .acl
+        .access(&registry, client.token.as_ref())
+        .map_err(|error| denied(error.to_string()))?;
     let (mut errors, mut feeds) = (Vec::new(), Vec::new());
     services.retain(|service, listeners| {
         let refusal = match ServiceName::parse(service) {
-            Err(error) => Some((Code::InvalidArgument, format!("invalid service name: {error}"))),
+            Err(error) => Some((
+                Code::InvalidArgument,
+                format!("invalid service name: {error}"),
+            )),
             Ok(_) => {
-                let permitted =
-                    access.permit(AclResource::Service, spill::split(ports::split(service).0).0, Level::Read);
-                permitted.err().map(|denial| (Code::PermissionDenied, denial.to_string()))
+                let permitted = access.permit(
+                    AclResource::Service,
+                    spill::split(ports::split(service).0).0,
+                    Level::Read,
+                );
+                permitted
+                    .err()
+                    .map(|denial| (Code::PermissionDenied, denial.to_string()))
             }
         };
-        let Some((code, message)) = refusal else { return true };
+        let Some((code, message)) = refusal else {
+            return true;
+        };
         errors.extend(listeners.iter().map(|name| ResourceError {
-            resource_name: Some(ResourceName { name: (*name).to_owned() }),
-            error_detail: Some(RpcStatus { code: code as i32, message: message.clone() }),
+            resource_name: Some(ResourceName {
+                name: (*name).to_owned(),
+            }),
+            error_detail: Some(RpcStatus {
+                code: code as i32,
+                message: message.clone(),
+            }),
         }));
         false
     });
     if services.is_empty()
         && let Some(error) = errors.first().and_then(|error| error.error_detail.as_ref())
     {
-        return Err(Status::new(Code::from_i32(error.code), error.message.clone()));
+        return Err(Status::new(
+            Code::from_i32(error.code),
+            error.message.clone(),
+        ));
     }
     let token = xds.acl.token_of(client.token.as_ref());
     let remote = xds.others.key(&token, client.translates_addresses);
     for service in services.keys() {
-        let settings = settings(&registry, &client.service, spill::split(ports::split(service).0).0);
-        feeds.push(xds.feeds.get(FeedKey {
-            service: (*service).to_owned(),
-            client: client.kind,
-            zone: client.zone.clone(),
-            rights: rights(&access),
-            remote: remote.clone(),
-            settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
-        }));
+        let settings = settings(
+            &registry,
+            &client.service,
+            spill::split(ports::split(service).0).0,
+        );
+        feeds.push(
+            xds.feeds.get(FeedKey {
+                service: (*service).to_owned(),
+                client: client.kind,
+                zone: client.zone.clone(),
+                rights: rights(&access),
+                remote: remote.clone(),
+                settings: serde_json::to_string(&settings)
+                    .map_err(|error| Status::internal(error.to_string()))?,
+            }),
+        );
     }
     let (built, subscription) = read(xds, &access, &token, &feeds, Topic::PERMISSIONS);
     known.retain(|service| services.contains_key(service.as_str()));
@@ -89,25 +117,44 @@ pub(crate) fn view(
         let Some(built) = built else { continue };
         for listener in listeners {
             match &built.listener {
-                Some(shared) if shared.name == *listener => wanted.add(Kind::Listener, shared.clone()),
+                Some(shared) if shared.name == *listener => {
+                    wanted.add(Kind::Listener, shared.clone())
+                }
                 _ => wanted.add(Kind::Listener, Arc::new(api_listener(listener, service))),
             }
         }
-        built.encoded.iter().for_each(|cluster| wanted.add(Kind::Cluster, cluster.clone()));
-        // After a loss of data, the client keeps its endpoints until this registry has known an instance of the service.
+        built
+            .encoded
+            .iter()
+            .for_each(|cluster| wanted.add(Kind::Cluster, cluster.clone()));
+        // After a loss of data, the client keeps its endpoints until this registry has known an
+        // instance of the service.
         let was_known = known.contains(*service);
         if built.is_known && !was_known {
             known.insert((*service).to_owned());
         }
         if built.is_known || was_known || !is_foreign {
-            built.routes.iter().for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
-            built.endpoints.iter().for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
+            built
+                .routes
+                .iter()
+                .for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
+            built
+                .endpoints
+                .iter()
+                .for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
         }
     }
-    Ok(View { wanted, errors, feeds, subscription, ignored: None })
+    Ok(View {
+        wanted,
+        errors,
+        feeds,
+        subscription,
+        ignored: None,
+    })
 }
 
-/// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has `None` in its place.
+/// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has
+/// `None` in its place.
 pub(crate) fn read(
     xds: &Xds,
     access: &Access,
@@ -122,14 +169,27 @@ pub(crate) fn read(
         token,
         copies: &xds.others.copies,
     };
-    let read = || feeds.iter().map(|feed| feed.read(&source)).collect::<Vec<_>>();
-    let topics_of =
-        |built: &[Option<Arc<Built>>]| built.iter().flatten().flat_map(|built| built.topics()).collect::<Vec<_>>();
+    let read = || {
+        feeds
+            .iter()
+            .map(|feed| feed.read(&source))
+            .collect::<Vec<_>>()
+    };
+    let topics_of = |built: &[Option<Arc<Built>>]| {
+        built
+            .iter()
+            .flatten()
+            .flat_map(|built| built.topics())
+            .collect::<Vec<_>>()
+    };
     let mut topics: BTreeSet<Topic> = more.into_iter().collect();
     loop {
         let before = topics.len();
         topics.extend(topics_of(&read()));
-        let subscription = xds.cluster.hub().subscribe(&topics.iter().cloned().collect::<Vec<_>>());
+        let subscription = xds
+            .cluster
+            .hub()
+            .subscribe(&topics.iter().cloned().collect::<Vec<_>>());
         // A change since the first reading may have led to other services.
         let built = read();
         if topics_of(&built).iter().all(|topic| topics.contains(topic)) || before == topics.len() {
@@ -145,7 +205,11 @@ fn denied(reason: String) -> Status {
 /// `payments:50051` in an address is the service `payments`.
 fn without_port(name: &str) -> &str {
     match name.rsplit_once(':') {
-        Some((service, port)) if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) => service,
+        Some((service, port))
+            if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) =>
+        {
+            service
+        }
         _ => name,
     }
 }

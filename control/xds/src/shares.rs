@@ -1,4 +1,5 @@
-//! The shares of a chain's targets and of their failover targets, and the policy that follows from them.
+//! The shares of a chain's targets and of their failover targets, and the policy that follows from
+//! them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,8 +23,8 @@ pub(crate) struct Shares {
 }
 
 impl Shares {
-    /// Computes the shares that follow these. A cluster has one policy, so each resolver of the chain gets that of the
-    /// datacenter with the largest share.
+    /// Computes the shares that follow these. A cluster has one policy, so each resolver of the
+    /// chain gets that of the datacenter with the largest share.
     pub(crate) fn next(
         &self,
         registry: &Registry,
@@ -33,30 +34,51 @@ impl Shares {
         let (mut next, now) = (Shares::default(), Instant::now());
         for node in chain.nodes.values_mut() {
             let Some(end) = &node.resolver else { continue };
-            let ids = std::iter::once(&end.target).chain(end.failover.iter().flat_map(|failover| &failover.targets));
+            let ids = std::iter::once(&end.target)
+                .chain(end.failover.iter().flat_map(|failover| &failover.targets));
             let targets: Vec<&Target> = ids.filter_map(|id| chain.targets.get(id)).collect();
             let Some(own) = targets.first() else { continue };
             let resolver = resolver(registry, &own.service);
-            let leaves = targets.iter().any(|target| target.datacenter != own.datacenter);
-            let spill = resolver.map(|resolver| Spill::of(resolver, leaves)).unwrap_or_default();
-            let capacity = |target: &Target| capacities.get(&target.id).copied().unwrap_or_default();
+            let leaves = targets
+                .iter()
+                .any(|target| target.datacenter != own.datacenter);
+            let spill = resolver
+                .map(|resolver| Spill::of(resolver, leaves))
+                .unwrap_or_default();
+            let capacity =
+                |target: &Target| capacities.get(&target.id).copied().unwrap_or_default();
             let measured: Vec<Capacity> = targets.iter().copied().map(capacity).collect();
-            let before = self.by_target.get(&own.id).and_then(|shares| shares.iter().find(|(id, _)| *id == own.id));
-            let elapsed = self.returning.get(&own.id).map_or(Duration::ZERO, |then| now - *then);
-            let shares = spill.shares(&measured, before.map_or(1.0, |(_, share)| spill.ceiling(*share, elapsed)));
+            let before = self
+                .by_target
+                .get(&own.id)
+                .and_then(|shares| shares.iter().find(|(id, _)| *id == own.id));
+            let elapsed = self
+                .returning
+                .get(&own.id)
+                .map_or(Duration::ZERO, |then| now - *then);
+            let shares = spill.shares(
+                &measured,
+                before.map_or(1.0, |(_, share)| spill.ceiling(*share, elapsed)),
+            );
             if shares[0] < spill.shares(&measured, 1.0)[0] {
                 next.returning.insert(own.id.clone(), now);
             }
             let mut shares: Vec<(&Target, f64)> = targets.iter().copied().zip(shares).collect();
             shares.sort_by_key(|(target, _)| capacity(target).is_cut_off);
             let largest = shares.iter().rev().max_by(|a, b| a.1.total_cmp(&b.1));
-            let policy =
-                resolver.zip(largest).map(|(resolver, (target, _))| spill::policy(resolver, &target.datacenter));
+            let policy = resolver
+                .zip(largest)
+                .map(|(resolver, (target, _))| spill::policy(resolver, &target.datacenter));
             if let Some(policy) = policy.filter(|policy| !policy.is_empty()) {
                 policy.clone_into(&mut node.load_balancer.get_or_insert_default().policy);
             }
-            next.by_target
-                .insert(own.id.clone(), shares.into_iter().map(|(target, share)| (target.id.clone(), share)).collect());
+            next.by_target.insert(
+                own.id.clone(),
+                shares
+                    .into_iter()
+                    .map(|(target, share)| (target.id.clone(), share))
+                    .collect(),
+            );
         }
         next
     }
@@ -68,21 +90,39 @@ impl Shares {
         chain: &mut Chain,
         capacities: &BTreeMap<String, Capacity>,
     ) {
-        let end =
-            |(name, node): (&String, &Node)| Some((name.clone(), chain.targets.get(&node.resolver.as_ref()?.target)?));
+        let end = |(name, node): (&String, &Node)| {
+            Some((
+                name.clone(),
+                chain.targets.get(&node.resolver.as_ref()?.target)?,
+            ))
+        };
         let ends: BTreeMap<String, &Target> = chain.nodes.iter().filter_map(end).collect();
-        let is_usable = |id: &String| capacities.get(id).is_some_and(|capacity| Spill::default().room(capacity) > 0.0);
-        let is_served =
-            |target: &Target| self.by_target.get(&target.id).into_iter().flatten().any(|(id, _)| is_usable(id));
+        let is_usable = |id: &String| {
+            capacities
+                .get(id)
+                .is_some_and(|capacity| Spill::default().room(capacity) > 0.0)
+        };
+        let is_served = |target: &Target| {
+            self.by_target
+                .get(&target.id)
+                .into_iter()
+                .flatten()
+                .any(|(id, _)| is_usable(id))
+        };
         let may_stand_in = |other: &Target, target: &Target| {
             (&other.service, &other.datacenter) == (&target.service, &target.datacenter)
                 && !resolver(registry, &target.service).is_some_and(spill::has_strict_subsets)
         };
         for node in chain.nodes.values_mut() {
-            let parts = node.splits.iter().map(|split| Some((*ends.get(&split.next_node)?, split.weight)));
+            let parts = node
+                .splits
+                .iter()
+                .map(|split| Some((*ends.get(&split.next_node)?, split.weight)));
             let parts: Vec<_> = parts.collect::<Option<_>>().unwrap_or_default();
             for (split, (_, share)) in
-                node.splits.iter_mut().zip(spill::without_unserved(&parts, is_served, may_stand_in))
+                node.splits
+                    .iter_mut()
+                    .zip(spill::without_unserved(&parts, is_served, may_stand_in))
             {
                 split.weight = share;
             }

@@ -1,7 +1,8 @@
-//! The stream of one client: its subscriptions, its acknowledged resources, and the responses that are due.
+//! The stream of one client: its subscriptions, its acknowledged resources, and the responses that
+//! are due.
 //!
-//! A response waits until those before it are acknowledged, so a slow client costs little and gets changes together.
-//! Resources are sent in an order in which none is used before it has arrived:
+//! A response waits until those before it are acknowledged, so a slow client costs little and gets
+//! changes together. Resources are sent in an order in which none is used before it has arrived:
 //!
 //! | Client | Order | A cluster that no route names any longer |
 //! | --- | --- | --- |
@@ -33,12 +34,13 @@ use crate::{Xds, services};
 const GATHER: Duration = Duration::from_millis(50);
 /// The maximum number of names that a client may ask for, of all types together.
 const NAMES_MAX: usize = 8192;
-/// How long Envoy keeps a cluster after the routes that named it. Requests that already chose it still find it.
+/// How long Envoy keeps a cluster after the routes that named it. Requests that already chose it
+/// still find it.
 const RETIRE: Duration = Duration::from_secs(5);
 /// How often the certificates of a proxy are checked; they are replaced long before they expire.
 const CERTIFICATES: Duration = Duration::from_secs(30);
-/// How long a client that knows another registry's endpoints keeps them after the start of this node. Instances register
-/// again within that time.
+/// How long a client that knows another registry's endpoints keeps them after the start of this
+/// node. Instances register again within that time.
 const STARTING: Duration = Duration::from_secs(30);
 
 /// The responses of a stream.
@@ -62,7 +64,11 @@ struct Interest {
 impl Interest {
     /// Whether the client brought a version from another registry than the one with this ID.
     fn is_foreign(&self, registry: &str) -> bool {
-        !self.brought.is_empty() && self.brought.split_once('.').is_none_or(|(id, _)| id != registry)
+        !self.brought.is_empty()
+            && self
+                .brought
+                .split_once('.')
+                .is_none_or(|(id, _)| id != registry)
     }
 }
 
@@ -107,7 +113,8 @@ struct Retiring {
     until: Option<Instant>,
 }
 
-/// Starts a stream. It ends when this node is cut off; the client keeps its resources and tries another server.
+/// Starts a stream. It ends when this node is cut off; the client keeps its resources and tries
+/// another server.
 pub(crate) fn open(
     xds: Arc<Xds>,
     headers: tonic::metadata::MetadataMap,
@@ -162,7 +169,10 @@ impl ClientStream {
                     Ok(Some(request)) => self.take(request).await?,
                     Ok(None) => return Ok(None),
                     Err(status) => {
-                        debug!(error = &status as &dyn std::error::Error, "an xDS client ended its stream");
+                        debug!(
+                            error = &status as &dyn std::error::Error,
+                            "an xDS client ended its stream"
+                        );
                         return Ok(None);
                     }
                 },
@@ -182,7 +192,11 @@ impl ClientStream {
             Some(ClientKind::Envoy) => CERTIFICATES,
             _ => STARTING,
         };
-        self.retiring.values().filter_map(|one| one.until).min().unwrap_or_else(|| Instant::now() + far)
+        self.retiring
+            .values()
+            .filter_map(|one| one.until)
+            .min()
+            .unwrap_or_else(|| Instant::now() + far)
     }
 
     async fn take(&mut self, request: DiscoveryRequest) -> Result<(), Status> {
@@ -193,19 +207,32 @@ impl ClientStream {
             self.client = Some(client);
             self.until_ready().await?;
         }
-        let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.url() == request.type_url) else {
-            debug!(kind = request.type_url, "an xDS client asked for a type of resource that is not served");
+        let Some(kind) = Kind::ALL
+            .into_iter()
+            .find(|kind| kind.url() == request.type_url)
+        else {
+            debug!(
+                kind = request.type_url,
+                "an xDS client asked for a type of resource that is not served"
+            );
             return Ok(());
         };
         let interest = &mut self.interests[kind as usize];
-        if interest.is_asked && request.response_nonce != interest.nonce.to_string() && interest.nonce > 0 {
+        if interest.is_asked
+            && request.response_nonce != interest.nonce.to_string()
+            && interest.nonce > 0
+        {
             // Ignore a stale request, sent before the client received the last response.
             return Ok(());
         }
         // Later requests with the same nonce only change the subscription.
         if std::mem::take(&mut interest.awaits_answer) {
             match request.error_detail.zip(self.client.as_ref()) {
-                Some((error, client)) => interest.rejected.nack(&self.xds, client, kind, &error.message),
+                Some((error, client)) => {
+                    interest
+                        .rejected
+                        .nack(&self.xds, client, kind, &error.message)
+                }
                 None => interest.rejected.ack(),
             }
         }
@@ -217,30 +244,49 @@ impl ClientStream {
         }
         interest.everything |= names.contains("*");
         let is_new = names != interest.names || is_first;
-        interest.has.retain(|name, _| interest.everything || names.contains(name));
+        interest
+            .has
+            .retain(|name, _| interest.everything || names.contains(name));
         interest.rejected.retain(&names);
         interest.names = names;
-        if self.interests.iter().map(|interest| interest.names.len()).sum::<usize>() > NAMES_MAX {
-            return Err(Status::resource_exhausted(format!("one client may ask for at most {NAMES_MAX} resources")));
+        if self
+            .interests
+            .iter()
+            .map(|interest| interest.names.len())
+            .sum::<usize>()
+            > NAMES_MAX
+        {
+            return Err(Status::resource_exhausted(format!(
+                "one client may ask for at most {NAMES_MAX} resources"
+            )));
         }
         if is_new { self.refresh().await } else { Ok(()) }
     }
 
-    /// Waits until this node has applied its log and knows a leader, so that no client gets an earlier state. Versions
-    /// contain the id of the cluster: without it, the next server would take them for those of another registry.
+    /// Waits until this node has applied its log and knows a leader, so that no client gets an
+    /// earlier state. Versions contain the id of the cluster: without it, the next server would
+    /// take them for those of another registry.
     async fn until_ready(&self) -> Result<(), Status> {
         use callboard_proto::api::query::Consistency;
-        self.xds.cluster.query(Consistency::Leader).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        self.xds
+            .cluster
+            .query(Consistency::Leader)
+            .await
+            .map_err(|error| Status::unavailable(error.to_string()))?;
         self.xds.cluster.wait_for_id().await;
         Ok(())
     }
 
     /// Computes the resources that the client should have in the current state.
     async fn refresh(&mut self) -> Result<(), Status> {
-        let Some(client) = &self.client else { return Ok(()) };
+        let Some(client) = &self.client else {
+            return Ok(());
+        };
         if self.xds.acl.denies_provisionally() && !self.xds.acl.until_informed().await {
             // The client keeps its configuration, and connects again.
-            return Err(Status::unavailable("this node does not know the default policy yet"));
+            return Err(Status::unavailable(
+                "this node does not know the default policy yet",
+            ));
         }
         let view = match client.kind {
             ClientKind::Envoy => crate::proxy::view(&self.xds, client).await?,
@@ -257,16 +303,23 @@ impl ClientStream {
         Ok(())
     }
 
-    /// Keeps the clusters that were removed, until Envoy has the new routes and some seconds have passed.
+    /// Keeps the clusters that were removed, until Envoy has the new routes and some seconds have
+    /// passed.
     fn retire(&mut self, before: &Wanted) {
         let [clusters, endpoints, ..] = &before.0;
         let now = &self.wanted.0[Kind::Cluster as usize];
         for (name, cluster) in clusters.iter().filter(|(name, _)| !now.contains_key(*name)) {
             let endpoints = endpoints.get(name).cloned();
-            self.retiring.entry(name.clone()).or_insert(Retiring { cluster: cluster.clone(), endpoints, until: None });
+            self.retiring.entry(name.clone()).or_insert(Retiring {
+                cluster: cluster.clone(),
+                endpoints,
+                until: None,
+            });
         }
         let over = Instant::now();
-        self.retiring.retain(|name, one| !now.contains_key(name) && one.until.is_none_or(|until| until > over));
+        self.retiring.retain(|name, one| {
+            !now.contains_key(name) && one.until.is_none_or(|until| until > over)
+        });
     }
 
     /// The next response, if one is due.
@@ -288,9 +341,14 @@ impl ClientStream {
         for kind in order {
             if self.interests[kind as usize].awaits_answer {
                 // Envoy acknowledges a changed cluster only when it has its endpoints.
-                let is_warming =
-                    is_envoy && kind == Kind::Cluster && !self.interests[Kind::Endpoints as usize].awaits_answer;
-                return if is_warming { self.response(Kind::Endpoints) } else { None };
+                let is_warming = is_envoy
+                    && kind == Kind::Cluster
+                    && !self.interests[Kind::Endpoints as usize].awaits_answer;
+                return if is_warming {
+                    self.response(Kind::Endpoints)
+                } else {
+                    None
+                };
             }
             if is_envoy && kind == Kind::Listener && !self.has_endpoints() {
                 return None;
@@ -301,14 +359,22 @@ impl ClientStream {
         }
         // Envoy is up to date, so the replaced clusters can be retired.
         let until = Some(Instant::now() + RETIRE);
-        self.retiring.values_mut().filter(|one| one.until.is_none()).for_each(|one| one.until = until);
+        self.retiring
+            .values_mut()
+            .filter(|one| one.until.is_none())
+            .for_each(|one| one.until = until);
         None
     }
 
-    /// Whether the client has resources of another registry, while instances register again at this one after its start.
+    /// Whether the client has resources of another registry, while instances register again at this
+    /// one after its start.
     fn knows_more(&self) -> bool {
         let registry = self.xds.cluster.id();
-        self.xds.started.elapsed() < STARTING && self.interests.iter().any(|interest| interest.is_foreign(&registry))
+        self.xds.started.elapsed() < STARTING
+            && self
+                .interests
+                .iter()
+                .any(|interest| interest.is_foreign(&registry))
     }
 
     /// Whether Envoy has the endpoints of every cluster, so that routes may name it.
@@ -316,7 +382,8 @@ impl ClientStream {
         let [clusters, endpoints, ..] = &self.interests;
         let expected = &self.wanted.0[Kind::Endpoints as usize];
         // Envoy never asks for the endpoints of a cluster that it has rejected.
-        let is_accepted = |name: &String| clusters.rejected.is_empty() || endpoints.names.contains(name);
+        let is_accepted =
+            |name: &String| clusters.rejected.is_empty() || endpoints.names.contains(name);
         clusters
             .has
             .keys()
@@ -326,7 +393,10 @@ impl ClientStream {
 
     /// The resources of a type that the client should have now.
     fn due_of(&self, kind: Kind) -> ByName {
-        let (interest, wanted) = (&self.interests[kind as usize], &self.wanted.0[kind as usize]);
+        let (interest, wanted) = (
+            &self.interests[kind as usize],
+            &self.wanted.0[kind as usize],
+        );
         let retired = |name: &String| {
             let one = self.retiring.get(name)?;
             match kind {
@@ -335,10 +405,11 @@ impl ClientStream {
                 Kind::Listener | Kind::Routes | Kind::Secret | Kind::Filter => None,
             }
         };
-        // A cluster from an earlier stream that no rule names any longer. The client calls it until it has the new routes, and
-        // a response without the cluster would end these calls.
+        // A cluster from an earlier stream that no rule names any longer. The client calls it until
+        // it has the new routes, and a response without the cluster would end these calls.
         let brought = |name: &String| {
-            let is_brought = kind == Kind::Cluster && !interest.everything && !interest.brought.is_empty();
+            let is_brought =
+                kind == Kind::Cluster && !interest.everything && !interest.brought.is_empty();
             is_brought.then(|| Arc::new(Resource::new(name.clone(), &plain_cluster(name))))
         };
         let names: BTreeSet<&String> = match interest.everything {
@@ -348,7 +419,10 @@ impl ClientStream {
         };
         let found = names.into_iter().filter_map(|name| {
             // A client that still asks for a resource keeps the last one.
-            let resource = wanted.get(name).or_else(|| retired(name)).or_else(|| interest.has.get(name));
+            let resource = wanted
+                .get(name)
+                .or_else(|| retired(name))
+                .or_else(|| interest.has.get(name));
             Some((name.clone(), resource.cloned().or_else(|| brought(name))?))
         });
         found.collect()
@@ -363,10 +437,18 @@ impl ClientStream {
         let interest = &mut self.interests[kind as usize];
         let mut changed: Vec<&Arc<Resource>> = due
             .values()
-            .filter(|new| interest.has.get(&new.name).is_none_or(|old| old.version != new.version))
+            .filter(|new| {
+                interest
+                    .has
+                    .get(&new.name)
+                    .is_none_or(|old| old.version != new.version)
+            })
             .collect();
         if changed.is_empty() {
-            changed.extend(std::iter::from_fn(|| interest.rejected.next_suspect()).find_map(|name| due.get(&name)));
+            changed.extend(
+                std::iter::from_fn(|| interest.rejected.next_suspect())
+                    .find_map(|name| due.get(&name)),
+            );
         }
         let is_first = interest.nonce == 0;
         let is_due = match kind.is_complete() {
@@ -377,24 +459,42 @@ impl ClientStream {
             interest.has = due;
             return None;
         }
-        let renewed: Vec<String> = changed.iter().map(|resource| resource.name.clone()).collect();
-        let resources = if kind.is_complete() { due.values().collect() } else { changed };
-        let version = due.values().fold(0_u64, |sum, one| sum.rotate_left(7) ^ one.version);
+        let renewed: Vec<String> = changed
+            .iter()
+            .map(|resource| resource.name.clone())
+            .collect();
+        let resources = if kind.is_complete() {
+            due.values().collect()
+        } else {
+            changed
+        };
+        let version = due
+            .values()
+            .fold(0_u64, |sum, one| sum.rotate_left(7) ^ one.version);
         interest.nonce += 1;
         interest.awaits_answer = true;
         interest.rejected.sent(kind, &renewed);
         let response = DiscoveryResponse {
             version_info: format!("{registry}.{version:016x}"),
-            resources: resources.into_iter().map(|resource| resource.body.clone()).collect(),
+            resources: resources
+                .into_iter()
+                .map(|resource| resource.body.clone())
+                .collect(),
             type_url: kind.url().to_owned(),
             nonce: interest.nonce.to_string(),
-            resource_errors: if kind == Kind::Listener { self.errors.clone() } else { Vec::new() },
+            resource_errors: if kind == Kind::Listener {
+                self.errors.clone()
+            } else {
+                Vec::new()
+            },
         };
         interest.has = due;
         if kind == Kind::Cluster {
             // Envoy waits for the endpoints of a cluster that changed, even if it had them.
             let endpoints = &mut self.interests[Kind::Endpoints as usize];
-            renewed.iter().for_each(|name| drop(endpoints.has.remove(name)));
+            renewed
+                .iter()
+                .for_each(|name| drop(endpoints.has.remove(name)));
         }
         Some(response)
     }

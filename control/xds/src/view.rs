@@ -9,7 +9,8 @@ use crate::build::Resource;
 use crate::feed::Feed;
 use crate::ignored::Held;
 use crate::message::{
-    Cluster, ClusterLoadAssignment, Listener, ResourceError, RouteConfiguration, TlsSecret, Typed as _, TypedExtension,
+    Cluster, ClusterLoadAssignment, Listener, ResourceError, RouteConfiguration, TlsSecret,
+    Typed as _, TypedExtension,
 };
 
 /// A type of resource.
@@ -26,8 +27,14 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 6] =
-        [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes, Kind::Secret, Kind::Filter];
+    pub(crate) const ALL: [Kind; 6] = [
+        Kind::Cluster,
+        Kind::Endpoints,
+        Kind::Listener,
+        Kind::Routes,
+        Kind::Secret,
+        Kind::Filter,
+    ];
 
     pub(crate) fn url(self) -> &'static str {
         match self {

@@ -1,7 +1,7 @@
 //! An axum service that registers itself on a free port, and drains before it exits.
 //!
-//! `cargo run --bin axum_server` serves until Ctrl-C or SIGTERM. With `--once` it calls itself, directly and through
-//! the registry, and exits.
+//! `cargo run --bin axum_server` serves until Ctrl-C or SIGTERM. With `--once` it calls itself,
+//! directly and through the registry, and exits.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -24,16 +24,26 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // The handler is installed first, so a signal during the start is not lost.
     let signal = callboard::signal::shutdown();
 
-    // It serves before it registers, so that callers can reach it as soon as they find it. Address, port and id come
-    // from the listener; `/live` and `/ready` are added.
+    // It serves before it registers, so that callers can reach it as soon as they find it. Address,
+    // port and id come from the listener; `/live` and `/ready` are added.
     let client = Client::from_env()?;
-    let settle = if once { Duration::ZERO } else { Drain::default().settle };
+    let settle = if once {
+        Duration::ZERO
+    } else {
+        Drain::default().settle
+    };
     let serving = serve(listener, app)
-        .drain(Drain { settle, ..Drain::default() })
+        .drain(Drain {
+            settle,
+            ..Drain::default()
+        })
         .register(&client, Service::new("greeter").tags(["axum"]))
         .start()
         .await?;
-    println!("serving as {} on http://127.0.0.1:{port}/hello", serving.registered().id());
+    println!(
+        "serving as {} on http://127.0.0.1:{port}/hello",
+        serving.registered().id()
+    );
 
     if once {
         call(&client).await?;
@@ -42,11 +52,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
         println!("draining");
     }
 
-    // Draining: the check becomes critical, callers get time to notice, then the server stops accepting, finishes the
-    // requests in flight and deregisters.
+    // Draining: the check becomes critical, callers get time to notice, then the server stops
+    // accepting, finishes the requests in flight and deregisters.
     let drained = serving.drain().await;
     client.shutdown().await;
-    println!("drained: requests finished: {}, deregistered: {}", drained.finished, drained.deregistered);
+    println!(
+        "drained: requests finished: {}, deregistered: {}",
+        drained.finished, drained.deregistered
+    );
     Ok(())
 }
 

@@ -19,16 +19,30 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // A balancer picks an endpoint for any protocol.
     let balancer = client.balancer("greeter", Policy::default())?;
-    println!("picked {}", balancer.pick(&PickRequest::any())?.endpoint().id());
+    println!(
+        "picked {}",
+        balancer.pick(&PickRequest::any())?.endpoint().id()
+    );
 
     // HTTP calls pick and retry by themselves.
-    print!("{}", client.service("greeter")?.get("/hello").send()?.error_for_status()?.text()?);
+    print!(
+        "{}",
+        client
+            .service("greeter")?
+            .get("/hello")
+            .send()?
+            .error_for_status()?
+            .text()?
+    );
 
     let runs = client.kv_update("batch/runs", |runs: Option<u64>| runs.unwrap_or(0) + 1)?;
     println!("run number {runs}");
 
     // This instance has no callers that need time to notice.
-    let drained = me.drain(Drain { settle: Duration::ZERO, ..Drain::default() });
+    let drained = me.drain(Drain {
+        settle: Duration::ZERO,
+        ..Drain::default()
+    });
     println!("deregistered: {}", drained.deregistered);
     Ok(())
 }

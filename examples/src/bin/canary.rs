@@ -1,8 +1,8 @@
-//! A canary release with 5 % of the calls, without a proxy and without a restart: config entries in the registry define
-//! the shares, and every caller applies them.
+//! A canary release with 5 % of the calls, without a proxy and without a restart: config entries in
+//! the registry define the shares, and every caller applies them.
 //!
-//! `cargo run --bin canary` starts two instances of version 1 and one of version 2, makes 400 calls, moves 5 % of the
-//! calls to version 2, makes 400 more, moves all calls, and exits.
+//! `cargo run --bin canary` starts two instances of version 1 and one of version 2, makes 400
+//! calls, moves 5 % of the calls to version 2, makes 400 more, moves all calls, and exits.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::collections::BTreeMap;
@@ -26,13 +26,23 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for (number, version) in ["v1", "v1", "v2"].into_iter().enumerate() {
         instances.push(instance(&client, number, version).await?);
     }
-    client.watch("shop")?.ready(instances.len(), Duration::from_secs(10)).await?;
+    client
+        .watch("shop")?
+        .ready(instances.len(), Duration::from_secs(10))
+        .await?;
 
     // Splits require the protocol HTTP; subsets select the versions.
-    write(&client, json!({"Kind": "service-defaults", "Name": "shop", "Protocol": "http"})).await?;
-    let subsets =
-        json!({"v1": {"Filter": "Service.Meta.version == v1"}, "v2": {"Filter": "Service.Meta.version == v2"}});
-    write(&client, json!({"Kind": "service-resolver", "Name": "shop", "Subsets": subsets})).await?;
+    write(
+        &client,
+        json!({"Kind": "service-defaults", "Name": "shop", "Protocol": "http"}),
+    )
+    .await?;
+    let subsets = json!({"v1": {"Filter": "Service.Meta.version == v1"}, "v2": {"Filter": "Service.Meta.version == v2"}});
+    write(
+        &client,
+        json!({"Kind": "service-resolver", "Name": "shop", "Subsets": subsets}),
+    )
+    .await?;
     write(&client, split(100, 0)).await?;
 
     let shop = client.http::<Empty<Bytes>>("shop", Policy::RoundRobin)?;
@@ -47,7 +57,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("failed calls: {}", shop.stats().counts().failures());
     for instance in instances {
-        let _ = instance.drain(Drain { settle: Duration::ZERO, ..Drain::default() }).await;
+        let _ = instance
+            .drain(Drain {
+                settle: Duration::ZERO,
+                ..Drain::default()
+            })
+            .await;
     }
     client.shutdown().await;
     Ok(())
@@ -59,29 +74,54 @@ fn split(v1: u32, v2: u32) -> Value {
 }
 
 async fn write(client: &Client, entry: Value) -> Result<(), Box<dyn Error>> {
-    let answer = client.request(Method::PUT, "/v1/config", entry.to_string()).await?;
+    let answer = client
+        .request(Method::PUT, "/v1/config", entry.to_string())
+        .await?;
     match answer.status.is_success() {
         true => Ok(()),
-        false => Err(format!("{}: {}", answer.status, String::from_utf8_lossy(&answer.body)).into()),
+        false => Err(format!(
+            "{}: {}",
+            answer.status,
+            String::from_utf8_lossy(&answer.body)
+        )
+        .into()),
     }
 }
 
 /// Makes `count` calls and returns the number of responses per version.
-async fn calls(shop: &HttpService<Empty<Bytes>>, count: usize) -> Result<BTreeMap<String, usize>, Box<dyn Error>> {
+async fn calls(
+    shop: &HttpService<Empty<Bytes>>,
+    count: usize,
+) -> Result<BTreeMap<String, usize>, Box<dyn Error>> {
     let mut versions = BTreeMap::new();
     for _ in 0..count {
         let answer = shop.send(Request::get("/").body(Empty::new())?).await?;
         let version = answer.into_body().collect().await?.to_bytes();
-        *versions.entry(String::from_utf8_lossy(&version).into_owned()).or_default() += 1;
+        *versions
+            .entry(String::from_utf8_lossy(&version).into_owned())
+            .or_default() += 1;
     }
     Ok(versions)
 }
 
 /// Starts an instance that responds with its version, and registers it.
-async fn instance(client: &Client, number: usize, version: &'static str) -> Result<Registered, Box<dyn Error>> {
+async fn instance(
+    client: &Client,
+    number: usize,
+    version: &'static str,
+) -> Result<Registered, Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
-    tokio::spawn(axum::serve(listener, Router::new().route("/", get(move || async move { version }))).into_future());
-    let service = Service::new("shop").id(format!("shop-{number}")).address("127.0.0.1").port(port);
+    tokio::spawn(
+        axum::serve(
+            listener,
+            Router::new().route("/", get(move || async move { version })),
+        )
+        .into_future(),
+    );
+    let service = Service::new("shop")
+        .id(format!("shop-{number}"))
+        .address("127.0.0.1")
+        .port(port);
     Ok(client.register(service.meta("version", version)).await?)
 }

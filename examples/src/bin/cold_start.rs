@@ -1,7 +1,9 @@
-//! Calls a service as soon as the process knows an endpoint, and prints how long after its start this was.
+//! Calls a service as soon as the process knows an endpoint, and prints how long after its start
+//! this was.
 //!
-//! `cargo run --release --bin cold_start -- greeter DIR` caches the catalog in `DIR`. Run it once while the
-//! control node is running, and again after stopping the node: the second run uses the cache file.
+//! `cargo run --release --bin cold_start -- greeter DIR` caches the catalog in `DIR`. Run it once
+//! while the control node is running, and again after stopping the node: the second run uses the
+//! cache file.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -18,7 +20,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let started = Instant::now();
     let mut arguments = std::env::args().skip(1);
     let service = arguments.next().unwrap_or_else(|| "greeter".to_owned());
-    let folder = arguments.next().unwrap_or_else(|| "callboard-last-good".to_owned());
+    let folder = arguments
+        .next()
+        .unwrap_or_else(|| "callboard-last-good".to_owned());
 
     let client: Client = ClientBuilder::from_env().cache_dir(folder).build()?;
     let mut watch = client.watch(&service)?;

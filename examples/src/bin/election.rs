@@ -13,16 +13,21 @@ use callboard::watch::WatchedValue;
 async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::from_env()?;
 
-    // One holder at a time. The work stops when the lock is lost, and the resource that it writes to refuses tokens lower
-    // than the highest it has seen.
-    let held = client.lock("jobs/nightly").value("host-7").acquire().await?;
+    // One holder at a time. The work stops when the lock is lost, and the resource that it writes
+    // to refuses tokens lower than the highest it has seen.
+    let held = client
+        .lock("jobs/nightly")
+        .value("host-7")
+        .acquire()
+        .await?;
     tokio::select! {
         () = nightly(held.token().as_u64()) => {}
         lost = held.lost() => return Err(format!("the lock was lost: {lost:?}").into()),
     }
     println!("released while still held: {}", held.release().await?);
 
-    // The second candidate waits until the first one is no longer the leader. Every client can observe who leads.
+    // The second candidate waits until the first one is no longer the leader. Every client can
+    // observe who leads.
     let election = client.election("app/leader");
     let mut observed = election.observe()?;
     let first = election.campaign("10.0.0.7:8080").await?;
@@ -42,7 +47,11 @@ async fn leader(
     observed: &mut WatchedValue<Leadership>,
     after: Option<FencingToken>,
 ) -> Result<String, Box<dyn Error>> {
-    let is_later = |seen: &Leadership| seen.leader.as_ref().is_some_and(|leader| Some(leader.token) > after);
+    let is_later = |seen: &Leadership| {
+        seen.leader
+            .as_ref()
+            .is_some_and(|leader| Some(leader.token) > after)
+    };
     let seen = observed.wait_for(is_later).await?;
     let leader = seen.leader.as_ref().ok_or("waited for a leader")?;
     Ok(String::from_utf8_lossy(&leader.value).into_owned())

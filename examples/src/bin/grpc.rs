@@ -1,7 +1,9 @@
-//! gRPC both ways with tonic: a server that registers itself, and a client whose calls are balanced one by one.
+//! gRPC both ways with tonic: a server that registers itself, and a client whose calls are balanced
+//! one by one.
 //!
-//! `cargo run --bin grpc` starts two servers of the standard health service, calls them by name, drains both and exits.
-//! With `--serve` it runs one server until Ctrl-C or SIGTERM, for clients such as `examples/grpc_client.py`.
+//! `cargo run --bin grpc` starts two servers of the standard health service, calls them by name,
+//! drains both and exits. With `--serve` it runs one server until Ctrl-C or SIGTERM, for clients
+//! such as `examples/grpc_client.py`.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -30,11 +32,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let servers = [start(&client).await?, start(&client).await?];
 
-    // A channel for any client that tonic generates. Each call picks an instance, although connections are kept.
+    // A channel for any client that tonic generates. Each call picks an instance, although
+    // connections are kept.
     let channel = Channel::of(&client, "users", Policy::RoundRobin)?;
     let mut users = HealthClient::new(channel);
     for _ in 0..10 {
-        let answer = users.check(HealthCheckRequest { service: String::new() }).await?;
+        let answer = users
+            .check(HealthCheckRequest {
+                service: String::new(),
+            })
+            .await?;
         println!("answer: {}", answer.into_inner().status().as_str_name());
     }
     for server in servers {
@@ -49,8 +56,15 @@ async fn start(client: &Client) -> Result<Serving, Box<dyn Error>> {
     let listener = TcpListener::bind("0.0.0.0:0").await?;
     let (_, health) = tonic_health::server::health_reporter();
     // Callers of a real service need the default time to learn that the instance leaves.
-    let drain = Drain { settle: Duration::ZERO, ..Drain::default() };
-    Ok(serve(listener, Routes::new(health)).drain(drain).register(client, Service::new("users")).start().await?)
+    let drain = Drain {
+        settle: Duration::ZERO,
+        ..Drain::default()
+    };
+    Ok(serve(listener, Routes::new(health))
+        .drain(drain)
+        .register(client, Service::new("users"))
+        .start()
+        .await?)
 }
 
 /// Drains and stops the server. Returns the number of calls that it handled.

@@ -1,7 +1,7 @@
 //! Registers an instance, keeps it registered, and drains before it exits.
 //!
-//! `cargo run --bin register` runs until Ctrl-C or SIGTERM; with `--once` it exits at once. The control node is at
-//! `CALLBOARD_HTTP_ADDR`, by default 127.0.0.1:8500.
+//! `cargo run --bin register` runs until Ctrl-C or SIGTERM; with `--once` it exits at once. The
+//! control node is at `CALLBOARD_HTTP_ADDR`, by default 127.0.0.1:8500.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -27,8 +27,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .tags(["v1"])
         .meta("zone", "a")
         .ttl(Duration::from_secs(10));
-    // Returns when the instance is registered. From then on the guard sends heartbeats, and registers the instance
-    // again if the registry loses it.
+    // Returns when the instance is registered. From then on the guard sends heartbeats, and
+    // registers the instance again if the registry loses it.
     let me = client.register(service).await?;
     println!("registered: {} on 127.0.0.1:{port}", me.id());
 
@@ -36,13 +36,24 @@ async fn main() -> Result<(), Box<dyn Error>> {
         shutdown.await;
     }
 
-    // Draining: the check becomes critical, callers get time to notice, calls in flight finish, then the instance is
-    // deregistered.
-    let drain = if once { Drain { settle: Duration::ZERO, ..Drain::default() } } else { Drain::default() };
+    // Draining: the check becomes critical, callers get time to notice, calls in flight finish,
+    // then the instance is deregistered.
+    let drain = if once {
+        Drain {
+            settle: Duration::ZERO,
+            ..Drain::default()
+        }
+    } else {
+        Drain::default()
+    };
     let drained = me.drain(drain).await;
     client.shutdown().await;
     if !drained.deregistered {
-        return Err("deregistering failed; the registry removes the instance when its heartbeats are missing".into());
+        return Err(
+            "deregistering failed; the registry removes the instance when its heartbeats are \
+             missing"
+                .into(),
+        );
     }
     println!("deregistered; all calls finished: {}", drained.finished);
     Ok(())

@@ -1,7 +1,7 @@
 //! Calls a service by name with reqwest: each request goes to the next instance, with retries.
 //!
-//! `cargo run --bin reqwest_client -- greeter` makes five calls and exits. Start two or more instances of `axum_server`
-//! before, to see the calls distributed.
+//! `cargo run --bin reqwest_client -- greeter` makes five calls and exits. Start two or more
+//! instances of `axum_server` before, to see the calls distributed.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -12,14 +12,26 @@ use reqwest_middleware::ClientBuilder;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let name = std::env::args().nth(1).unwrap_or_else(|| "greeter".to_owned());
+    let name = std::env::args()
+        .nth(1)
+        .unwrap_or_else(|| "greeter".to_owned());
     let client = Client::from_env()?;
 
     // The middleware replaces the host of each URL that names a service. Other URLs pass unchanged.
-    let web = ClientBuilder::new(reqwest::Client::new()).with(Balance::new(&client)).build();
+    let web = ClientBuilder::new(reqwest::Client::new())
+        .with(Balance::new(&client))
+        .build();
     for turn in 1..=5 {
-        let answer = web.get(format!("http://{name}/hello")).send().await?.error_for_status()?;
-        println!("call {turn}: {}, {}", answer.status(), answer.text().await?.trim_end());
+        let answer = web
+            .get(format!("http://{name}/hello"))
+            .send()
+            .await?
+            .error_for_status()?;
+        println!(
+            "call {turn}: {}, {}",
+            answer.status(),
+            answer.text().await?.trim_end()
+        );
     }
     client.shutdown().await;
     println!("done: 5 calls to {name}");

@@ -1,7 +1,8 @@
 //! Two services without the SDK, each with a sidecar, call each other by localhost ports.
 //!
-//! `cargo run --bin sidecar_pair` starts the services `ping` and `pong` in this process and a sidecar process for each,
-//! makes a call in both directions and exits. Build the sidecar first: `cargo build -p callboard-sidecar`.
+//! `cargo run --bin sidecar_pair` starts the services `ping` and `pong` in this process and a
+//! sidecar process for each, makes a call in both directions and exits. Build the sidecar first:
+//! `cargo build -p callboard-sidecar`.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -31,8 +32,14 @@ async fn main() -> Result<()> {
     beside_pong.ready().await?;
 
     // The services would do the same: plain HTTP to a localhost port.
-    println!("ping calls its sidecar: {}", call(&beside_ping.upstream, "/").await?.1.trim_end());
-    println!("pong calls its sidecar: {}", call(&beside_pong.upstream, "/").await?.1.trim_end());
+    println!(
+        "ping calls its sidecar: {}",
+        call(&beside_ping.upstream, "/").await?.1.trim_end()
+    );
+    println!(
+        "pong calls its sidecar: {}",
+        call(&beside_pong.upstream, "/").await?.1.trim_end()
+    );
 
     beside_ping.stop().await?;
     beside_pong.stop().await?;
@@ -60,21 +67,50 @@ impl Sidecar {
     async fn start(service: &str, port: u16, upstream: &str) -> Result<Self> {
         let program = std::env::current_exe()?.with_file_name("callboard-sidecar");
         let mut child = Command::new(program)
-            .args(["--service", service, "--port", &port.to_string(), "--address", "127.0.0.1", "--check-tcp"])
-            .args(["--upstream", &format!("{upstream}=127.0.0.1:0"), "--settle", "0s"])
+            .args([
+                "--service",
+                service,
+                "--port",
+                &port.to_string(),
+                "--address",
+                "127.0.0.1",
+                "--check-tcp",
+            ])
+            .args([
+                "--upstream",
+                &format!("{upstream}=127.0.0.1:0"),
+                "--settle",
+                "0s",
+            ])
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()
             .map_err(|error| {
-                format!("starting the sidecar failed: {error}; build it with `cargo build -p callboard-sidecar`")
+                format!(
+                    "starting the sidecar failed: {error}; build it with `cargo build -p \
+                     callboard-sidecar`"
+                )
             })?;
         // The first line of its output contains its addresses.
         let stdout = child.stdout.take().ok_or("standard output is not piped")?;
-        let line = BufReader::new(stdout).lines().next_line().await?.ok_or("the sidecar exited at its start")?;
+        let line = BufReader::new(stdout)
+            .lines()
+            .next_line()
+            .await?
+            .ok_or("the sidecar exited at its start")?;
         let said: Value = serde_json::from_str(&line)?;
-        let address = |value: &Value| value.as_str().map(str::to_owned).ok_or("the sidecar printed no address");
-        Ok(Self { admin: address(&said["admin"])?, upstream: address(&said["upstreams"][upstream])?, child })
+        let address = |value: &Value| {
+            value
+                .as_str()
+                .map(str::to_owned)
+                .ok_or("the sidecar printed no address")
+        };
+        Ok(Self {
+            admin: address(&said["admin"])?,
+            upstream: address(&said["upstreams"][upstream])?,
+            child,
+        })
     }
 
     /// Waits until the service is registered and the upstream has an endpoint.
@@ -90,19 +126,37 @@ impl Sidecar {
 
     /// Stops the sidecar, which drains first.
     async fn stop(&mut self) -> Result<()> {
-        if let Some(pid) = self.child.id().and_then(|id| rustix::process::Pid::from_raw(id.cast_signed())) {
+        if let Some(pid) = self
+            .child
+            .id()
+            .and_then(|id| rustix::process::Pid::from_raw(id.cast_signed()))
+        {
             rustix::process::kill_process(pid, rustix::process::Signal::TERM)?;
         }
         let ended = self.child.wait().await?;
-        if ended.success() { Ok(()) } else { Err(format!("a sidecar exited with {ended}").into()) }
+        if ended.success() {
+            Ok(())
+        } else {
+            Err(format!("a sidecar exited with {ended}").into())
+        }
     }
 }
 
 async fn call(address: &str, path: &str) -> Result<(StatusCode, String)> {
     let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(TcpStream::connect(address).await?)).await?;
+        hyper::client::conn::http1::handshake(TokioIo::new(TcpStream::connect(address).await?))
+            .await?;
     tokio::spawn(connection);
-    let answer = sender.send_request(Request::get(path).header("host", address).body(Empty::<Bytes>::new())?).await?;
+    let answer = sender
+        .send_request(
+            Request::get(path)
+                .header("host", address)
+                .body(Empty::<Bytes>::new())?,
+        )
+        .await?;
     let status = answer.status();
-    Ok((status, String::from_utf8(answer.into_body().collect().await?.to_bytes().into())?))
+    Ok((
+        status,
+        String::from_utf8(answer.into_body().collect().await?.to_bytes().into())?,
+    ))
 }

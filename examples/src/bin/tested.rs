@@ -1,7 +1,8 @@
-//! An application's function with its test, which needs no control node and runs an outage of ten minutes in milliseconds.
+//! An application's function with its test, which needs no control node and runs an outage of ten
+//! minutes in milliseconds.
 //!
-//! `cargo test -p callboard-examples --bin tested` runs the test. `cargo run --bin tested -- greeter` prints which instance
-//! of a service owns each of ten jobs.
+//! `cargo test -p callboard-examples --bin tested` runs the test. `cargo run --bin tested --
+//! greeter` prints which instance of a service owns each of ten jobs.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -11,7 +12,9 @@ use callboard::balance::{Balancer, NoEndpoint, PickRequest, Policy};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let name = std::env::args().nth(1).unwrap_or_else(|| "greeter".to_owned());
+    let name = std::env::args()
+        .nth(1)
+        .unwrap_or_else(|| "greeter".to_owned());
     let client = Client::from_env()?;
     let workers = client.balancer(&name, Policy::DX_HASH)?;
     for job in 0..10 {
@@ -22,9 +25,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns the ID of the instance that owns a job. When an instance leaves, only its jobs get other owners.
+/// Returns the ID of the instance that owns a job. When an instance leaves, only its jobs get other
+/// owners.
 async fn owner(workers: &Balancer, job: &str) -> Result<String, NoEndpoint> {
-    let picked = workers.pick_ready(&PickRequest::key(job.as_bytes())).await?;
+    let picked = workers
+        .pick_ready(&PickRequest::key(job.as_bytes()))
+        .await?;
     Ok(picked.endpoint().id().to_owned())
 }
 

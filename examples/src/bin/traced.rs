@@ -1,7 +1,8 @@
 //! Two services whose spans reach an OpenTelemetry collector as one trace.
 //!
-//! `cargo run --bin traced -- stock` serves until Ctrl-C or SIGTERM. `cargo run --bin traced` is the service `shop`,
-//! which calls it once. Both export by OTLP/HTTP to `OTEL_EXPORTER_OTLP_ENDPOINT`, by default `http://localhost:4318`.
+//! `cargo run --bin traced -- stock` serves until Ctrl-C or SIGTERM. `cargo run --bin traced` is
+//! the service `shop`, which calls it once. Both export by OTLP/HTTP to
+//! `OTEL_EXPORTER_OTLP_ENDPOINT`, by default `http://localhost:4318`.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -24,7 +25,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let is_stock = std::env::args().any(|argument| argument == "stock");
     let provider = export_spans(if is_stock { "stock" } else { "shop" })?;
     let client = Client::from_env()?;
-    let result = if is_stock { serve_stock(&client).await } else { checkout(&client).await };
+    let result = if is_stock {
+        serve_stock(&client).await
+    } else {
+        checkout(&client).await
+    };
     client.shutdown().await;
     // Sends the last batch.
     provider.shutdown()?;
@@ -39,8 +44,13 @@ fn export_spans(service: &'static str) -> Result<SdkTracerProvider, Box<dyn Erro
         .with_batch_exporter(SpanExporter::builder().with_http().build()?)
         .build();
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer(service));
-    let filter = EnvFilter::builder().with_default_directive(LevelFilter::INFO.into()).from_env()?;
-    tracing_subscriber::registry().with(filter).with(layer).init();
+    let filter = EnvFilter::builder()
+        .with_default_directive(LevelFilter::INFO.into())
+        .from_env()?;
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(layer)
+        .init();
     Ok(provider)
 }
 
@@ -52,8 +62,14 @@ async fn checkout(client: &Client) -> Result<(), Box<dyn Error>> {
 }
 
 async fn serve_stock(client: &Client) -> Result<(), Box<dyn Error>> {
-    let server = serve(TcpListener::bind("0.0.0.0:0").await?, Router::new().route("/items/tea", get(count_items)));
-    let drained = server.register(client, Service::new("stock")).run_until_drained(signal::shutdown()).await?;
+    let server = serve(
+        TcpListener::bind("0.0.0.0:0").await?,
+        Router::new().route("/items/tea", get(count_items)),
+    );
+    let drained = server
+        .register(client, Service::new("stock"))
+        .run_until_drained(signal::shutdown())
+        .await?;
     println!("deregistered: {}", drained.deregistered);
     Ok(())
 }

@@ -1,7 +1,8 @@
 //! Calls move to another region as the local instances drain, and return slowly when they are back.
 //!
-//! `cargo run --bin two_regions -- ADDRESS` needs two linked datacenters (`control/docs/datacenters.md`). It calls from
-//! the one at `CALLBOARD_HTTP_ADDR`; `ADDRESS` is the HTTP address of a node of the other.
+//! `cargo run --bin two_regions -- ADDRESS` needs two linked datacenters
+//! (`control/docs/datacenters.md`). It calls from the one at `CALLBOARD_HTTP_ADDR`; `ADDRESS` is
+//! the HTTP address of a node of the other.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -18,20 +19,39 @@ use serde_json::json;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let other = std::env::args().nth(1).ok_or("usage: two_regions HTTP_ADDRESS_IN_THE_OTHER_DATACENTER")?;
-    let (near, far) = (Client::from_env()?, Client::builder().server(other).build()?);
-    let datacenter = far.catalog_datacenters().await?.into_iter().next().ok_or("no datacenter is listed")?;
-    let [first, second] = [instance(&near, "near").await?, instance(&near, "near").await?];
+    let other = std::env::args()
+        .nth(1)
+        .ok_or("usage: two_regions HTTP_ADDRESS_IN_THE_OTHER_DATACENTER")?;
+    let (near, far) = (
+        Client::from_env()?,
+        Client::builder().server(other).build()?,
+    );
+    let datacenter = far
+        .catalog_datacenters()
+        .await?
+        .into_iter()
+        .next()
+        .ok_or("no datacenter is listed")?;
+    let [first, second] = [
+        instance(&near, "near").await?,
+        instance(&near, "near").await?,
+    ];
     let remote = [instance(&far, "far").await?, instance(&far, "far").await?];
 
-    // A region needs two instances for all calls. Calls return within 3 s instead of the default 30 s.
+    // A region needs two instances for all calls. Calls return within 3 s instead of the default 30
+    // s.
     let rule = json!({"Kind": "service-resolver", "Name": "checkout", "Failover": {"*": {"Datacenters": [datacenter]}},
         "Meta": {"callboard-spill-instances": "2", "callboard-spill-return-seconds": "3"}});
-    let answer = near.request(Method::PUT, "/v1/config", rule.to_string()).await?;
+    let answer = near
+        .request(Method::PUT, "/v1/config", rule.to_string())
+        .await?;
     if !answer.status.is_success() {
         return Err(String::from_utf8_lossy(&answer.body).into());
     }
-    for name in ["checkout".to_owned(), format!("checkout.service.{datacenter}.consul")] {
+    for name in [
+        "checkout".to_owned(),
+        format!("checkout.service.{datacenter}.consul"),
+    ] {
         near.watch(&name)?.ready(2, Duration::from_secs(10)).await?;
     }
 
@@ -41,7 +61,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     call_until(&checkout, "one local instance", 35..=65).await?;
     drain(second).await;
     call_until(&checkout, "no local instance", 100..=100).await?;
-    let local = [instance(&near, "near").await?, instance(&near, "near").await?];
+    let local = [
+        instance(&near, "near").await?,
+        instance(&near, "near").await?,
+    ];
     call_until(&checkout, "both are back", 0..=0).await?;
     println!("failed calls: {}", checkout.stats().counts().failures());
 
@@ -75,10 +98,28 @@ async fn call_until(
 async fn instance(client: &Client, region: &'static str) -> Result<Registered, Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
-    tokio::spawn(axum::serve(listener, Router::new().route("/", get(move || async move { region }))).into_future());
-    Ok(client.register(Service::new("checkout").id(format!("checkout-{port}")).address("127.0.0.1").port(port)).await?)
+    tokio::spawn(
+        axum::serve(
+            listener,
+            Router::new().route("/", get(move || async move { region })),
+        )
+        .into_future(),
+    );
+    Ok(client
+        .register(
+            Service::new("checkout")
+                .id(format!("checkout-{port}"))
+                .address("127.0.0.1")
+                .port(port),
+        )
+        .await?)
 }
 
 async fn drain(instance: Registered) {
-    let _ = instance.drain(Drain { settle: Duration::from_millis(100), ..Drain::default() }).await;
+    let _ = instance
+        .drain(Drain {
+            settle: Duration::from_millis(100),
+            ..Drain::default()
+        })
+        .await;
 }

@@ -1,6 +1,7 @@
 //! A key of the registry as a value of the program, kept up to date.
 //!
-//! `cargo run --bin typed_key` writes limits, changes them while a watch follows, writes something unreadable and exits.
+//! `cargo run --bin typed_key` writes limits, changes them while a watch follows, writes something
+//! unreadable and exits.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -25,14 +26,27 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("at first: {:?}", first.value);
 
     // Concurrent changes of other processes are not lost: the closure runs again on their result.
-    client.kv_update(KEY, |old: Option<Limits>| Limits { requests: old.map_or(1, |old| old.requests * 2) }).await?;
-    let next = limits.wait_for(|now| now.value.as_ref().is_some_and(|limits| limits.requests == 200)).await?;
+    client
+        .kv_update(KEY, |old: Option<Limits>| Limits {
+            requests: old.map_or(1, |old| old.requests * 2),
+        })
+        .await?;
+    let next = limits
+        .wait_for(|now| {
+            now.value
+                .as_ref()
+                .is_some_and(|limits| limits.requests == 200)
+        })
+        .await?;
     println!("changed: {:?}", next.value);
 
     // A value that cannot be read does not replace the last good one.
     client.kv_put(KEY, "two hundred", &KvPut::default()).await?;
     let kept = limits.wait_for(|now| now.error.is_some()).await?;
-    println!("kept: {:?}, because the new value is unreadable", kept.value);
+    println!(
+        "kept: {:?}, because the new value is unreadable",
+        kept.value
+    );
     client.shutdown().await;
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! The combined rules of all policies of a caller, and the decision whether they allow an action.
 //!
-//! An exact label takes precedence over a prefix, a longer prefix over a shorter one. On the same label `deny` takes
-//! precedence over `write`, `write` over `list`, `list` over `read`. Intentions follow their own rule; without one they
-//! may be read with the service. Without any matching rule the fallback applies.
+//! An exact label takes precedence over a prefix, a longer prefix over a shorter one. On the same
+//! label `deny` takes precedence over `write`, `write` over `list`, `list` over `read`. Intentions
+//! follow their own rule; without one they may be read with the service. Without any matching rule
+//! the fallback applies.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,8 +51,14 @@ struct Table {
 impl Authority {
     /// Combines policies.
     #[must_use]
-    pub fn of<'a>(policies: impl IntoIterator<Item = &'a RuleSet>, fallback: Fallback) -> Authority {
-        let mut authority = Authority { tables: BTreeMap::new(), fallback };
+    pub fn of<'a>(
+        policies: impl IntoIterator<Item = &'a RuleSet>,
+        fallback: Fallback,
+    ) -> Authority {
+        let mut authority = Authority {
+            tables: BTreeMap::new(),
+            fallback,
+        };
         for rule in policies.into_iter().flat_map(RuleSet::iter) {
             authority.add(rule.resource, &rule.label, rule.grant);
         }
@@ -72,11 +79,20 @@ impl Authority {
         *known = known.over(grant);
     }
 
-    /// Without a rule of their own, a service's intentions may be read with the service but not written.
+    /// Without a rule of their own, a service's intentions may be read with the service but not
+    /// written.
     fn derive_intentions(&mut self) {
-        let Some(services) = self.tables.get(&Resource::Service).cloned() else { return };
+        let Some(services) = self.tables.get(&Resource::Service).cloned() else {
+            return;
+        };
         let intentions = self.tables.entry(Resource::Intention).or_default();
-        let derived = |grant| if grant == Grant::Deny { Grant::Deny } else { Grant::Read };
+        let derived = |grant| {
+            if grant == Grant::Deny {
+                Grant::Deny
+            } else {
+                Grant::Read
+            }
+        };
         for (name, grant) in services.exact {
             intentions.exact.entry(name).or_insert(derived(grant));
         }
@@ -86,10 +102,14 @@ impl Authority {
         }
     }
 
-    /// Returns whether an action on a named resource is allowed; the name is empty for resources without names.
+    /// Returns whether an action on a named resource is allowed; the name is empty for resources
+    /// without names.
     #[must_use]
     pub fn allows(&self, resource: Resource, name: &str, level: Level) -> bool {
-        let granted = self.tables.get(&resource).and_then(|table| table.grant(&folded(resource, name)));
+        let granted = self
+            .tables
+            .get(&resource)
+            .and_then(|table| table.grant(&folded(resource, name)));
         // Operator rights include the mesh and peerings, unless those have rules of their own.
         let granted = granted.or_else(|| match resource {
             Resource::Mesh | Resource::Peering => self.tables.get(&Resource::Operator)?.grant(""),
@@ -101,10 +121,13 @@ impl Authority {
     /// Returns whether the action is allowed on every possible name with a prefix.
     #[must_use]
     pub fn allows_all_under(&self, resource: Resource, prefix: &str, level: Level) -> bool {
-        let Some(table) = self.tables.get(&resource) else { return self.falls_back(resource) };
+        let Some(table) = self.tables.get(&resource) else {
+            return self.falls_back(resource);
+        };
         let prefix = folded(resource, prefix);
-        let above =
-            table.longest_prefix(&prefix).map_or_else(|| self.falls_back(resource), |grant| reaches(grant, level));
+        let above = table
+            .longest_prefix(&prefix)
+            .map_or_else(|| self.falls_back(resource), |grant| reaches(grant, level));
         above
             && [&table.exact, &table.prefixes]
                 .into_iter()
@@ -116,7 +139,11 @@ impl Authority {
     #[must_use]
     pub fn allows_any(&self, resource: Resource, level: Level) -> bool {
         let granted = self.tables.get(&resource).is_some_and(|table| {
-            table.exact.values().chain(table.prefixes.values()).any(|grant| reaches(*grant, level))
+            table
+                .exact
+                .values()
+                .chain(table.prefixes.values())
+                .any(|grant| reaches(*grant, level))
         });
         granted || self.allows(resource, "", level)
     }
@@ -143,20 +170,30 @@ impl Authority {
 
 impl Table {
     fn grant(&self, name: &str) -> Option<Grant> {
-        self.exact.get(name).copied().or_else(|| self.longest_prefix(name))
+        self.exact
+            .get(name)
+            .copied()
+            .or_else(|| self.longest_prefix(name))
     }
 
     fn longest_prefix(&self, name: &str) -> Option<Grant> {
         let lengths = self.lengths.range(..=name.len()).rev();
-        lengths.filter_map(|length| self.prefixes.get(name.get(..*length)?)).next().copied()
+        lengths
+            .filter_map(|length| self.prefixes.get(name.get(..*length)?))
+            .next()
+            .copied()
     }
 }
 
 /// The grants of labels with a prefix.
-fn under<'a>(names: &'a BTreeMap<Box<str>, Grant>, prefix: &str) -> impl Iterator<Item = Grant> + use<'a> {
+fn under<'a>(
+    names: &'a BTreeMap<Box<str>, Grant>,
+    prefix: &str,
+) -> impl Iterator<Item = Grant> + use<'a> {
     let prefix: Box<str> = prefix.into();
     let from = names.range(prefix.clone()..);
-    from.take_while(move |(name, _)| name.starts_with(&*prefix)).map(|(_, grant)| *grant)
+    from.take_while(move |(name, _)| name.starts_with(&*prefix))
+        .map(|(_, grant)| *grant)
 }
 
 fn reaches(grant: Grant, level: Level) -> bool {
@@ -184,7 +221,10 @@ mod tests {
     use super::*;
 
     fn authority(policies: &[Value], fallback: Fallback) -> Authority {
-        let sets: Vec<RuleSet> = policies.iter().map(|value| RuleSet::parse(value).unwrap()).collect();
+        let sets: Vec<RuleSet> = policies
+            .iter()
+            .map(|value| RuleSet::parse(value).unwrap())
+            .collect();
         Authority::of(&sets, fallback)
     }
 
@@ -196,8 +236,8 @@ mod tests {
         });
         let authority = authority(&[rules], Fallback::Deny);
         let check = |key: &str, expect: [bool; 3]| {
-            let found =
-                [Level::Read, Level::List, Level::Write].map(|level| authority.allows(Resource::Key, key, level));
+            let found = [Level::Read, Level::List, Level::Write]
+                .map(|level| authority.allows(Resource::Key, key, level));
             assert_eq!(found, expect, "{key}");
         };
         check("b", [true, false, false]);
@@ -235,7 +275,10 @@ mod tests {
         });
         let authority = authority(&[rules], Fallback::Allow);
         let may = |name, level| authority.allows(Resource::Intention, name, level);
-        assert_eq!((may("a", Level::Read), may("a", Level::Write)), (true, false));
+        assert_eq!(
+            (may("a", Level::Read), may("a", Level::Write)),
+            (true, false)
+        );
         assert!(may("b", Level::Write));
         assert!(!may("c", Level::Read));
         assert!(!may("dx", Level::Read));
@@ -247,31 +290,55 @@ mod tests {
         let nothing = Authority::of([], Fallback::Allow);
         assert!(nothing.allows(Resource::Operator, "", Level::Write));
         assert!(!nothing.allows(Resource::Acl, "", Level::Read));
-        assert!(authority(&[json!({"acl": "read"})], Fallback::Deny).allows(Resource::Acl, "", Level::Read));
+        assert!(authority(&[json!({"acl": "read"})], Fallback::Deny).allows(
+            Resource::Acl,
+            "",
+            Level::Read
+        ));
     }
 
     #[test]
     fn mesh_rights_follow_operator_rights_without_a_rule_of_their_own() {
-        let may = |rules: Value| authority(&[rules], Fallback::Deny).allows(Resource::Mesh, "", Level::Write);
+        let may = |rules: Value| {
+            authority(&[rules], Fallback::Deny).allows(Resource::Mesh, "", Level::Write)
+        };
         assert!(may(json!({"operator": "write"})));
         assert!(!may(json!({"operator": "write", "mesh": "read"})));
         assert!(may(json!({"operator": "read", "mesh": "write"})));
     }
 
     fn rule() -> impl Strategy<Value = Rule> {
-        let resource = proptest::sample::select(vec![Resource::Key, Resource::Service, Resource::Node]);
+        let resource =
+            proptest::sample::select(vec![Resource::Key, Resource::Service, Resource::Node]);
         let name = "[abB]{0,3}";
         let label = prop_oneof![
             name.prop_map(|name| Label::Exact(name.into())),
             name.prop_map(|name| Label::Prefix(name.into()))
         ];
-        let grant = proptest::sample::select(vec![Grant::Deny, Grant::Read, Grant::List, Grant::Write]);
-        (resource, label, grant).prop_map(|(resource, label, grant)| Rule { resource, label, grant })
+        let grant =
+            proptest::sample::select(vec![Grant::Deny, Grant::Read, Grant::List, Grant::Write]);
+        (resource, label, grant).prop_map(|(resource, label, grant)| Rule {
+            resource,
+            label,
+            grant,
+        })
     }
 
     /// The specified rules, implemented literally and without regard to speed.
-    fn naive(rules: &[Rule], resource: Resource, name: &str, level: Level, fallback: Fallback) -> bool {
-        let same = |text: &str| if resource.folds() { text.to_lowercase() } else { text.to_owned() };
+    fn naive(
+        rules: &[Rule],
+        resource: Resource,
+        name: &str,
+        level: Level,
+        fallback: Fallback,
+    ) -> bool {
+        let same = |text: &str| {
+            if resource.folds() {
+                text.to_lowercase()
+            } else {
+                text.to_owned()
+            }
+        };
         let name = same(name);
         let of = |rule: &&Rule| rule.resource == resource;
         let exact: Vec<Grant> = rules
@@ -280,15 +347,24 @@ mod tests {
             .filter(|rule| matches!(&rule.label, Label::Exact(label) if same(label) == name))
             .map(|rule| rule.grant)
             .collect();
-        let prefixes = rules.iter().filter(of).filter_map(|rule| match &rule.label {
-            Label::Prefix(prefix) if name.starts_with(&same(prefix)) => Some((prefix.len(), rule.grant)),
-            _ => None,
-        });
+        let prefixes = rules
+            .iter()
+            .filter(of)
+            .filter_map(|rule| match &rule.label {
+                Label::Prefix(prefix) if name.starts_with(&same(prefix)) => {
+                    Some((prefix.len(), rule.grant))
+                }
+                _ => None,
+            });
         let prefixes: Vec<(usize, Grant)> = prefixes.collect();
         let longest = prefixes.iter().map(|(length, _)| *length).max();
         let nearest: Vec<Grant> = match exact.is_empty() {
             false => exact,
-            true => prefixes.iter().filter(|(length, _)| Some(*length) == longest).map(|(_, grant)| *grant).collect(),
+            true => prefixes
+                .iter()
+                .filter(|(length, _)| Some(*length) == longest)
+                .map(|(_, grant)| *grant)
+                .collect(),
         };
         if nearest.is_empty() {
             return fallback == Fallback::Allow;
@@ -332,7 +408,8 @@ mod tests {
         ) {
             let fallback = if deny { Fallback::Deny } else { Fallback::Allow };
             let authority = Authority::of([&RuleSet::of(rules)], fallback);
-            // Labels have at most three letters and no c, so these names cover every rule and every gap between rules.
+            // Labels have at most three letters and no c, so these names cover every rule and every
+            // gap between rules.
             let mut names = vec![prefix.clone()];
             let mut at = 0;
             while let Some(name) = names.get(at).cloned() {

@@ -1,8 +1,8 @@
 //! Access control: resources, rules and stored rows.
 //!
-//! `resource` defines what can be protected and the levels of access, `rules` parses policies, `authority` evaluates
-//! the policies of a caller, `rows` defines what the registry stores, `templates` expands service and node identities
-//! to rules. Authentication happens elsewhere.
+//! `resource` defines what can be protected and the levels of access, `rules` parses policies,
+//! `authority` evaluates the policies of a caller, `rows` defines what the registry stores,
+//! `templates` expands service and node identities to rules. Authentication happens elsewhere.
 
 mod authority;
 mod foreign;

@@ -57,13 +57,22 @@ impl Resource {
     /// Parses the name used in rules and error messages.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Resource> {
-        Resource::ALL.into_iter().find(|resource| resource.as_str() == word)
+        Resource::ALL
+            .into_iter()
+            .find(|resource| resource.as_str() == word)
     }
 
     /// Returns whether resources of this kind have names.
     #[must_use]
     pub fn is_named(self) -> bool {
-        !matches!(self, Resource::Acl | Resource::Keyring | Resource::Mesh | Resource::Operator | Resource::Peering)
+        !matches!(
+            self,
+            Resource::Acl
+                | Resource::Keyring
+                | Resource::Mesh
+                | Resource::Operator
+                | Resource::Peering
+        )
     }
 
     /// Returns whether names of this kind are compared without regard to case, as in the registry.
@@ -136,7 +145,9 @@ impl Level {
     /// Parses the name used in rules and error messages.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Level> {
-        [Level::Read, Level::List, Level::Write].into_iter().find(|level| level.as_str() == word)
+        [Level::Read, Level::List, Level::Write]
+            .into_iter()
+            .find(|level| level.as_str() == word)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The registry's rows for access control: tokens, policies, roles, auth methods and binding rules.
 //!
-//! Rows contain only the SHA-256 hash of a secret. References are ids; names are looked up for display. Times are relative to 1970.
+//! Rows contain only the SHA-256 hash of a secret. References are ids; names are looked up for
+//! display. Times are relative to 1970.
 
 use std::fmt;
 use std::time::Duration;

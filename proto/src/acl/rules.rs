@@ -1,7 +1,7 @@
 //! The rules of a policy, parsed from HCL or JSON.
 //!
-//! A rule grants a level of access on one name or on all names with a prefix. `authority` decides which of several
-//! rules applies.
+//! A rule grants a level of access on one name or on all names with a prefix. `authority` decides
+//! which of several rules applies.
 
 use serde_json::Value;
 
@@ -29,7 +29,9 @@ impl Grant {
     /// Parses the name in a rule.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Grant> {
-        [Grant::Deny, Grant::Read, Grant::List, Grant::Write].into_iter().find(|grant| grant.as_str() == word)
+        [Grant::Deny, Grant::Read, Grant::List, Grant::Write]
+            .into_iter()
+            .find(|grant| grant.as_str() == word)
     }
 
     /// The name in a rule.
@@ -46,7 +48,11 @@ impl Grant {
     /// Which of two grants applies on the same label: `deny`, otherwise the higher one.
     #[must_use]
     pub fn over(self, other: Grant) -> Grant {
-        if self == Grant::Deny || other == Grant::Deny { Grant::Deny } else { self.max(other) }
+        if self == Grant::Deny || other == Grant::Deny {
+            Grant::Deny
+        } else {
+            self.max(other)
+        }
     }
 }
 
@@ -111,18 +117,22 @@ impl RuleSet {
     /// # Errors
     /// What is invalid, and where; see [`parse`](Self::parse).
     pub fn read(text: &str) -> Result<RuleSet, InvalidRules> {
-        RuleSet::parse(&hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?)
+        RuleSet::parse(
+            &hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?,
+        )
     }
 
-    /// Parses rules as Consul does, which ignores unknown and Enterprise blocks; also returns their names.
+    /// Parses rules as Consul does, which ignores unknown and Enterprise blocks; also returns their
+    /// names.
     ///
-    /// Such blocks grant nothing, and what they take away holds: denials in the namespace or partition `default` apply,
-    /// and a rule with Sentinel code does not allow writing.
+    /// Such blocks grant nothing, and what they take away holds: denials in the namespace or
+    /// partition `default` apply, and a rule with Sentinel code does not allow writing.
     ///
     /// # Errors
     /// For an invalid rule of a known kind, or an unknown one that denies.
     pub fn read_known(text: &str) -> Result<(RuleSet, Vec<String>), InvalidRules> {
-        let mut value = hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?;
+        let mut value =
+            hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?;
         let mut ignored = Vec::new();
         Ok((RuleSet::parse_known(&mut value, &mut ignored)?, ignored))
     }
@@ -132,7 +142,11 @@ impl RuleSet {
         let mut set = RuleSet::parse(value)?;
         for mut scope in scopes {
             let inner = RuleSet::parse_known(&mut scope, &mut Vec::new())?;
-            for rule in inner.rules.into_iter().filter(|rule| rule.grant == Grant::Deny) {
+            for rule in inner
+                .rules
+                .into_iter()
+                .filter(|rule| rule.grant == Grant::Deny)
+            {
                 set.add(rule.resource, rule.label, rule.grant)?;
             }
         }
@@ -145,7 +159,9 @@ impl RuleSet {
     /// For an unknown resource, an unknown access level, or more than [`RULES_MAX`] rules.
     pub fn parse(value: &Value) -> Result<RuleSet, InvalidRules> {
         let Value::Object(kinds) = value else {
-            return Err(InvalidRules("Invalid rules: an object is expected".to_owned()));
+            return Err(InvalidRules(
+                "Invalid rules: an object is expected".to_owned(),
+            ));
         };
         let mut set = RuleSet::default();
         for (kind, value) in kinds {
@@ -162,16 +178,20 @@ impl RuleSet {
             return self.add(resource, Label::Exact("".into()), grant);
         }
         let word = kind.strip_suffix(PREFIX).unwrap_or(kind);
-        let resource = Resource::from_word(word).filter(|one| KINDS.contains(one) && *one != Resource::Intention);
+        let resource = Resource::from_word(word)
+            .filter(|one| KINDS.contains(one) && *one != Resource::Intention);
         let Some(resource) = resource else {
             return Err(InvalidRules(format!(
-                "Invalid rules: unknown resource {:?}; accepted are acl, keyring, mesh, operator, peering, and with a \
-                 name, also as …_prefix, agent, event, identity, key, node, query, service, session",
+                "Invalid rules: unknown resource {:?}; accepted are acl, keyring, mesh, operator, \
+                 peering, and with a name, also as …_prefix, agent, event, identity, key, node, \
+                 query, service, session",
                 clip(kind)
             )));
         };
         let Value::Object(labels) = value else {
-            return Err(InvalidRules(format!("Invalid {kind} rule: a name is expected, as in {kind} \"x\" {{ … }}")));
+            return Err(InvalidRules(format!(
+                "Invalid {kind} rule: a name is expected, as in {kind} \"x\" {{ … }}"
+            )));
         };
         for (name, block) in labels {
             let label = match word == kind {
@@ -204,14 +224,22 @@ impl RuleSet {
             match (field.as_str(), resource) {
                 ("policy", _) => {
                     stated = true;
-                    self.add(resource, label.clone(), grant(kind, name, value, resource == Resource::Key)?)?;
+                    self.add(
+                        resource,
+                        label.clone(),
+                        grant(kind, name, value, resource == Resource::Key)?,
+                    )?;
                 }
                 ("intentions", Resource::Service) => {
                     let grant = grant("service intentions", name, value, false)?;
                     self.add(Resource::Intention, label.clone(), grant)?;
                 }
                 _ => {
-                    let known = if resource == Resource::Service { "policy, intentions" } else { "policy" };
+                    let known = if resource == Resource::Service {
+                        "policy, intentions"
+                    } else {
+                        "policy"
+                    };
                     return Err(InvalidRules(format!(
                         "Invalid {kind} rule on {:?}: unknown field {:?}; accepted: {known}",
                         clip(name),
@@ -222,15 +250,24 @@ impl RuleSet {
         }
         match stated {
             true => Ok(()),
-            false => Err(InvalidRules(format!("Invalid {kind} rule on {:?}: policy is missing", clip(name)))),
+            false => Err(InvalidRules(format!(
+                "Invalid {kind} rule on {:?}: policy is missing",
+                clip(name)
+            ))),
         }
     }
 
     fn add(&mut self, resource: Resource, label: Label, grant: Grant) -> Result<(), InvalidRules> {
         if self.rules.len() == RULES_MAX {
-            return Err(InvalidRules(format!("Invalid rules: at most {RULES_MAX} rules are accepted in one policy")));
+            return Err(InvalidRules(format!(
+                "Invalid rules: at most {RULES_MAX} rules are accepted in one policy"
+            )));
         }
-        self.rules.push(Rule { resource, label, grant });
+        self.rules.push(Rule {
+            resource,
+            label,
+            grant,
+        });
         Ok(())
     }
 }
@@ -247,9 +284,20 @@ fn grant(kind: &str, name: &str, value: &Value, lists: bool) -> Result<Grant, In
     let word = value.as_str().unwrap_or_default();
     let grant = Grant::from_word(word).filter(|grant| lists || *grant != Grant::List);
     grant.ok_or_else(|| {
-        let place = if name.is_empty() { String::new() } else { format!(" on {:?}", clip(name)) };
-        let accepted = if lists { "deny, read, list, write" } else { "deny, read, write" };
-        InvalidRules(format!("Invalid {kind} policy: {:?}{place}; accepted: {accepted}", clip(&value.to_string())))
+        let place = if name.is_empty() {
+            String::new()
+        } else {
+            format!(" on {:?}", clip(name))
+        };
+        let accepted = if lists {
+            "deny, read, list, write"
+        } else {
+            "deny, read, write"
+        };
+        InvalidRules(format!(
+            "Invalid {kind} policy: {:?}{place}; accepted: {accepted}",
+            clip(&value.to_string())
+        ))
     })
 }
 
@@ -271,7 +319,11 @@ mod tests {
             "key_prefix": {"a/": {"policy": "list"}},
             "service": [{"web": {"policy": "write", "intentions": "read"}}, {"db": [{"policy": "read"}]}],
         }));
-        let rule = |resource, label, grant| Rule { resource, label, grant };
+        let rule = |resource, label, grant| Rule {
+            resource,
+            label,
+            grant,
+        };
         let mut expect = vec![
             rule(Resource::Operator, Label::Exact("".into()), Grant::Read),
             rule(Resource::Key, Label::Prefix("a/".into()), Grant::List),
@@ -292,19 +344,37 @@ mod tests {
             assert!(error.contains(part), "{error}");
         };
         check(json!([]), "an object is expected");
-        check(json!({"key": {"a": {"policy": "fly"}}}), "Invalid key policy: \"fly\" on \"a\"");
-        check(json!({"node": {"a": {"policy": "list"}}}), "accepted: deny, read, write");
+        check(
+            json!({"key": {"a": {"policy": "fly"}}}),
+            "Invalid key policy: \"fly\" on \"a\"",
+        );
+        check(
+            json!({"node": {"a": {"policy": "list"}}}),
+            "accepted: deny, read, write",
+        );
         check(json!({"operator": {"a": {}}}), "Invalid operator policy");
-        check(json!({"operator_prefix": {"a": {"policy": "read"}}}), "unknown resource \"operator_prefix\"");
-        check(json!({"intention": {"a": {"policy": "read"}}}), "unknown resource");
+        check(
+            json!({"operator_prefix": {"a": {"policy": "read"}}}),
+            "unknown resource \"operator_prefix\"",
+        );
+        check(
+            json!({"intention": {"a": {"policy": "read"}}}),
+            "unknown resource",
+        );
         check(json!({"key": {"a": {}}}), "policy is missing");
-        check(json!({"key": {"a": {"policy": "read", "sentinel": {}}}}), "unknown field \"sentinel\"");
+        check(
+            json!({"key": {"a": {"policy": "read", "sentinel": {}}}}),
+            "unknown field \"sentinel\"",
+        );
         check(json!({"key": "read"}), "a name is expected");
     }
 
     fn grants(text: &str) -> Vec<(Resource, Grant)> {
         let rules = RuleSet::read(text).unwrap_or_else(|error| panic!("{error} in {text}"));
-        let mut grants: Vec<_> = rules.iter().map(|rule| (rule.resource, rule.grant)).collect();
+        let mut grants: Vec<_> = rules
+            .iter()
+            .map(|rule| (rule.resource, rule.grant))
+            .collect();
         grants.sort();
         grants
     }
@@ -313,36 +383,70 @@ mod tests {
     fn foreign_blocks_grant_nothing_and_their_denials_hold() {
         let check = |text: &str, meant: &str, ignored: &str| {
             let (rules, names) = RuleSet::read_known(text).unwrap();
-            assert_eq!((rules, &*names.join(" ")), (RuleSet::read(meant).unwrap(), ignored), "{text}");
+            assert_eq!(
+                (rules, &*names.join(" ")),
+                (RuleSet::read(meant).unwrap(), ignored),
+                "{text}"
+            );
         };
         let denial = r#"key "a" { policy = "deny" }"#;
-        check(r#"acl = "read" namespace "default" { acl = "write" }"#, r#"acl = "read""#, "namespace");
-        check(&format!(r#"partition "default" {{ namespace_prefix "" {{ {denial} }} }}"#), denial, "partition");
-        check(&format!(r#"namespace "other" {{ {denial} }}"#), "", "namespace");
+        check(
+            r#"acl = "read" namespace "default" { acl = "write" }"#,
+            r#"acl = "read""#,
+            "namespace",
+        );
+        check(
+            &format!(r#"partition "default" {{ namespace_prefix "" {{ {denial} }} }}"#),
+            denial,
+            "partition",
+        );
+        check(
+            &format!(r#"namespace "other" {{ {denial} }}"#),
+            "",
+            "namespace",
+        );
         check(r#"wings = "read""#, "", "wings");
         check(
             r#"key "a" { policy = "write" sentinel { code = "x" } }"#,
             r#"key "a" { policy = "list" }"#,
             "key.sentinel",
         );
-        assert!(RuleSet::read_known(r#"kye "a" { policy = "deny" }"#).unwrap_err().0.contains("kye"));
+        assert!(
+            RuleSet::read_known(r#"kye "a" { policy = "deny" }"#)
+                .unwrap_err()
+                .0
+                .contains("kye")
+        );
     }
 
     #[test]
     fn rules_may_stand_on_one_line() {
         let one = r#"key_prefix "a/" { policy = "read" } service_prefix "" { policy = "read" } operator = "write" acl="read""#;
-        let several = "key_prefix \"a/\" {\n  policy = \"read\" # all\n}\n// more\nservice_prefix \"\" { policy = \"read\" }\noperator = \"write\"\nacl = \"read\"";
+        let several = "key_prefix \"a/\" {\n  policy = \"read\" # all\n}\n// more\nservice_prefix \
+                       \"\" { policy = \"read\" }\noperator = \"write\"\nacl = \"read\"";
         assert_eq!(grants(one), grants(several));
         assert_eq!(grants(one).len(), 4);
-        assert_eq!(grants(r#"service "w}e{b" { policy = "write", intentions = "read" }"#).len(), 2);
-        assert_eq!(grants(r#"service "web" { policy = "write" intentions = "deny" }"#).len(), 2);
+        assert_eq!(
+            grants(r#"service "w}e{b" { policy = "write", intentions = "read" }"#).len(),
+            2
+        );
+        assert_eq!(
+            grants(r#"service "web" { policy = "write" intentions = "deny" }"#).len(),
+            2
+        );
         assert_eq!(grants("").len(), 0);
         assert_eq!(grants(r#"{"key": {"a\"b": {"policy": "write"}}}"#).len(), 1);
     }
 
     #[test]
     fn a_syntax_error_has_a_position() {
-        for text in ["{", "key \"a\" {", "key \"a\" { policy = \"fly\" }", "key \"a\"", "wings = \"read\""] {
+        for text in [
+            "{",
+            "key \"a\" {",
+            "key \"a\" { policy = \"fly\" }",
+            "key \"a\"",
+            "wings = \"read\"",
+        ] {
             let error = RuleSet::read(text).unwrap_err().to_string();
             assert!(error.starts_with("Invalid "), "{error}");
         }
@@ -351,8 +455,11 @@ mod tests {
     #[test]
     fn the_text_of_a_template_can_be_parsed() {
         for template in templates::Template::ALL {
-            let mut read: Vec<_> =
-                RuleSet::read(&template.text().replace("{{.Name}}", "web")).unwrap().iter().cloned().collect();
+            let mut read: Vec<_> = RuleSet::read(&template.text().replace("{{.Name}}", "web"))
+                .unwrap()
+                .iter()
+                .cloned()
+                .collect();
             let mut meant: Vec<_> = template.rules("web").iter().cloned().collect();
             read.sort();
             meant.sort();

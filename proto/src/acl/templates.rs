@@ -1,7 +1,7 @@
 //! The rules of service identities, node identities and policy templates.
 //!
-//! Service and node identities use the templates of the same names. The text of a template is generated from the
-//! evaluated rules, so the two cannot differ.
+//! Service and node identities use the templates of the same names. The text of a template is
+//! generated from the evaluated rules, so the two cannot differ.
 
 use std::fmt::Write as _;
 
@@ -59,13 +59,18 @@ impl Template {
     /// Returns the template with a name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Template> {
-        Template::ALL.into_iter().find(|template| template.as_str() == name)
+        Template::ALL
+            .into_iter()
+            .find(|template| template.as_str() == name)
     }
 
     /// Whether it needs a name.
     #[must_use]
     pub fn takes_name(self) -> bool {
-        matches!(self, Template::ApiGateway | Template::Node | Template::Service | Template::WorkloadIdentity)
+        matches!(
+            self,
+            Template::ApiGateway | Template::Node | Template::Service | Template::WorkloadIdentity
+        )
     }
 
     /// Its purpose.
@@ -86,7 +91,9 @@ impl Template {
     #[must_use]
     pub fn schema(self) -> &'static str {
         match self.takes_name() {
-            true => r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}"#,
+            true => {
+                r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}"#
+            }
             false => "",
         }
     }
@@ -95,20 +102,35 @@ impl Template {
     #[must_use]
     pub fn rules(self, name: &str) -> RuleSet {
         use Resource::{Acl, Agent, Identity, Mesh, Node, Query, Service};
-        let rule = |resource, label, grant| Rule { resource, label, grant };
+        let rule = |resource, label, grant| Rule {
+            resource,
+            label,
+            grant,
+        };
         let one = |resource, name: &str, grant| rule(resource, Label::Exact(name.into()), grant);
         let all = |resource, grant| rule(resource, Label::Prefix("".into()), grant);
         let plain = |resource, grant| rule(resource, Label::Exact("".into()), grant);
         let (read, write) = (Grant::Read, Grant::Write);
         RuleSet::of(match self {
             Template::ApiGateway => {
-                vec![plain(Mesh, read), all(Node, read), all(Service, read), one(Service, name, write)]
+                vec![
+                    plain(Mesh, read),
+                    all(Node, read),
+                    all(Service, read),
+                    one(Service, name, write),
+                ]
             }
             Template::Dns => vec![all(Node, read), all(Service, read), all(Query, read)],
             Template::Node => vec![one(Node, name, write), all(Service, read)],
             Template::NomadClient => vec![all(Agent, read), all(Node, write), all(Service, write)],
             Template::NomadServer => {
-                vec![plain(Acl, write), plain(Mesh, write), all(Agent, read), all(Node, write), all(Service, write)]
+                vec![
+                    plain(Acl, write),
+                    plain(Mesh, write),
+                    all(Agent, read),
+                    all(Node, write),
+                    all(Service, write),
+                ]
             }
             Template::Service => vec![
                 one(Service, name, write),
@@ -141,10 +163,22 @@ pub fn reading_everything() -> RuleSet {
 
 fn all_with(grant: Grant) -> RuleSet {
     let rules = Resource::ALL.into_iter().map(|resource| {
-        let label = if resource.is_named() { Label::Prefix("".into()) } else { Label::Exact("".into()) };
+        let label = if resource.is_named() {
+            Label::Prefix("".into())
+        } else {
+            Label::Exact("".into())
+        };
         // Reading all keys includes listing them.
-        let grant = if resource == Resource::Key { grant.max(Grant::List) } else { grant };
-        Rule { resource, label, grant }
+        let grant = if resource == Resource::Key {
+            grant.max(Grant::List)
+        } else {
+            grant
+        };
+        Rule {
+            resource,
+            label,
+            grant,
+        }
     });
     RuleSet::of(rules.collect())
 }
@@ -160,13 +194,25 @@ pub fn hcl(rules: &RuleSet) -> String {
             _ if !resource.is_named() => writeln!(text, "{resource} = \"{grant}\""),
             // A separate rule for intentions is part of the service's block.
             Label::Exact(name) if resource == Resource::Intention => {
-                writeln!(text, "service \"{name}\" {{\n  policy = \"{grant}\"\n  intentions = \"{grant}\"\n}}")
+                writeln!(
+                    text,
+                    "service \"{name}\" {{\n  policy = \"{grant}\"\n  intentions = \"{grant}\"\n}}"
+                )
             }
             Label::Prefix(name) if resource == Resource::Intention => {
-                writeln!(text, "service_prefix \"{name}\" {{\n  policy = \"{grant}\"\n  intentions = \"{grant}\"\n}}")
+                writeln!(
+                    text,
+                    "service_prefix \"{name}\" {{\n  policy = \"{grant}\"\n  intentions = \
+                     \"{grant}\"\n}}"
+                )
             }
-            Label::Exact(name) => writeln!(text, "{resource} \"{name}\" {{\n  policy = \"{grant}\"\n}}"),
-            Label::Prefix(name) => writeln!(text, "{resource}_prefix \"{name}\" {{\n  policy = \"{grant}\"\n}}"),
+            Label::Exact(name) => {
+                writeln!(text, "{resource} \"{name}\" {{\n  policy = \"{grant}\"\n}}")
+            }
+            Label::Prefix(name) => writeln!(
+                text,
+                "{resource}_prefix \"{name}\" {{\n  policy = \"{grant}\"\n}}"
+            ),
         };
     }
     text
@@ -182,7 +228,9 @@ mod tests {
         let authority = Authority::of([&Template::Service.rules("web")], Fallback::Deny);
         let may = |name, level| authority.allows(Resource::Service, name, level);
         assert!(may("web", Level::Write) && may("web-sidecar-proxy", Level::Write));
-        assert!(may("other", Level::Read) && !may("other", Level::Write) && !may("webx", Level::Write));
+        assert!(
+            may("other", Level::Read) && !may("other", Level::Write) && !may("webx", Level::Write)
+        );
         assert!(authority.allows(Resource::Node, "n", Level::Read));
         assert!(!authority.allows(Resource::Key, "k", Level::Read));
     }
@@ -190,7 +238,12 @@ mod tests {
     #[test]
     fn texts_name_the_variable() {
         for template in Template::ALL {
-            assert_eq!(template.text().contains(VARIABLE), template.takes_name(), "{}", template.as_str());
+            assert_eq!(
+                template.text().contains(VARIABLE),
+                template.takes_name(),
+                "{}",
+                template.as_str()
+            );
             assert_eq!(Template::from_name(template.as_str()), Some(template));
         }
         assert!(Template::Service.text().contains("service \"{{.Name}}\" {"));
@@ -209,7 +262,10 @@ mod tests {
         let reader = Authority::of([&reading_everything()], Fallback::Deny);
         for resource in Resource::ALL {
             let name = if resource.is_named() { "x" } else { "" };
-            assert!(reader.allows(resource, name, Level::Read) && !reader.allows(resource, name, Level::Write));
+            assert!(
+                reader.allows(resource, name, Level::Read)
+                    && !reader.allows(resource, name, Level::Write)
+            );
         }
     }
 }

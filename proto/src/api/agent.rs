@@ -27,16 +27,25 @@ pub const NODE_ADDRESS_PARAM: &str = "node-address";
 #[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_ports_and_locality))]
 #[serde(default)]
 pub struct ServiceRequest {
-    #[serde(rename(serialize = "ID", deserialize = "id"), skip_serializing_if = "String::is_empty")]
+    #[serde(
+        rename(serialize = "ID", deserialize = "id"),
+        skip_serializing_if = "String::is_empty"
+    )]
     /// The id, unique on the node; the name when empty.
     pub id: String,
     #[serde(rename(serialize = "Name", deserialize = "name"))]
     /// The service name.
     pub name: String,
-    #[serde(rename(serialize = "Tags", deserialize = "tags"), skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        rename(serialize = "Tags", deserialize = "tags"),
+        skip_serializing_if = "Vec::is_empty"
+    )]
     /// Tags.
     pub tags: Vec<String>,
-    #[serde(rename(serialize = "Address", deserialize = "address"), skip_serializing_if = "String::is_empty")]
+    #[serde(
+        rename(serialize = "Address", deserialize = "address"),
+        skip_serializing_if = "String::is_empty"
+    )]
     /// IP or host name; the node's when empty.
     pub address: String,
     #[serde(
@@ -45,22 +54,37 @@ pub struct ServiceRequest {
     )]
     /// Addresses by network.
     pub tagged_addresses: BTreeMap<String, AddressRequest>,
-    #[serde(rename(serialize = "Meta", deserialize = "meta"), skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(
+        rename(serialize = "Meta", deserialize = "meta"),
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
     /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
     #[serde(rename(serialize = "Port", deserialize = "port"))]
     /// Port, 0 for none.
     pub port: u16,
-    #[serde(rename(serialize = "SocketPath", deserialize = "socketpath"), skip_serializing_if = "String::is_empty")]
+    #[serde(
+        rename(serialize = "SocketPath", deserialize = "socketpath"),
+        skip_serializing_if = "String::is_empty"
+    )]
     /// The path of a Unix socket, instead of address and port.
     pub socket_path: String,
-    #[serde(rename(serialize = "Check", deserialize = "check"), skip_serializing_if = "Option::is_none")]
+    #[serde(
+        rename(serialize = "Check", deserialize = "check"),
+        skip_serializing_if = "Option::is_none"
+    )]
     /// One check.
     pub check: Option<CheckRequest>,
-    #[serde(rename(serialize = "Checks", deserialize = "checks"), skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        rename(serialize = "Checks", deserialize = "checks"),
+        skip_serializing_if = "Vec::is_empty"
+    )]
     /// More checks.
     pub checks: Vec<CheckRequest>,
-    #[serde(rename(serialize = "Weights", deserialize = "weights"), skip_serializing_if = "Option::is_none")]
+    #[serde(
+        rename(serialize = "Weights", deserialize = "weights"),
+        skip_serializing_if = "Option::is_none"
+    )]
     /// The weights for load balancing.
     pub weights: Option<WeightsRequest>,
     #[serde(
@@ -69,13 +93,22 @@ pub struct ServiceRequest {
     )]
     /// Whether other clients may change the tags.
     pub enable_tag_override: bool,
-    #[serde(rename(serialize = "Kind", deserialize = "kind"), skip_serializing_if = "String::is_empty")]
+    #[serde(
+        rename(serialize = "Kind", deserialize = "kind"),
+        skip_serializing_if = "String::is_empty"
+    )]
     /// Empty for an ordinary service.
     pub kind: String,
-    #[serde(rename(serialize = "Proxy", deserialize = "proxy"), skip_serializing_if = "Option::is_none")]
+    #[serde(
+        rename(serialize = "Proxy", deserialize = "proxy"),
+        skip_serializing_if = "Option::is_none"
+    )]
     /// Proxy settings, stored as written.
     pub proxy: Option<serde_json::Value>,
-    #[serde(rename(serialize = "Connect", deserialize = "connect"), skip_serializing_if = "Option::is_none")]
+    #[serde(
+        rename(serialize = "Connect", deserialize = "connect"),
+        skip_serializing_if = "Option::is_none"
+    )]
     /// Mesh settings.
     pub connect: Option<ConnectRequest>,
     #[serde(rename(deserialize = "token"), skip_serializing)]
@@ -89,8 +122,8 @@ pub struct ServiceRequest {
         alias = "peername",
         skip_serializing
     )]
-    /// Not used: a request's `Ports` and `Locality` become the port and metadata, the others are accepted if they are
-    /// empty or default.
+    /// Not used: a request's `Ports` and `Locality` become the port and metadata, the others are
+    /// accepted if they are empty or default.
     pub ignored: Ignored,
 }
 
@@ -104,11 +137,19 @@ impl ServiceRequest {
     ///
     /// # Errors
     /// Names the field and the accepted values, in the wording that clients match on.
-    pub fn validate(mut self, node: &NodeName) -> Result<(Instance, Vec<NewCheck>), InvalidRequest> {
+    pub fn validate(
+        mut self,
+        node: &NodeName,
+    ) -> Result<(Instance, Vec<NewCheck>), InvalidRequest> {
         if let Some(proxy) = self.proxy.as_ref().filter(|proxy| !proxy.is_null()) {
             ProxyRequest::read(proxy, Unknown::Refuse)?;
         }
-        let checks: Vec<CheckRequest> = self.check.take().into_iter().chain(std::mem::take(&mut self.checks)).collect();
+        let checks: Vec<CheckRequest> = self
+            .check
+            .take()
+            .into_iter()
+            .chain(std::mem::take(&mut self.checks))
+            .collect();
         if checks.len() > CHECKS_MAX {
             return Err(InvalidRequest(format!(
                 "Invalid check: {} checks given; at most {CHECKS_MAX} are accepted",
@@ -141,11 +182,20 @@ impl ServiceRequest {
         if self.name.is_empty() {
             return Err(InvalidRequest("Missing service name".to_owned()));
         }
-        let service =
-            ServiceName::parse(&self.name).map_err(|error| InvalidRequest(format!("Invalid service name: {error}")))?;
-        let id = if self.id.is_empty() { &self.name } else { &self.id };
-        let id = InstanceId::parse(id).map_err(|error| InvalidRequest(format!("Invalid service ID: {error}")))?;
-        if self.connect.as_ref().is_some_and(|connect| connect.sidecar_service.is_some()) {
+        let service = ServiceName::parse(&self.name)
+            .map_err(|error| InvalidRequest(format!("Invalid service name: {error}")))?;
+        let id = if self.id.is_empty() {
+            &self.name
+        } else {
+            &self.id
+        };
+        let id = InstanceId::parse(id)
+            .map_err(|error| InvalidRequest(format!("Invalid service ID: {error}")))?;
+        if self
+            .connect
+            .as_ref()
+            .is_some_and(|connect| connect.sidecar_service.is_some())
+        {
             return Err(InvalidRequest(
                 "Invalid SidecarService: accepted only by /v1/agent/service/register".to_owned(),
             ));
@@ -166,12 +216,16 @@ impl ServiceRequest {
             text("TaggedAddresses", &address.address, ADDRESS_MAX)?;
             tagged.insert(
                 Text::from(tag.as_str()),
-                ServiceAddress { address: address.address.as_str().into(), port: address.port },
+                ServiceAddress {
+                    address: address.address.as_str().into(),
+                    port: address.port,
+                },
             );
         }
         if matches!(self.address.as_str(), "0.0.0.0" | "::" | "[::]") {
             return Err(InvalidRequest(format!(
-                "Invalid service address: Address {:?} is the wildcard; give one that callers can reach",
+                "Invalid service address: Address {:?} is the wildcard; give one that callers can \
+                 reach",
                 self.address
             )));
         }
@@ -186,19 +240,25 @@ impl ServiceRequest {
             Some(value) => Some(ProxyRequest::read(value, Unknown::Ignore)?),
         };
         let native = self.connect.as_ref().is_some_and(|connect| connect.native);
-        let owner = Owner { kind: &self.kind, port: self.port, socket_path: &self.socket_path, native };
+        let owner = Owner {
+            kind: &self.kind,
+            port: self.port,
+            socket_path: &self.socket_path,
+            native,
+        };
         validate_kind(owner, read.as_ref())?;
         let proxy = match &read {
             None => Text::default(),
             Some(read) => {
-                let canonical =
-                    serde_json::to_string(read).map_err(|error| InvalidRequest(format!("Proxy: {error}")))?;
+                let canonical = serde_json::to_string(read)
+                    .map_err(|error| InvalidRequest(format!("Proxy: {error}")))?;
                 text("Proxy", &canonical, TEXT_MAX)?
             }
         };
         let meta = validate_meta("Service Meta", &self.meta)?;
         if let Some(listed) = meta.get(crate::ports::PORTS_META) {
-            crate::ports::check(listed).map_err(|reason| InvalidRequest(format!("Invalid Ports: {reason}")))?;
+            crate::ports::check(listed)
+                .map_err(|reason| InvalidRequest(format!("Invalid Ports: {reason}")))?;
         }
         Ok(Instance {
             service,
@@ -226,17 +286,33 @@ impl ServiceRequest {
     }
 }
 
-/// An agent also lists a literal IP address of an instance under its address family, for both networks.
+/// An agent also lists a literal IP address of an instance under its address family, for both
+/// networks.
 fn with_own_address(instance: &Instance) -> Map<ServiceAddress> {
-    let Ok(ip) = instance.address.parse::<std::net::IpAddr>() else { return instance.tagged_addresses.clone() };
-    let own = ServiceAddress { address: instance.address.clone(), port: instance.port };
-    let networks = if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
-    let own = networks.into_iter().map(|network| (Text::from(network), own.clone()));
-    let stated = instance.tagged_addresses.iter().map(|(network, address)| (network.clone(), address.clone()));
+    let Ok(ip) = instance.address.parse::<std::net::IpAddr>() else {
+        return instance.tagged_addresses.clone();
+    };
+    let own = ServiceAddress {
+        address: instance.address.clone(),
+        port: instance.port,
+    };
+    let networks = if ip.is_ipv4() {
+        ["lan_ipv4", "wan_ipv4"]
+    } else {
+        ["lan_ipv6", "wan_ipv6"]
+    };
+    let own = networks
+        .into_iter()
+        .map(|network| (Text::from(network), own.clone()));
+    let stated = instance
+        .tagged_addresses
+        .iter()
+        .map(|(network, address)| (network.clone(), address.clone()));
     own.chain(stated).collect()
 }
 
-/// A value of `GET /v1/agent/services`. Clients compare whole objects, so absent keys are part of the format.
+/// A value of `GET /v1/agent/services`. Clients compare whole objects, so absent keys are part of
+/// the format.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_ports))]
@@ -303,7 +379,9 @@ impl AgentService {
             datacenter: datacenter.clone(),
             content_hash: Text::default(),
             proxy: serde_json::from_str(&instance.proxy).ok(),
-            connect: instance.connect_native.then(|| serde_json::json!({"Native": true})),
+            connect: instance
+                .connect_native
+                .then(|| serde_json::json!({"Native": true})),
         }
     }
 }
@@ -329,14 +407,25 @@ mod tests {
     fn read(body: &str) -> Result<(Instance, Vec<NewCheck>), String> {
         let request: ServiceRequest =
             from_slice(body.as_bytes(), Unknown::Refuse).map_err(|error| error.to_string())?;
-        request.validate(&NodeName::parse("n1").unwrap()).map_err(|error| error.to_string())
+        request
+            .validate(&NodeName::parse("n1").unwrap())
+            .map_err(|error| error.to_string())
     }
 
     #[test]
     fn check_ids_follow_the_service() {
-        let ids =
-            |body: &str| -> Vec<String> { read(body).unwrap().1.iter().map(|new| new.check.id.to_string()).collect() };
-        assert_eq!(ids(r#"{"name":"web","check":{"ttl":"10s"}}"#), ["service:web"]);
+        let ids = |body: &str| -> Vec<String> {
+            read(body)
+                .unwrap()
+                .1
+                .iter()
+                .map(|new| new.check.id.to_string())
+                .collect()
+        };
+        assert_eq!(
+            ids(r#"{"name":"web","check":{"ttl":"10s"}}"#),
+            ["service:web"]
+        );
         assert_eq!(
             ids(r#"{"name":"web","id":"w1","checks":[{"ttl":"10s"},{"ttl":"5s"}]}"#),
             ["service:w1:1", "service:w1:2"]
@@ -361,7 +450,10 @@ mod tests {
             assert!(error.contains(part), "{body}: {error}");
         };
         check(r#"{}"#, "Missing service name");
-        check(r#"{"name":"a","address":"0.0.0.0"}"#, "Invalid service address");
+        check(
+            r#"{"name":"a","address":"0.0.0.0"}"#,
+            "Invalid service address",
+        );
         check(r#"{"name":"a","weights":{"passing":0}}"#, "Invalid Weights");
         check(r#"{"name":"a","meta":{"a b":"c"}}"#, "Invalid Service Meta");
         check(r#"{"name":"a","meta":{"consul-x":"c"}}"#, "reserved");
@@ -370,7 +462,10 @@ mod tests {
             r#"{"name":"a","check":{"ttl":"1s","status":"x"}}"#,
             "Status for checks must 'passing', 'warning', 'critical'",
         );
-        check(r#"{"name":"a","tagged_addresses":{"lan_ipv4":{"address":"::1"}}}"#, "lan_ipv4");
+        check(
+            r#"{"name":"a","tagged_addresses":{"lan_ipv4":{"address":"::1"}}}"#,
+            "lan_ipv4",
+        );
         check(r#"{"name":"a","x":1}"#, "unknown field \"x\"");
         let long = format!(r#"{{"name":"{}"}}"#, "x".repeat(600));
         check(&long, "at most 512");
@@ -390,14 +485,26 @@ mod tests {
         let (instance, _) = read(r#"{"name":"a","ports":[{"name":"http","port":80,"default":true}],"locality":{"region":"r","zone":"z"},"meta":{"zone":"own"},"namespace":"default"}"#).unwrap();
         assert_eq!(instance.port, 80);
         assert_eq!(
-            (instance.meta.get("region").map(|it| &**it), instance.meta.get("zone").map(|it| &**it)),
+            (
+                instance.meta.get("region").map(|it| &**it),
+                instance.meta.get("zone").map(|it| &**it)
+            ),
             (Some("r"), Some("own"))
         );
         for (body, part) in [
-            (r#"{"name":"a","ports":[{"port":80},{"port":81}]}"#, "Invalid Ports: exactly one"),
-            (r#"{"name":"a","port":1,"ports":[{"port":80}]}"#, "cannot both be set"),
+            (
+                r#"{"name":"a","ports":[{"port":80},{"port":81}]}"#,
+                "Invalid Ports: exactly one",
+            ),
+            (
+                r#"{"name":"a","port":1,"ports":[{"port":80}]}"#,
+                "cannot both be set",
+            ),
             (r#"{"name":"a","namespace":"team-b"}"#, "Namespace"),
-            (r#"{"name":"a","check":{"ttl":"1s","partition":"b"}}"#, "Partition"),
+            (
+                r#"{"name":"a","check":{"ttl":"1s","partition":"b"}}"#,
+                "Partition",
+            ),
         ] {
             let error = read(body).unwrap_err();
             assert!(error.contains(part), "{error}");
@@ -410,7 +517,12 @@ mod tests {
             r#"{"name":"a","address":"10.0.0.1","port":80,"tagged_addresses":{"wan_ipv4":{"address":"1.2.3.4","port":9}}}"#,
         )
         .unwrap();
-        let listed = |network: &str| instance.tagged_addresses.get(network).map(|own| (&*own.address, own.port));
+        let listed = |network: &str| {
+            instance
+                .tagged_addresses
+                .get(network)
+                .map(|own| (&*own.address, own.port))
+        };
         assert_eq!(listed("lan_ipv4"), Some(("10.0.0.1", 80)));
         assert_eq!(listed("wan_ipv4"), Some(("1.2.3.4", 9)));
         assert_eq!(listed("lan_ipv6"), None);
@@ -422,11 +534,20 @@ mod tests {
             name: "web".into(),
             port: 80,
             tags: vec!["a".into()],
-            check: Some(CheckRequest { ttl: crate::duration::GoDuration(1_000_000_000), ..CheckRequest::default() }),
-            weights: Some(WeightsRequest { passing: 2, warning: 1 }),
+            check: Some(CheckRequest {
+                ttl: crate::duration::GoDuration(1_000_000_000),
+                ..CheckRequest::default()
+            }),
+            weights: Some(WeightsRequest {
+                passing: 2,
+                warning: 1,
+            }),
             ..ServiceRequest::default()
         };
         let body = serde_json::to_vec(&request).unwrap();
-        assert_eq!(from_slice::<ServiceRequest>(&body, Unknown::Refuse), Ok(request));
+        assert_eq!(
+            from_slice::<ServiceRequest>(&body, Unknown::Refuse),
+            Ok(request)
+        );
     }
 }

@@ -103,7 +103,11 @@ pub struct NodeService {
     #[serde(default)]
     /// IP or host name; the node's when empty.
     pub address: Text,
-    #[serde(default, skip_serializing_if = "Map::is_empty", deserialize_with = "null_as_default")]
+    #[serde(
+        default,
+        skip_serializing_if = "Map::is_empty",
+        deserialize_with = "null_as_default"
+    )]
     /// Addresses by network.
     pub tagged_addresses: Map<ServiceAddress>,
     #[serde(default, deserialize_with = "null_as_default")]
@@ -131,8 +135,8 @@ pub struct NodeService {
     /// Always empty: cluster peering is not supported.
     pub peer_name: Text,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    /// The slot: a small number, unique and stable among the instances of its service. Only in responses to requests
-    /// with [`SLOTS_PARAM`](super::query::SLOTS_PARAM).
+    /// The slot: a small number, unique and stable among the instances of its service. Only in
+    /// responses to requests with [`SLOTS_PARAM`](super::query::SLOTS_PARAM).
     pub slot: Option<u32>,
     #[serde(default)]
     /// The index of its registration.
@@ -206,7 +210,11 @@ pub struct CatalogService {
     #[serde(default)]
     /// IP or host name; the node's when empty.
     pub service_address: Text,
-    #[serde(default, skip_serializing_if = "Map::is_empty", deserialize_with = "null_as_default")]
+    #[serde(
+        default,
+        skip_serializing_if = "Map::is_empty",
+        deserialize_with = "null_as_default"
+    )]
     /// Addresses by network.
     pub service_tagged_addresses: Map<ServiceAddress>,
     #[serde(default)]
@@ -311,7 +319,10 @@ pub struct CatalogNodeServices {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_ports_and_locality))]
 #[serde(default, rename_all(serialize = "PascalCase"))]
-#[allow(missing_docs, reason = "the fields are those of ServiceRequest, under the catalog's names")]
+#[allow(
+    missing_docs,
+    reason = "the fields are those of ServiceRequest, under the catalog's names"
+)]
 pub struct CatalogServiceRequest {
     #[serde(rename(serialize = "ID", deserialize = "id"))]
     pub id: String,

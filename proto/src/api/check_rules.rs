@@ -7,8 +7,8 @@ use super::limits::{ARGUMENTS_MAX, TEXT_MAX};
 use super::valid::InvalidRequest;
 use crate::check::{Check, CheckOwner, CheckStatus};
 use crate::definition::{
-    CheckDefinition, HttpProbe, INTERVAL_MIN, LatencyLimit, Limit, Limits, OUTPUT_MAX, Probe, REAP_AFTER_MIN,
-    Thresholds, Tls,
+    CheckDefinition, HttpProbe, INTERVAL_MIN, LatencyLimit, Limit, Limits, OUTPUT_MAX, Probe,
+    REAP_AFTER_MIN, Thresholds, Tls,
 };
 use crate::duration::GoDuration;
 use crate::name::{CheckId, InstanceId, NodeName};
@@ -30,17 +30,21 @@ fn bounded(field: &str, text: &str, max: usize) -> Result<Text, InvalidRequest> 
 
 fn positive(duration: GoDuration, field: &str) -> Result<Duration, InvalidRequest> {
     if duration.0 < 0 {
-        return Err(invalid(format!("Invalid check: {field} must not be negative, it is {duration}")));
+        return Err(invalid(format!(
+            "Invalid check: {field} must not be negative, it is {duration}"
+        )));
     }
     Ok(duration.to_std())
 }
 
-/// The target of a probe. As in Consul, a missing port makes the check critical, and does not prevent the registration of
-/// its service; a missing host stands for the agent's machine.
+/// The target of a probe. As in Consul, a missing port makes the check critical, and does not
+/// prevent the registration of its service; a missing host stands for the agent's machine.
 fn host_port(field: &str, text: &str) -> Result<Text, InvalidRequest> {
     let port = text.rsplit_once(':').map(|(_, port)| port);
     if port.is_some_and(|port| port.parse::<u16>().is_err()) {
-        return Err(invalid(format!("Invalid check: {field} {text:?} is not host:port")));
+        return Err(invalid(format!(
+            "Invalid check: {field} {text:?} is not host:port"
+        )));
     }
     bounded(field, text, 1024)
 }
@@ -79,9 +83,16 @@ impl CheckRequest {
             "" => None,
             text => Some(text.parse::<CheckStatus>().map_err(|_| {
                 invalid(if default_id.is_some() {
-                    format!("Status for checks must 'passing', 'warning', 'critical', not {:?}", clip(text))
+                    format!(
+                        "Status for checks must 'passing', 'warning', 'critical', not {:?}",
+                        clip(text)
+                    )
                 } else {
-                    format!("Bad check status: Status must be 'passing', 'warning' or 'critical', not {:?}", clip(text))
+                    format!(
+                        "Bad check status: Status must be 'passing', 'warning' or 'critical', not \
+                         {:?}",
+                        clip(text)
+                    )
                 })
             })?),
         };
@@ -115,30 +126,45 @@ impl CheckRequest {
     /// Names the field and the accepted values.
     pub fn definition(&self) -> Result<CheckDefinition, InvalidRequest> {
         if !self.docker_container_id.is_empty() {
-            return Err(invalid("Invalid check: DockerContainerID checks are not supported; use HTTP, TCP or TTL"));
+            return Err(invalid(
+                "Invalid check: DockerContainerID checks are not supported; use HTTP, TCP or TTL",
+            ));
         }
         if !self.os_service.is_empty() {
-            return Err(invalid("Invalid check: OSService checks are not supported; use Args, HTTP, TCP or TTL"));
+            return Err(invalid(
+                "Invalid check: OSService checks are not supported; use Args, HTTP, TCP or TTL",
+            ));
         }
         let interval = positive(self.interval, "Interval")?;
         let ttl = positive(self.ttl, "TTL")?;
         let probe = self.probe(ttl)?;
         let periodic = !matches!(probe, Probe::Ttl { .. } | Probe::Alias { .. });
         if !interval.is_zero() && !ttl.is_zero() {
-            return Err(invalid("Invalid check: Interval and TTL cannot both be specified"));
+            return Err(invalid(
+                "Invalid check: Interval and TTL cannot both be specified",
+            ));
         }
         if periodic && interval.is_zero() {
             return Err(invalid(
-                "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP, GRPC or OSService checks",
+                "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP, GRPC or \
+                 OSService checks",
             ));
         }
         if matches!(probe, Probe::Alias { .. }) && !(interval.is_zero() && ttl.is_zero()) {
-            return Err(invalid("Invalid check: Interval and TTL cannot be set for Alias checks"));
+            return Err(invalid(
+                "Invalid check: Interval and TTL cannot be set for Alias checks",
+            ));
         }
         let critical = self.failures_before_critical;
-        let warning = if self.failures_before_warning == 0 { critical } else { self.failures_before_warning };
+        let warning = if self.failures_before_warning == 0 {
+            critical
+        } else {
+            self.failures_before_warning
+        };
         if warning > critical {
-            return Err(invalid("Invalid check: FailuresBeforeWarning can't be higher than FailuresBeforeCritical"));
+            return Err(invalid(
+                "Invalid check: FailuresBeforeWarning can't be higher than FailuresBeforeCritical",
+            ));
         }
         if self.output_max_size < 0 {
             return Err(invalid("Invalid check: OutputMaxSize must not be negative"));
@@ -147,12 +173,23 @@ impl CheckRequest {
             0 => OUTPUT_MAX,
             size => size.min(OUTPUT_MAX),
         };
-        let reap_after = positive(self.deregister_critical_service_after, "DeregisterCriticalServiceAfter")?;
+        let reap_after = positive(
+            self.deregister_critical_service_after,
+            "DeregisterCriticalServiceAfter",
+        )?;
         Ok(CheckDefinition {
             probe,
-            interval: if periodic { interval.max(INTERVAL_MIN) } else { Duration::ZERO },
+            interval: if periodic {
+                interval.max(INTERVAL_MIN)
+            } else {
+                Duration::ZERO
+            },
             timeout: positive(self.timeout, "Timeout")?,
-            thresholds: Thresholds { passing: self.success_before_passing, warning, critical },
+            thresholds: Thresholds {
+                passing: self.success_before_passing,
+                warning,
+                critical,
+            },
             reap_after: (!reap_after.is_zero()).then(|| reap_after.max(REAP_AFTER_MIN)),
             output_max,
             limits: self.limits()?,
@@ -161,7 +198,10 @@ impl CheckRequest {
 
     fn probe(&self, ttl: Duration) -> Result<Probe, InvalidRequest> {
         let tls = |wanted: bool| {
-            wanted.then(|| Tls { server_name: self.tls_server_name.as_str().into(), skip_verify: self.tls_skip_verify })
+            wanted.then(|| Tls {
+                server_name: self.tls_server_name.as_str().into(),
+                skip_verify: self.tls_skip_verify,
+            })
         };
         bounded("TLSServerName", &self.tls_server_name, 255)?;
         if !ttl.is_zero() {
@@ -171,10 +211,15 @@ impl CheckRequest {
             return self.http_probe().map(Probe::Http);
         }
         if !self.tcp.is_empty() {
-            return Ok(Probe::Tcp { address: host_port("TCP", &self.tcp)?, tls: tls(self.tcp_use_tls) });
+            return Ok(Probe::Tcp {
+                address: host_port("TCP", &self.tcp)?,
+                tls: tls(self.tcp_use_tls),
+            });
         }
         if !self.udp.is_empty() {
-            return Ok(Probe::Udp { address: host_port("UDP", &self.udp)? });
+            return Ok(Probe::Udp {
+                address: host_port("UDP", &self.udp)?,
+            });
         }
         if !self.grpc.is_empty() {
             let (address, service) = self.grpc.split_once('/').unwrap_or((&self.grpc, ""));
@@ -191,57 +236,91 @@ impl CheckRequest {
                     self.args.len()
                 )));
             }
-            let args = self.args.iter().map(|arg| bounded("Args", arg, TEXT_MAX)).collect::<Result<_, _>>()?;
+            let args = self
+                .args
+                .iter()
+                .map(|arg| bounded("Args", arg, TEXT_MAX))
+                .collect::<Result<_, _>>()?;
             return Ok(Probe::Script { args });
         }
         if !self.h2ping.is_empty() {
             let tls = tls(self.h2ping_use_tls.unwrap_or(true));
-            return Ok(Probe::H2Ping { address: host_port("H2PING", &self.h2ping)?, tls });
+            return Ok(Probe::H2Ping {
+                address: host_port("H2PING", &self.h2ping)?,
+                tls,
+            });
         }
         if !self.alias_service.is_empty() || !self.alias_node.is_empty() {
             let node = match self.alias_node.as_str() {
                 "" => NodeName::none(),
-                text => NodeName::parse(text).map_err(|error| invalid(format!("Invalid check: AliasNode: {error}")))?,
+                text => NodeName::parse(text)
+                    .map_err(|error| invalid(format!("Invalid check: AliasNode: {error}")))?,
             };
             let instance = match self.alias_service.as_str() {
                 "" => InstanceId::none(),
-                text => {
-                    InstanceId::parse(text).map_err(|error| invalid(format!("Invalid check: AliasService: {error}")))?
-                }
+                text => InstanceId::parse(text)
+                    .map_err(|error| invalid(format!("Invalid check: AliasService: {error}")))?,
             };
             return Ok(Probe::Alias { node, instance });
         }
         Err(invalid(
-            "Invalid check: TTL must be > 0 for TTL checks; a check needs one of TTL, HTTP, TCP, UDP, GRPC, H2PING, Args, \
-             AliasService or AliasNode",
+            "Invalid check: TTL must be > 0 for TTL checks; a check needs one of TTL, HTTP, TCP, \
+             UDP, GRPC, H2PING, Args, AliasService or AliasNode",
         ))
     }
 
     fn http_probe(&self) -> Result<HttpProbe, InvalidRequest> {
         let url = bounded("HTTP", &self.http, 8 * 1024)?;
-        let rest =
-            url.split_once("://").filter(|(scheme, _)| matches!(&*scheme.to_ascii_lowercase(), "http" | "https"));
+        let rest = url
+            .split_once("://")
+            .filter(|(scheme, _)| matches!(&*scheme.to_ascii_lowercase(), "http" | "https"));
         let host = rest.and_then(|(_, rest)| rest.split(['/', '?', '#']).next());
         if host.is_none_or(|host| host.is_empty() || host.contains(char::is_whitespace))
             || url.contains(char::is_control)
         {
-            return Err(invalid(format!("Invalid check: HTTP {:?} is not a http:// or https:// URL", clip(&url))));
+            return Err(invalid(format!(
+                "Invalid check: HTTP {:?} is not a http:// or https:// URL",
+                clip(&url)
+            )));
         }
-        let method = if self.method.is_empty() { "GET".to_owned() } else { self.method.to_ascii_uppercase() };
-        if method.len() > 32 || !method.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'-') {
-            return Err(invalid(format!("Invalid check: Method {:?} is not an HTTP method", clip(&self.method))));
+        let method = if self.method.is_empty() {
+            "GET".to_owned()
+        } else {
+            self.method.to_ascii_uppercase()
+        };
+        if method.len() > 32
+            || !method
+                .bytes()
+                .all(|byte| byte.is_ascii_alphabetic() || byte == b'-')
+        {
+            return Err(invalid(format!(
+                "Invalid check: Method {:?} is not an HTTP method",
+                clip(&self.method)
+            )));
         }
         let mut header = Vec::new();
         for (name, values) in &self.header {
-            let token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+            let token =
+                |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
             if name.is_empty() || !name.bytes().all(token) {
-                return Err(invalid(format!("Invalid check: Header {:?} is not a header name", clip(name))));
+                return Err(invalid(format!(
+                    "Invalid check: Header {:?} is not a header name",
+                    clip(name)
+                )));
             }
             for value in values {
-                if value.bytes().any(|byte| (byte < b' ' && byte != b'\t') || byte == 127) {
-                    return Err(invalid(format!("Invalid check: Header {name:?} has a value with control characters")));
+                if value
+                    .bytes()
+                    .any(|byte| (byte < b' ' && byte != b'\t') || byte == 127)
+                {
+                    return Err(invalid(format!(
+                        "Invalid check: Header {name:?} has a value with control characters"
+                    )));
                 }
-                header.push((bounded("Header", name, 1024)?, bounded("Header", value, 8 * 1024)?));
+                header.push((
+                    bounded("Header", name, 1024)?,
+                    bounded("Header", value, 8 * 1024)?,
+                ));
             }
         }
         Ok(HttpProbe {
@@ -250,20 +329,32 @@ impl CheckRequest {
             header,
             body: bounded("Body", &self.body, TEXT_MAX)?,
             follow_redirects: !self.disable_redirects,
-            tls: Tls { server_name: self.tls_server_name.as_str().into(), skip_verify: self.tls_skip_verify },
+            tls: Tls {
+                server_name: self.tls_server_name.as_str().into(),
+                skip_verify: self.tls_skip_verify,
+            },
         })
     }
 
     fn limits(&self) -> Result<Limits, InvalidRequest> {
-        let limit = |field: &str, request: Option<LimitRequest>, max: f64| -> Result<Option<Limit>, InvalidRequest> {
-            let Some(LimitRequest { warning, critical }) = request else { return Ok(None) };
+        let limit = |field: &str,
+                     request: Option<LimitRequest>,
+                     max: f64|
+         -> Result<Option<Limit>, InvalidRequest> {
+            let Some(LimitRequest { warning, critical }) = request else {
+                return Ok(None);
+            };
             for figure in [warning, critical].into_iter().flatten() {
                 if !(0.0..=max).contains(&figure) {
-                    return Err(invalid(format!("Invalid check: {field} must be between 0 and {max}, not {figure}")));
+                    return Err(invalid(format!(
+                        "Invalid check: {field} must be between 0 and {max}, not {figure}"
+                    )));
                 }
             }
             if warning.is_none() && critical.is_none() {
-                return Err(invalid(format!("Invalid check: {field} needs Warning, Critical or both")));
+                return Err(invalid(format!(
+                    "Invalid check: {field} needs Warning, Critical or both"
+                )));
             }
             Ok(Some(Limit { warning, critical }))
         };
@@ -273,19 +364,33 @@ impl CheckRequest {
                 let percentile = request.percentile.unwrap_or(99.0);
                 let window = request.window.unwrap_or(20);
                 if !(percentile > 0.0 && percentile <= 100.0) {
-                    return Err(invalid("Invalid check: MaxLatency.Percentile must be above 0 and at most 100"));
-                }
-                if !(1..=1000).contains(&window) {
-                    return Err(invalid("Invalid check: MaxLatency.Window must be 1 to 1000 runs"));
-                }
-                let seconds = |duration: GoDuration| duration.positive().map(|duration| duration.as_secs_f64());
-                let limit = Limit { warning: seconds(request.warning), critical: seconds(request.critical) };
-                if limit == Limit::default() {
                     return Err(invalid(
-                        "Invalid check: MaxLatency needs Warning, Critical or both, as durations above 0",
+                        "Invalid check: MaxLatency.Percentile must be above 0 and at most 100",
                     ));
                 }
-                Some(LatencyLimit { percentile, window, limit })
+                if !(1..=1000).contains(&window) {
+                    return Err(invalid(
+                        "Invalid check: MaxLatency.Window must be 1 to 1000 runs",
+                    ));
+                }
+                let seconds = |duration: GoDuration| {
+                    duration.positive().map(|duration| duration.as_secs_f64())
+                };
+                let limit = Limit {
+                    warning: seconds(request.warning),
+                    critical: seconds(request.critical),
+                };
+                if limit == Limit::default() {
+                    return Err(invalid(
+                        "Invalid check: MaxLatency needs Warning, Critical or both, as durations \
+                         above 0",
+                    ));
+                }
+                Some(LatencyLimit {
+                    percentile,
+                    window,
+                    limit,
+                })
             }
         };
         Ok(Limits {
@@ -310,9 +415,12 @@ mod tests {
     use crate::api::decode::{Unknown, from_slice};
 
     fn read(body: &str) -> Result<NewCheck, String> {
-        let request: CheckRequest = from_slice(body.as_bytes(), Unknown::Refuse).map_err(|error| error.to_string())?;
+        let request: CheckRequest =
+            from_slice(body.as_bytes(), Unknown::Refuse).map_err(|error| error.to_string())?;
         let node = NodeName::parse("n1").unwrap();
-        request.validate(&node, InstanceId::none(), None, None).map_err(|error| error.to_string())
+        request
+            .validate(&node, InstanceId::none(), None, None)
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -321,13 +429,28 @@ mod tests {
             assert_eq!(&*read(body).unwrap().check.kind, kind, "{body}");
         };
         check(r#"{"name":"a","ttl":"10s"}"#, "ttl");
-        check(r#"{"name":"a","http":"http://localhost:80/","interval":"10s","header":{"A":["b"]}}"#, "http");
-        check(r#"{"name":"a","tcp":"localhost:80","interval":"10s"}"#, "tcp");
+        check(
+            r#"{"name":"a","http":"http://localhost:80/","interval":"10s","header":{"A":["b"]}}"#,
+            "http",
+        );
+        check(
+            r#"{"name":"a","tcp":"localhost:80","interval":"10s"}"#,
+            "tcp",
+        );
         check(r#"{"name":"a","tcp":"localhost","interval":"10s"}"#, "tcp");
         check(r#"{"name":"a","tcp":":80","interval":"10s"}"#, "tcp");
-        check(r#"{"name":"a","udp":"localhost:80","interval":"10s"}"#, "udp");
-        check(r#"{"name":"a","grpc":"localhost:80/svc","interval":"10s"}"#, "grpc");
-        check(r#"{"name":"a","H2Ping":"localhost:80","interval":"10s"}"#, "h2ping");
+        check(
+            r#"{"name":"a","udp":"localhost:80","interval":"10s"}"#,
+            "udp",
+        );
+        check(
+            r#"{"name":"a","grpc":"localhost:80/svc","interval":"10s"}"#,
+            "grpc",
+        );
+        check(
+            r#"{"name":"a","H2Ping":"localhost:80","interval":"10s"}"#,
+            "h2ping",
+        );
         check(r#"{"name":"a","args":["true"],"interval":10}"#, "script");
         check(r#"{"name":"a","alias_service":"web"}"#, "alias");
     }
@@ -353,13 +476,27 @@ mod tests {
                     r#""DeregisterCriticalServiceAfter": "7m""#,
                 ][..],
             ),
-            (r#""TCP": "a:1""#, &[r#""TCP": "b:1""#, r#""TCPUseTLS": true"#]),
+            (
+                r#""TCP": "a:1""#,
+                &[r#""TCP": "b:1""#, r#""TCPUseTLS": true"#],
+            ),
             (r#""UDP": "a:1""#, &[r#""UDP": "b:1""#]),
-            (r#""GRPC": "a:1""#, &[r#""GRPC": "b:1""#, r#""GRPCUseTLS": true"#]),
-            (r#""H2PING": "a:1""#, &[r#""H2PING": "b:1""#, r#""H2PingUseTLS": false"#]),
+            (
+                r#""GRPC": "a:1""#,
+                &[r#""GRPC": "b:1""#, r#""GRPCUseTLS": true"#],
+            ),
+            (
+                r#""H2PING": "a:1""#,
+                &[r#""H2PING": "b:1""#, r#""H2PingUseTLS": false"#],
+            ),
             (r#""Timeout": "1s", "Args": ["a"]"#, &[r#""Timeout": "2s""#]),
         ] {
-            let with = |fields: &str| read(&format!(r#"{{"Name": "a", "Interval": "9s", {base}{fields}}}"#)).unwrap();
+            let with = |fields: &str| {
+                read(&format!(
+                    r#"{{"Name": "a", "Interval": "9s", {base}{fields}}}"#
+                ))
+                .unwrap()
+            };
             for field in fields {
                 assert_ne!(with(&format!(", {field}")), with(""), "{field}");
             }
@@ -369,14 +506,20 @@ mod tests {
         assert_ne!(run(r#""Args": ["a"]"#), run(r#""Args": ["b"]"#));
         assert_eq!(run(r#""Args": ["a"]"#), run(r#""ScriptArgs": ["a"]"#));
         assert_ne!(read(r#""TTL": "9s""#), read(r#""TTL": "8s""#));
-        assert_ne!(read(r#""AliasService": "a""#), read(r#""AliasService": "b""#));
+        assert_ne!(
+            read(r#""AliasService": "a""#),
+            read(r#""AliasService": "b""#)
+        );
         assert_ne!(read(r#""AliasNode": "a""#), read(r#""AliasNode": "b""#));
     }
 
     #[test]
     fn ten_nanoseconds_become_a_second() {
         let new = read(r#"{"name":"s","args":["sh","-c","/bin/true"],"interval":10}"#).unwrap();
-        assert_eq!(new.check.definition.unwrap().interval, Duration::from_secs(1));
+        assert_eq!(
+            new.check.definition.unwrap().interval,
+            Duration::from_secs(1)
+        );
     }
 
     #[test]
@@ -387,24 +530,45 @@ mod tests {
         };
         check(r#"{"ttl":"10s"}"#, "Missing check name");
         check(r#"{"name":"a"}"#, "TTL must be > 0 for TTL checks");
-        check(r#"{"name":"a","ttl":"1s","interval":"1s"}"#, "Interval and TTL cannot both be specified");
+        check(
+            r#"{"name":"a","ttl":"1s","interval":"1s"}"#,
+            "Interval and TTL cannot both be specified",
+        );
         check(r#"{"name":"a","http":"http://x"}"#, "Interval must be > 0");
         check(r#"{"name":"a","http":"ftp://x","interval":"1s"}"#, "HTTP");
-        check(r#"{"name":"a","tcp":"x:http","interval":"1s"}"#, "host:port");
-        check(r#"{"name":"a","ttl":"1s","status":"good"}"#, "Bad check status");
+        check(
+            r#"{"name":"a","tcp":"x:http","interval":"1s"}"#,
+            "host:port",
+        );
+        check(
+            r#"{"name":"a","ttl":"1s","status":"good"}"#,
+            "Bad check status",
+        );
         check(r#"{"name":"a","script":"x"}"#, "unknown field \"script\"");
         check(
             r#"{"name":"a","tcp":"x:1","interval":"1s","failures_before_warning":3,"failures_before_critical":2}"#,
             "FailuresBeforeWarning",
         );
-        check(r#"{"name":"a","tcp":"x:1","interval":"1s","output_max_size":-1}"#, "OutputMaxSize");
-        check(r#"{"name":"a","tcp":"x:1","interval":"1s","max_error_rate":{"critical":3}}"#, "MaxErrorRate");
+        check(
+            r#"{"name":"a","tcp":"x:1","interval":"1s","output_max_size":-1}"#,
+            "OutputMaxSize",
+        );
+        check(
+            r#"{"name":"a","tcp":"x:1","interval":"1s","max_error_rate":{"critical":3}}"#,
+            "MaxErrorRate",
+        );
         check(
             r#"{"name":"a","tcp":"x:1","interval":"1s","max_latency":{"percentile":0,"critical":"1s"}}"#,
             "MaxLatency.Percentile",
         );
-        check(r#"{"name":"a","tcp":"x:1","interval":"1s","max_memory":{}}"#, "MaxMemory");
-        check(r#"{"name":"a","docker_container_id":"x","args":["x"],"interval":"1s"}"#, "DockerContainerID");
+        check(
+            r#"{"name":"a","tcp":"x:1","interval":"1s","max_memory":{}}"#,
+            "MaxMemory",
+        );
+        check(
+            r#"{"name":"a","docker_container_id":"x","args":["x"],"interval":"1s"}"#,
+            "DockerContainerID",
+        );
     }
 
     #[test]
@@ -415,10 +579,16 @@ mod tests {
             http: "https://x/y".into(),
             interval: GoDuration(5_000_000_000),
             tls_skip_verify: true,
-            max_latency: Some(LatencyRequest { critical: GoDuration(1_000), ..LatencyRequest::default() }),
+            max_latency: Some(LatencyRequest {
+                critical: GoDuration(1_000),
+                ..LatencyRequest::default()
+            }),
             ..CheckRequest::default()
         };
         let body = serde_json::to_vec(&request).unwrap();
-        assert_eq!(from_slice::<CheckRequest>(&body, Unknown::Refuse), Ok(request));
+        assert_eq!(
+            from_slice::<CheckRequest>(&body, Unknown::Refuse),
+            Ok(request)
+        );
     }
 }

@@ -21,10 +21,21 @@ pub struct ConfigShown {
 impl<'de> Deserialize<'de> for ConfigShown {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ConfigShown, D::Error> {
         let value = serde_json::Value::deserialize(deserializer)?;
-        let index = |name: &str| Index(value.get(name).and_then(serde_json::Value::as_u64).unwrap_or_default());
+        let index = |name: &str| {
+            Index(
+                value
+                    .get(name)
+                    .and_then(serde_json::Value::as_u64)
+                    .unwrap_or_default(),
+            )
+        };
         let (create_index, modify_index) = (index("CreateIndex"), index("ModifyIndex"));
         let entry = ConfigEntry::deserialize(value).map_err(serde::de::Error::custom)?;
-        Ok(ConfigShown { entry, create_index, modify_index })
+        Ok(ConfigShown {
+            entry,
+            create_index,
+            modify_index,
+        })
     }
 }
 
@@ -36,7 +47,10 @@ mod tests {
     fn a_serialized_answer_can_be_parsed() {
         let text = r#"{"Kind":"service-resolver","Name":"web","ConnectTimeout":"5s","CreateIndex":7,"ModifyIndex":9}"#;
         let shown: ConfigShown = serde_json::from_str(text).unwrap();
-        assert_eq!((shown.create_index, shown.modify_index), (Index(7), Index(9)));
+        assert_eq!(
+            (shown.create_index, shown.modify_index),
+            (Index(7), Index(9))
+        );
         assert_eq!(serde_json::to_string(&shown).unwrap(), text);
     }
 }

@@ -106,7 +106,9 @@ pub struct LeafShown {
 
 impl std::fmt::Debug for LeafShown {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LeafShown").field("service_uri", &self.service_uri).finish_non_exhaustive()
+        f.debug_struct("LeafShown")
+            .field("service_uri", &self.service_uri)
+            .finish_non_exhaustive()
     }
 }
 

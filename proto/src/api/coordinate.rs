@@ -23,7 +23,8 @@ pub struct CoordinateShown {
     pub coord: Coordinate,
 }
 
-/// The servers of a datacenter with their coordinates, in the response of `GET /v1/coordinate/datacenters`.
+/// The servers of a datacenter with their coordinates, in the response of `GET
+/// /v1/coordinate/datacenters`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]

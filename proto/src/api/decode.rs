@@ -1,14 +1,16 @@
 //! Parses request bodies as Consul does.
 //!
-//! Field names match without regard to case and underscores (`tls_skip_verify`, `TLSSkipVerify`), whichever spelling
-//! the struct uses. Null means the zero value. The keys of free maps (Meta, Header) are kept as written. An error
-//! contains the path of the field.
+//! Field names match without regard to case and underscores (`tls_skip_verify`, `TLSSkipVerify`),
+//! whichever spelling the struct uses. Null means the zero value. The keys of free maps (Meta,
+//! Header) are kept as written. An error contains the path of the field.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt;
 
-use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor,
+};
 use serde::{Deserialize, forward_to_deserialize_any};
 use serde_json::{Map, Value};
 
@@ -65,7 +67,10 @@ impl DecodeError {
     }
 
     fn new(message: impl Into<String>) -> DecodeError {
-        DecodeError { path: Vec::new(), message: message.into() }
+        DecodeError {
+            path: Vec::new(),
+            message: message.into(),
+        }
     }
 
     fn below(mut self, part: &str) -> DecodeError {
@@ -83,7 +88,8 @@ impl de::Error for DecodeError {
 /// Parses a body.
 ///
 /// # Errors
-/// When it is not JSON, a value has the wrong type, or (with [`Unknown::Refuse`]) a field is unknown.
+/// When it is not JSON, a value has the wrong type, or (with [`Unknown::Refuse`]) a field is
+/// unknown.
 pub fn from_slice<T: DeserializeOwned>(body: &[u8], unknown: Unknown) -> Result<T, DecodeError> {
     from_value(parse(body)?, unknown)
 }
@@ -94,7 +100,9 @@ pub fn from_slice<T: DeserializeOwned>(body: &[u8], unknown: Unknown) -> Result<
 /// When it is empty or not JSON.
 pub fn parse(body: &[u8]) -> Result<Value, DecodeError> {
     if body.iter().all(u8::is_ascii_whitespace) {
-        return Err(DecodeError::new("the body is empty; expected a JSON object"));
+        return Err(DecodeError::new(
+            "the body is empty; expected a JSON object",
+        ));
     }
     json::parse(body).map_err(DecodeError::new)
 }
@@ -104,17 +112,31 @@ pub fn parse(body: &[u8]) -> Result<Value, DecodeError> {
 /// # Errors
 /// Like [`from_slice`], except for invalid JSON.
 pub fn from_value<T: DeserializeOwned>(value: Value, unknown: Unknown) -> Result<T, DecodeError> {
-    T::deserialize(Loose { value, unknown: &UnknownFields { handling: unknown, paths: RefCell::default() } })
+    T::deserialize(Loose {
+        value,
+        unknown: &UnknownFields {
+            handling: unknown,
+            paths: RefCell::default(),
+        },
+    })
 }
 
-/// As [`from_value`] with [`Unknown::Ignore`]. Also returns the paths of the fields that neither Consul nor its clients
-/// know, such as `Service.Tag`.
+/// As [`from_value`] with [`Unknown::Ignore`]. Also returns the paths of the fields that neither
+/// Consul nor its clients know, such as `Service.Tag`.
 ///
 /// # Errors
 /// When a value has the wrong type.
-pub fn with_unknown_fields<T: DeserializeOwned>(value: Value) -> Result<(T, Vec<String>), DecodeError> {
-    let unknown = UnknownFields { handling: Unknown::Ignore, paths: RefCell::default() };
-    let decoded = T::deserialize(Loose { value, unknown: &unknown })?;
+pub fn with_unknown_fields<T: DeserializeOwned>(
+    value: Value,
+) -> Result<(T, Vec<String>), DecodeError> {
+    let unknown = UnknownFields {
+        handling: Unknown::Ignore,
+        paths: RefCell::default(),
+    };
+    let decoded = T::deserialize(Loose {
+        value,
+        unknown: &unknown,
+    })?;
     Ok((decoded, unknown.paths.into_inner()))
 }
 
@@ -148,16 +170,22 @@ impl<'a> Loose<'a> {
             Value::Null => "null".to_owned(),
             Value::Bool(value) => format!("boolean {value}"),
             Value::Number(number) => format!("number {number}"),
-            Value::String(text) => format!("string {:?}", text.chars().take(32).collect::<String>()),
+            Value::String(text) => {
+                format!("string {:?}", text.chars().take(32).collect::<String>())
+            }
             Value::Array(_) => "array".to_owned(),
             Value::Object(_) => "object".to_owned(),
         };
         DecodeError::new(format!("{found} found, {expected} expected"))
     }
 
-    /// Returns the fields of a struct in the spelling of the struct. Kept separate from `deserialize_struct`, which is
-    /// compiled for every struct.
-    fn fields(self, structure: &'static str, fields: &'static [&'static str]) -> Result<Entries<'a>, DecodeError> {
+    /// Returns the fields of a struct in the spelling of the struct. Kept separate from
+    /// `deserialize_struct`, which is compiled for every struct.
+    fn fields(
+        self,
+        structure: &'static str,
+        fields: &'static [&'static str],
+    ) -> Result<Entries<'a>, DecodeError> {
         let unknown = self.unknown;
         let mut map = match self.value {
             Value::Object(map) => map,
@@ -170,14 +198,19 @@ impl<'a> Loose<'a> {
             let Some(field) = fields.iter().find(|field| is_same_field(field, &name)) else {
                 let name: String = name.chars().take(64).collect();
                 match unknown.handling {
-                    Unknown::Refuse => return Err(DecodeError::new(format!("json: unknown field {name:?}"))),
+                    Unknown::Refuse => {
+                        return Err(DecodeError::new(format!("json: unknown field {name:?}")));
+                    }
                     Unknown::Ignore if unused_fields::contains(structure, &name) => {}
                     Unknown::Ignore => unknown.paths.borrow_mut().push(name),
                 }
                 continue;
             };
             // The last spelling of a field wins, as with any repeated key.
-            if let Some(place) = known.iter().position(|(seen, ..): &(Cow<'_, str>, String, Value)| seen == field) {
+            if let Some(place) = known
+                .iter()
+                .position(|(seen, ..): &(Cow<'_, str>, String, Value)| seen == field)
+            {
                 known.remove(place);
             }
             loose::drop_absent(structure, field, &mut value);
@@ -186,7 +219,11 @@ impl<'a> Loose<'a> {
             }
         }
         synonyms::keep_one(structure, &mut known);
-        Ok(Entries { entries: known.into_iter(), current: None, unknown })
+        Ok(Entries {
+            entries: known.into_iter(),
+            current: None,
+            unknown,
+        })
     }
 }
 
@@ -205,16 +242,27 @@ impl<'de> de::Deserializer<'de> for Loose<'_> {
                 _ => Err(DecodeError::new(format!("number {number} does not fit"))),
             },
             Value::String(text) => visitor.visit_string(text),
-            Value::Array(items) => visitor.visit_seq(Items { items: items.into_iter().enumerate(), unknown }),
+            Value::Array(items) => visitor.visit_seq(Items {
+                items: items.into_iter().enumerate(),
+                unknown,
+            }),
             Value::Object(map) => visitor.visit_map(Entries::new(map, unknown)),
         }
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        if self.value.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+        if self.value.is_null() {
+            visitor.visit_none()
+        } else {
+            visitor.visit_some(self)
+        }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, DecodeError> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -294,12 +342,22 @@ struct Items<'a> {
 impl<'de> SeqAccess<'de> for Items<'_> {
     type Error = DecodeError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
-        let Some((place, value)) = self.items.next() else { return Ok(None) };
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, DecodeError> {
+        let Some((place, value)) = self.items.next() else {
+            return Ok(None);
+        };
         let earlier = self.unknown.count();
-        let element = seed.deserialize(Loose { value, unknown: self.unknown });
+        let element = seed.deserialize(Loose {
+            value,
+            unknown: self.unknown,
+        });
         self.unknown.add_parent(earlier, &place);
-        element.map(Some).map_err(|error| error.below(&place.to_string()))
+        element
+            .map(Some)
+            .map_err(|error| error.below(&place.to_string()))
     }
 }
 
@@ -312,24 +370,45 @@ struct Entries<'a> {
 
 impl<'a> Entries<'a> {
     fn new(map: Map<String, Value>, unknown: &'a UnknownFields) -> Entries<'a> {
-        let entries: Vec<_> = map.into_iter().map(|(name, value)| (name.clone().into(), name, value)).collect();
-        Entries { entries: entries.into_iter(), current: None, unknown }
+        let entries: Vec<_> = map
+            .into_iter()
+            .map(|(name, value)| (name.clone().into(), name, value))
+            .collect();
+        Entries {
+            entries: entries.into_iter(),
+            current: None,
+            unknown,
+        }
     }
 }
 
 impl<'de> MapAccess<'de> for Entries<'_> {
     type Error = DecodeError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
-        let Some((name, written, value)) = self.entries.next() else { return Ok(None) };
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, DecodeError> {
+        let Some((name, written, value)) = self.entries.next() else {
+            return Ok(None);
+        };
         self.current = Some((written, value));
         seed.deserialize(name.into_deserializer()).map(Some)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, DecodeError> {
-        let (written, value) = self.current.take().ok_or_else(|| DecodeError::new("a value without its key"))?;
+    fn next_value_seed<V: DeserializeSeed<'de>>(
+        &mut self,
+        seed: V,
+    ) -> Result<V::Value, DecodeError> {
+        let (written, value) = self
+            .current
+            .take()
+            .ok_or_else(|| DecodeError::new("a value without its key"))?;
         let earlier = self.unknown.count();
-        let field = seed.deserialize(Loose { value, unknown: self.unknown });
+        let field = seed.deserialize(Loose {
+            value,
+            unknown: self.unknown,
+        });
         self.unknown.add_parent(earlier, &written);
         field.map_err(|error| error.below(&written))
     }
@@ -377,24 +456,43 @@ mod tests {
 
     #[test]
     fn errors_name_the_field() {
-        let check =
-            |body: &str, text: &str| assert_eq!(read(body).unwrap_err(), format!("Request decode failed: {text}"));
+        let check = |body: &str, text: &str| {
+            assert_eq!(
+                read(body).unwrap_err(),
+                format!("Request decode failed: {text}")
+            )
+        };
         check(r#"{"Nope":1}"#, r#"json: unknown field "Nope""#);
-        check(r#"{"checks":[{"Nope":1}]}"#, r#"checks.0: json: unknown field "Nope""#);
+        check(
+            r#"{"checks":[{"Nope":1}]}"#,
+            r#"checks.0: json: unknown field "Nope""#,
+        );
         check(
             r#"{"Checks":[{"Interval":"x"}]}"#,
             r#"Checks.0.Interval: invalid duration "x": expected numbers with units such as "10s", "1m30s" or "500ms""#,
         );
         check(r#"{"id":7}"#, "id: number 7 found, a string expected");
         assert!(read("").unwrap_err().contains("empty"));
-        assert!(read("{").unwrap_err().starts_with("Request decode failed: EOF"));
+        assert!(
+            read("{")
+                .unwrap_err()
+                .starts_with("Request decode failed: EOF")
+        );
         assert!(read("[]").unwrap_err().contains("array found"));
-        assert!(read(r#"{"port":70000}"#).unwrap_err().starts_with("Request decode failed: port: "));
+        assert!(
+            read(r#"{"port":70000}"#)
+                .unwrap_err()
+                .starts_with("Request decode failed: port: ")
+        );
     }
 
     #[test]
     fn unknown_fields_can_be_ignored() {
-        let outer: Outer = from_slice(br#"{"WriteRequest":{"Token":"x"},"id":"a"}"#, Unknown::Ignore).unwrap();
+        let outer: Outer = from_slice(
+            br#"{"WriteRequest":{"Token":"x"},"id":"a"}"#,
+            Unknown::Ignore,
+        )
+        .unwrap();
         assert_eq!(outer.id, "a");
     }
 

@@ -1,5 +1,5 @@
-//! `/v1/discovery-chain/`: the result of all config entries for a service name, as a graph of routers, splitters and
-//! resolvers that ends in targets.
+//! `/v1/discovery-chain/`: the result of all config entries for a service name, as a graph of
+//! routers, splitters and resolvers that ends in targets.
 
 use std::collections::BTreeMap;
 
@@ -111,7 +111,10 @@ pub struct Node {
     pub resolver: Option<ResolverNode>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     /// The load balancing settings.
-    #[cfg_attr(feature = "schema", schemars(with = "Option<serde_json::Map<String, Value>>"))]
+    #[cfg_attr(
+        feature = "schema",
+        schemars(with = "Option<serde_json::Map<String, Value>>")
+    )]
     pub load_balancer: Option<LoadBalancer>,
 }
 
@@ -170,7 +173,10 @@ pub struct FailoverNode {
     pub targets: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     /// The policy that determines the order.
-    #[cfg_attr(feature = "schema", schemars(with = "Option<serde_json::Map<String, Value>>"))]
+    #[cfg_attr(
+        feature = "schema",
+        schemars(with = "Option<serde_json::Map<String, Value>>")
+    )]
     pub policy: Option<FailoverPolicy>,
 }
 

@@ -56,11 +56,13 @@ impl UserEvent {
     /// # Errors
     /// When the server's base64 is invalid.
     pub fn bytes(&self) -> Result<Vec<u8>, base64::DecodeError> {
-        self.payload.as_deref().map_or(Ok(Vec::new()), |text| STANDARD.decode(text))
+        self.payload
+            .as_deref()
+            .map_or(Ok(Vec::new()), |text| STANDARD.decode(text))
     }
 
-    /// The index of a list that ends with this event: the exclusive or of both halves of its id. It defines no order;
-    /// readers only compare it for equality.
+    /// The index of a list that ends with this event: the exclusive or of both halves of its id. It
+    /// defines no order; readers only compare it for equality.
     #[must_use]
     pub fn list_index(&self) -> Index {
         let digits: String = self.id.chars().filter(|c| *c != '-').collect();
@@ -76,14 +78,20 @@ mod tests {
     /// The value from a real server.
     #[test]
     fn the_list_index_is_the_exclusive_or_of_the_id_halves() {
-        let event = UserEvent { id: "a7467e24-3b04-9023-be63-267dadbe9ecf".to_owned(), ..UserEvent::default() };
+        let event = UserEvent {
+            id: "a7467e24-3b04-9023-be63-267dadbe9ecf".to_owned(),
+            ..UserEvent::default()
+        };
         assert_eq!(event.list_index(), Index(1_811_951_566_890_602_220));
         assert_eq!(UserEvent::default().list_index(), Index(1));
     }
 
     #[test]
     fn a_payload_may_contain_any_bytes() {
-        let event = UserEvent { payload: UserEvent::encode(&[0, 255]), ..UserEvent::default() };
+        let event = UserEvent {
+            payload: UserEvent::encode(&[0, 255]),
+            ..UserEvent::default()
+        };
         assert_eq!(event.bytes(), Ok(vec![0, 255]));
         assert_eq!(UserEvent::encode(b""), None);
     }

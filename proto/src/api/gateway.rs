@@ -62,7 +62,10 @@ pub struct GatewayService {
     pub modify_index: Index,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 fn is_zero(port: &u16) -> bool {
     *port == 0
 }
@@ -93,16 +96,25 @@ struct Carried {
     sni: String,
 }
 
-/// The services of a gateway's entry, in their order; empty for an entry of another kind or with invalid fields.
+/// The services of a gateway's entry, in their order; empty for an entry of another kind or with
+/// invalid fields.
 #[must_use]
 pub fn carried(entry: &ConfigEntry, created: Index, modified: Index) -> Vec<GatewayService> {
-    let ConfigEntry::Opaque(entry) = entry else { return Vec::new() };
-    if !matches!(entry.kind, EntryKind::IngressGateway | EntryKind::TerminatingGateway) {
+    let ConfigEntry::Opaque(entry) = entry else {
+        return Vec::new();
+    };
+    if !matches!(
+        entry.kind,
+        EntryKind::IngressGateway | EntryKind::TerminatingGateway
+    ) {
         return Vec::new();
     }
-    let written: Written = from_value(Value::Object(entry.fields.clone()), Unknown::Ignore).unwrap_or_default();
+    let written: Written =
+        from_value(Value::Object(entry.fields.clone()), Unknown::Ignore).unwrap_or_default();
     let row = |carried: Carried, port: u16, protocol: &str| GatewayService {
-        gateway: Named { name: entry.name.clone() },
+        gateway: Named {
+            name: entry.name.clone(),
+        },
         from_wildcard: carried.name == WILDCARD,
         service: Named { name: carried.name },
         gateway_kind: entry.kind.as_str().to_owned(),
@@ -117,12 +129,25 @@ pub fn carried(entry: &ConfigEntry, created: Index, modified: Index) -> Vec<Gate
         modify_index: modified,
     };
     let listened = written.listeners.into_iter().flat_map(|listener| {
-        let protocol = if listener.protocol.is_empty() { "tcp".to_owned() } else { listener.protocol };
-        listener.services.into_iter().map(move |carried| (carried, listener.port, protocol.clone()))
+        let protocol = if listener.protocol.is_empty() {
+            "tcp".to_owned()
+        } else {
+            listener.protocol
+        };
+        listener
+            .services
+            .into_iter()
+            .map(move |carried| (carried, listener.port, protocol.clone()))
     });
     match entry.kind {
-        EntryKind::IngressGateway => listened.map(|(carried, port, protocol)| row(carried, port, &protocol)).collect(),
-        _ => written.services.into_iter().map(|carried| row(carried, 0, "")).collect(),
+        EntryKind::IngressGateway => listened
+            .map(|(carried, port, protocol)| row(carried, port, &protocol))
+            .collect(),
+        _ => written
+            .services
+            .into_iter()
+            .map(|carried| row(carried, 0, ""))
+            .collect(),
     }
 }
 
@@ -139,14 +164,35 @@ mod tests {
         let rows = carried(&entry, Index(3), Index(4));
         let rows: Vec<_> = rows
             .iter()
-            .map(|row| (row.service.name.as_str(), row.port, row.protocol.as_str(), row.from_wildcard))
+            .map(|row| {
+                (
+                    row.service.name.as_str(),
+                    row.port,
+                    row.protocol.as_str(),
+                    row.from_wildcard,
+                )
+            })
             .collect();
-        assert_eq!(rows, [("web", 8080, "http", false), ("*", 8080, "http", true), ("db", 9000, "tcp", false)]);
-        let body =
-            r#"{"Kind":"terminating-gateway","Name":"out","Services":[{"Name":"legacy","CAFile":"/ca","SNI":"x"}]}"#;
-        let rows = carried(&ConfigEntry::parse(body.as_bytes()).unwrap(), Index(3), Index(4));
         assert_eq!(
-            (rows[0].service.name.as_str(), rows[0].ca_file.as_str(), rows[0].sni.as_str()),
+            rows,
+            [
+                ("web", 8080, "http", false),
+                ("*", 8080, "http", true),
+                ("db", 9000, "tcp", false)
+            ]
+        );
+        let body = r#"{"Kind":"terminating-gateway","Name":"out","Services":[{"Name":"legacy","CAFile":"/ca","SNI":"x"}]}"#;
+        let rows = carried(
+            &ConfigEntry::parse(body.as_bytes()).unwrap(),
+            Index(3),
+            Index(4),
+        );
+        assert_eq!(
+            (
+                rows[0].service.name.as_str(),
+                rows[0].ca_file.as_str(),
+                rows[0].sni.as_str()
+            ),
             ("legacy", "/ca", "x")
         );
     }

@@ -64,14 +64,21 @@ pub struct HealthCheck {
 
 /// A definition is stored as it was sent, with its field names in any case.
 fn with_consuls_names(fields: serde_json::Map<String, serde_json::Value>) -> serde_json::Value {
-    const NAMES: &str = "HTTP Header Method Body DisableRedirects TLSServerName TLSSkipVerify TCP TCPUseTLS UDP GRPC \
-                         GRPCUseTLS H2PING H2PingUseTLS OSService Interval Timeout TTL OutputMaxSize ScriptArgs Shell \
-                         DockerContainerID DeregisterCriticalServiceAfter AliasNode AliasService SessionName";
+    const NAMES: &str = "HTTP Header Method Body DisableRedirects TLSServerName TLSSkipVerify TCP \
+                         TCPUseTLS UDP GRPC GRPCUseTLS H2PING H2PingUseTLS OSService Interval \
+                         Timeout TTL OutputMaxSize ScriptArgs Shell DockerContainerID \
+                         DeregisterCriticalServiceAfter AliasNode AliasService SessionName";
     let rename = |name: String| {
         let plain = name.replace('_', "");
-        NAMES.split(' ').find(|known| known.eq_ignore_ascii_case(&plain)).map_or(name, str::to_owned)
+        NAMES
+            .split(' ')
+            .find(|known| known.eq_ignore_ascii_case(&plain))
+            .map_or(name, str::to_owned)
     };
-    fields.into_iter().map(|(name, value)| (rename(name), value)).collect()
+    fields
+        .into_iter()
+        .map(|(name, value)| (rename(name), value))
+        .collect()
 }
 
 impl HealthCheck {
@@ -79,7 +86,9 @@ impl HealthCheck {
     #[must_use]
     pub fn of(check: &Check) -> HealthCheck {
         let text = |pick: fn(&CheckDefinition) -> std::time::Duration| match &check.definition {
-            Some(definition) if !pick(definition).is_zero() => GoDuration::from(pick(definition)).to_string().into(),
+            Some(definition) if !pick(definition).is_zero() => {
+                GoDuration::from(pick(definition)).to_string().into()
+            }
             _ => Text::default(),
         };
         HealthCheck {
@@ -96,9 +105,12 @@ impl HealthCheck {
             interval: text(|definition| definition.interval),
             timeout: text(|definition| definition.timeout),
             exposed_port: 0,
-            definition: match check.owner == CheckOwner::Agent || check.shown_definition.is_empty() {
+            definition: match check.owner == CheckOwner::Agent || check.shown_definition.is_empty()
+            {
                 true => serde_json::Value::Object(serde_json::Map::new()),
-                false => with_consuls_names(serde_json::from_str(&check.shown_definition).unwrap_or_default()),
+                false => with_consuls_names(
+                    serde_json::from_str(&check.shown_definition).unwrap_or_default(),
+                ),
             },
             create_index: check.created,
             modify_index: check.modified,
@@ -123,6 +135,10 @@ impl ServiceEntry {
     /// The combined status of all checks.
     #[must_use]
     pub fn status(&self) -> AggregatedStatus {
-        AggregatedStatus::of(self.checks.iter().map(|check| (check.id.as_str(), check.status)))
+        AggregatedStatus::of(
+            self.checks
+                .iter()
+                .map(|check| (check.id.as_str(), check.status)),
+        )
     }
 }

@@ -33,7 +33,10 @@ pub struct WeightsRequest {
 
 impl Default for WeightsRequest {
     fn default() -> WeightsRequest {
-        WeightsRequest { passing: 1, warning: 1 }
+        WeightsRequest {
+            passing: 1,
+            warning: 1,
+        }
     }
 }
 
@@ -45,7 +48,9 @@ impl WeightsRequest {
     pub fn validate(self) -> Result<Weights, InvalidRequest> {
         match (u16::try_from(self.passing), u16::try_from(self.warning)) {
             (Ok(passing @ 1..), Ok(warning)) => Ok(Weights { passing, warning }),
-            _ => Err(InvalidRequest("Invalid Weights: Passing must be 1 to 65535 and Warning 0 to 65535".to_owned())),
+            _ => Err(InvalidRequest(
+                "Invalid Weights: Passing must be 1 to 65535 and Warning 0 to 65535".to_owned(),
+            )),
         }
     }
 }

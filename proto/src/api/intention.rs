@@ -8,7 +8,8 @@ use crate::index::Index;
 use crate::intention::Intention;
 use crate::text::{Meta, Text};
 
-/// An intention in a response. Fields that exist only for intentions created by id are omitted otherwise.
+/// An intention in a response. Fields that exist only for intentions created by id are omitted
+/// otherwise.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -36,7 +37,10 @@ pub struct IntentionShown {
     pub action: Text,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     /// Permissions that decide per request.
-    #[cfg_attr(feature = "schema", schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>"))]
+    #[cfg_attr(
+        feature = "schema",
+        schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")
+    )]
     pub permissions: Vec<Permission>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     /// Arbitrary key-value metadata.
@@ -67,10 +71,19 @@ impl IntentionShown {
             source_name: source.name.as_str().into(),
             destination_ns: "default".into(),
             destination_name: intention.destination.into(),
-            source_type: if source.kind.is_empty() { "consul" } else { &source.kind }.into(),
+            source_type: if source.kind.is_empty() {
+                "consul"
+            } else {
+                &source.kind
+            }
+            .into(),
             action: source.action.map_or("", Action::as_str).into(),
             permissions: source.permissions.clone(),
-            meta: source.legacy_meta.iter().map(|(key, value)| (key.as_str(), Text::from(value.as_str()))).collect(),
+            meta: source
+                .legacy_meta
+                .iter()
+                .map(|(key, value)| (key.as_str(), Text::from(value.as_str())))
+                .collect(),
             precedence: intention.precedence(),
             created_at: source.legacy_create_time.as_deref().map(Text::from),
             updated_at: source.legacy_update_time.as_deref().map(Text::from),
@@ -105,7 +118,10 @@ pub struct IntentionBody {
     /// `allow`, `deny`, or empty when there are permissions.
     pub action: String,
     /// Permissions that decide per request.
-    #[cfg_attr(feature = "schema", schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>"))]
+    #[cfg_attr(
+        feature = "schema",
+        schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")
+    )]
     pub permissions: Vec<Permission>,
     /// Arbitrary key-value metadata.
     pub meta: std::collections::BTreeMap<String, String>,
@@ -134,7 +150,9 @@ impl IntentionBody {
             "deny" => Some(Action::Deny),
             other => {
                 let other: String = other.chars().take(32).collect();
-                return Err(format!("Action must be set to 'allow' or 'deny', not {other:?}"));
+                return Err(format!(
+                    "Action must be set to 'allow' or 'deny', not {other:?}"
+                ));
             }
         };
         Ok(SourceIntention {

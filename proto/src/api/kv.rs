@@ -51,18 +51,25 @@ impl KvShown {
     /// # Errors
     /// When the server's base64 is invalid.
     pub fn bytes(&self) -> Result<Vec<u8>, base64::DecodeError> {
-        self.value.as_deref().map_or(Ok(Vec::new()), |text| STANDARD.decode(text))
+        self.value
+            .as_deref()
+            .map_or(Ok(Vec::new()), |text| STANDARD.decode(text))
     }
 }
 
-/// Decodes base64 as Go does: line breaks, which the `base64` command inserts, and unused bits are ignored.
+/// Decodes base64 as Go does: line breaks, which the `base64` command inserts, and unused bits are
+/// ignored.
 ///
 /// # Errors
 /// When the text is not base64 with padding.
 pub fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
-    static ENGINE: GeneralPurpose =
-        GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
-    ENGINE.decode(text).or_else(|_| ENGINE.decode(text.replace(['\r', '\n'], "")))
+    static ENGINE: GeneralPurpose = GeneralPurpose::new(
+        &base64::alphabet::STANDARD,
+        PAD.with_decode_allow_trailing_bits(true),
+    );
+    ENGINE
+        .decode(text)
+        .or_else(|_| ENGINE.decode(text.replace(['\r', '\n'], "")))
 }
 
 /// Bytes that are base64 in JSON; null means empty.
@@ -86,7 +93,8 @@ impl Serialize for Base64 {
 impl<'de> Deserialize<'de> for Base64 {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Base64, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let bytes = decode_base64(&text).map_err(|error| D::Error::custom(format!("illegal base64 data: {error}")))?;
+        let bytes = decode_base64(&text)
+            .map_err(|error| D::Error::custom(format!("illegal base64 data: {error}")))?;
         Ok(Base64(bytes))
     }
 }

@@ -17,9 +17,11 @@ pub const EFFECTIVE_CONSISTENCY: &str = "x-consul-effective-consistency";
 pub const QUERY_BACKEND: &str = "x-consul-query-backend";
 /// The default policy of access control.
 pub const DEFAULT_ACL_POLICY: &str = "x-consul-default-acl-policy";
-/// The action for calls that no intention matches, which may differ from the default of access control.
+/// The action for calls that no intention matches, which may differ from the default of access
+/// control.
 pub const DEFAULT_INTENTION_POLICY: &str = "x-callboard-default-intention-policy";
-/// Equal in two responses if only ordinary writes lie between them: no restore, restart or change of permissions.
+/// Equal in two responses if only ordinary writes lie between them: no restore, restart or change
+/// of permissions.
 pub const LINEAGE: &str = "x-callboard-lineage";
 /// Whether rows were removed for lack of permission.
 pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
@@ -61,18 +63,25 @@ impl ReadMeta {
     ///
     /// # Errors
     /// When the index is missing, zero or not a number; the other headers have defaults.
-    pub fn from_headers<'a>(header: impl Fn(&str) -> Option<&'a str>) -> Result<ReadMeta, MetaError> {
+    pub fn from_headers<'a>(
+        header: impl Fn(&str) -> Option<&'a str>,
+    ) -> Result<ReadMeta, MetaError> {
         let text = header(INDEX).ok_or(MetaError::NoIndex)?;
         let index = match text.parse() {
             Ok(index) if index > Index::ZERO => index,
             _ => return Err(MetaError::BadIndex(text.chars().take(32).collect())),
         };
-        // Consul's streaming backend does not report on the leader, and leaves that header at `false`.
+        // Consul's streaming backend does not report on the leader, and leaves that header at
+        // `false`.
         let is_streamed = header(QUERY_BACKEND) == Some("streaming");
         Ok(ReadMeta {
             index,
             known_leader: is_streamed || header(KNOWN_LEADER).is_none_or(|text| text == "true"),
-            last_contact: Duration::from_millis(header(LAST_CONTACT).and_then(|text| text.parse().ok()).unwrap_or(0)),
+            last_contact: Duration::from_millis(
+                header(LAST_CONTACT)
+                    .and_then(|text| text.parse().ok())
+                    .unwrap_or(0),
+            ),
             consistency: header(EFFECTIVE_CONSISTENCY).and_then(Consistency::from_word),
         })
     }
@@ -85,9 +94,17 @@ mod tests {
     #[test]
     fn the_streaming_backend_does_not_count_as_cut_off() {
         for (backend, known_leader) in [("streaming", true), ("blocking-query", false)] {
-            let headers =
-                std::collections::HashMap::from([(INDEX, "7"), (KNOWN_LEADER, "false"), (QUERY_BACKEND, backend)]);
-            assert_eq!(ReadMeta::from_headers(|name| headers.get(name).copied()).unwrap().known_leader, known_leader);
+            let headers = std::collections::HashMap::from([
+                (INDEX, "7"),
+                (KNOWN_LEADER, "false"),
+                (QUERY_BACKEND, backend),
+            ]);
+            assert_eq!(
+                ReadMeta::from_headers(|name| headers.get(name).copied())
+                    .unwrap()
+                    .known_leader,
+                known_leader
+            );
         }
     }
 

@@ -1,7 +1,7 @@
 //! Consul's HTTP API as types for requests and responses.
 //!
-//! One file per group of paths. [`decode`] parses bodies, [`query`] parses and writes query strings, [`meta`] parses
-//! headers.
+//! One file per group of paths. [`decode`] parses bodies, [`query`] parses and writes query
+//! strings, [`meta`] parses headers.
 
 #[cfg(feature = "server")]
 pub mod acl;

@@ -1,4 +1,5 @@
-//! `/v1/operator/autopilot/…`: the settings of automatic server management, and the health of servers.
+//! `/v1/operator/autopilot/…`: the settings of automatic server management, and the health of
+//! servers.
 
 use std::collections::BTreeMap;
 

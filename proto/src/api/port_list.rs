@@ -1,4 +1,5 @@
-//! The field `Ports` of requests and responses, converted from and to the metadata in which it is stored.
+//! The field `Ports` of requests and responses, converted from and to the metadata in which it is
+//! stored.
 
 use serde::Serialize;
 
@@ -14,7 +15,8 @@ pub(super) struct ServicePort {
     pub(super) default: bool,
 }
 
-/// Returns the default port and the value of [`PORTS_META`]. A single port needs neither a name nor the mark.
+/// Returns the default port and the value of [`PORTS_META`]. A single port needs neither a name nor
+/// the mark.
 pub(super) fn stored(list: &[ServicePort]) -> Result<(u16, Option<String>), String> {
     let mut defaults = list.iter().filter(|port| port.default || list.len() == 1);
     let (Some(default), None) = (defaults.next(), defaults.next()) else {
@@ -23,8 +25,12 @@ pub(super) fn stored(list: &[ServicePort]) -> Result<(u16, Option<String>), Stri
     if list.len() == 1 && (default.port == 0 || ports::check_name(&default.name).is_err()) {
         return Ok((default.port, None));
     }
-    list.iter().try_for_each(|port| ports::check_name(&port.name))?;
-    let pairs: Vec<String> = list.iter().map(|port| format!("{}={}", port.name, port.port)).collect();
+    list.iter()
+        .try_for_each(|port| ports::check_name(&port.name))?;
+    let pairs: Vec<String> = list
+        .iter()
+        .map(|port| format!("{}={}", port.name, port.port))
+        .collect();
     Ok((default.port, Some(pairs.join(","))))
 }
 
@@ -39,13 +45,16 @@ pub(super) fn shown(meta: &Meta, default: u16) -> Option<Vec<ServicePort>> {
     Some(list.collect())
 }
 
-/// Implements serde's traits for a response type that derives them with `remote`, and adds its ports. The types cannot
-/// get a field, because programs build them field by field.
+/// Implements serde's traits for a response type that derives them with `remote`, and adds its
+/// ports. The types cannot get a field, because programs build them field by field.
 macro_rules! with_ports {
     ($row:ident, $field:literal, $meta:ident, $port:ident) => {
         impl Serialize for $row {
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                fn fields<S: serde::Serializer>(row: &$row, serializer: S) -> Result<S::Ok, S::Error> {
+                fn fields<S: serde::Serializer>(
+                    row: &$row,
+                    serializer: S,
+                ) -> Result<S::Ok, S::Error> {
                     $row::serialize(row, serializer)
                 }
                 #[derive(Serialize)]

@@ -36,12 +36,21 @@ pub struct QueryShown {
 impl QueryShown {
     /// Converts a query to its response format, with its token only if `shows_token`.
     #[must_use]
-    pub fn of(definition: &QueryDefinition, created: Index, modified: Index, shows_token: bool) -> QueryShown {
+    pub fn of(
+        definition: &QueryDefinition,
+        created: Index,
+        modified: Index,
+        shows_token: bool,
+    ) -> QueryShown {
         let mut definition = definition.clone();
         if !shows_token && !definition.token.0.is_empty() {
             definition.token = CapturedToken(HIDDEN.to_owned());
         }
-        QueryShown { definition, create_index: created, modify_index: modified }
+        QueryShown {
+            definition,
+            create_index: created,
+            modify_index: modified,
+        }
     }
 }
 

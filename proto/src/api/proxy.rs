@@ -1,8 +1,8 @@
 //! The `Proxy` field of a registration: the service behind a mesh proxy, and its upstreams.
 //!
-//! Any spelling of the fields is accepted; the settings are validated and stored as the canonical JSON of responses.
-//! Fields that only a proxy interprets (`Config`, gateways, access logs) are stored as written. Used by `agent`
-//! for every registration with a proxy.
+//! Any spelling of the fields is accepted; the settings are validated and stored as the canonical
+//! JSON of responses. Fields that only a proxy interprets (`Config`, gateways, access logs) are
+//! stored as written. Used by `agent` for every registration with a proxy.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -21,7 +21,9 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 fn is_absent(value: &Value) -> bool {
-    value.is_null() || value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(Vec::is_empty)
+    value.is_null()
+        || value.as_object().is_some_and(Map::is_empty)
+        || value.as_array().is_some_and(Vec::is_empty)
 }
 
 fn object() -> Value {
@@ -182,10 +184,13 @@ impl ProxyRequest {
     /// Names the field with the wrong type or, with [`Unknown::Refuse`], the unknown field.
     pub fn read(value: &Value, unknown: Unknown) -> Result<ProxyRequest, InvalidRequest> {
         if !value.is_object() {
-            return Err(InvalidRequest("Invalid Proxy: it must be an object".to_owned()));
+            return Err(InvalidRequest(
+                "Invalid Proxy: it must be an object".to_owned(),
+            ));
         }
-        from_value(value.clone(), unknown)
-            .map_err(|error| InvalidRequest(format!("Request decode failed: Proxy: {}", error.detail())))
+        from_value(value.clone(), unknown).map_err(|error| {
+            InvalidRequest(format!("Request decode failed: Proxy: {}", error.detail()))
+        })
     }
 
     /// Validates the settings for their instance.
@@ -198,10 +203,15 @@ impl ProxyRequest {
         }
         if owner.kind == "connect-proxy" {
             if self.destination_service_name.trim().is_empty() {
-                return broken("Proxy.DestinationServiceName must be non-empty for Connect proxy services");
+                return broken(
+                    "Proxy.DestinationServiceName must be non-empty for Connect proxy services",
+                );
             }
             if self.destination_service_name.contains('*') {
-                return broken("Proxy.DestinationServiceName must not be a wildcard for Connect proxy services");
+                return broken(
+                    "Proxy.DestinationServiceName must not be a wildcard for Connect proxy \
+                     services",
+                );
             }
             if owner.port == 0 && owner.socket_path.is_empty() {
                 return broken("Port or SocketPath must be set for a Connect proxy");
@@ -211,7 +221,10 @@ impl ProxyRequest {
             }
         }
         if self.upstreams.len() > UPSTREAMS_MAX {
-            return broken(format_args!("Proxy.Upstreams: {} are more than {UPSTREAMS_MAX}", self.upstreams.len()));
+            return broken(format_args!(
+                "Proxy.Upstreams: {} are more than {UPSTREAMS_MAX}",
+                self.upstreams.len()
+            ));
         }
         for (number, upstream) in self.upstreams.iter().enumerate() {
             upstream.validate(number)?;
@@ -223,26 +236,39 @@ impl ProxyRequest {
 impl Upstream {
     fn validate(&self, number: usize) -> Result<(), InvalidRequest> {
         let place = format!("Proxy.Upstreams[{number}]");
-        if !matches!(self.destination_type.as_str(), "" | "service" | "prepared_query") {
-            return broken(format_args!("{place}.DestinationType must be service or prepared_query"));
+        if !matches!(
+            self.destination_type.as_str(),
+            "" | "service" | "prepared_query"
+        ) {
+            return broken(format_args!(
+                "{place}.DestinationType must be service or prepared_query"
+            ));
         }
         if self.destination_name.is_empty() {
-            return broken(format_args!("{place}: upstream destination name cannot be empty"));
+            return broken(format_args!(
+                "{place}: upstream destination name cannot be empty"
+            ));
         }
         for (field, value) in [
             ("DestinationNamespace", &self.destination_namespace),
             ("DestinationPartition", &self.destination_partition),
         ] {
             if !matches!(value.as_str(), "" | "default") {
-                return broken(format_args!("{place}.{field} must be \"default\", the only one supported"));
+                return broken(format_args!(
+                    "{place}.{field} must be \"default\", the only one supported"
+                ));
             }
         }
         if !self.destination_peer.is_empty() {
-            return broken(format_args!("{place}.DestinationPeer: cluster peering is not supported"));
+            return broken(format_args!(
+                "{place}.DestinationPeer: cluster peering is not supported"
+            ));
         }
         let somewhere = self.local_bind_port != 0 || !self.local_bind_socket_path.is_empty();
         if !somewhere && !self.centrally_configured {
-            return broken(format_args!("{place}: upstream local bind port or local socket path must be defined"));
+            return broken(format_args!(
+                "{place}: upstream local bind port or local socket path must be defined"
+            ));
         }
         Ok(())
     }
@@ -272,7 +298,12 @@ mod tests {
 
     use super::*;
 
-    const PROXY: Owner<'_> = Owner { kind: "connect-proxy", port: 1, socket_path: "", native: false };
+    const PROXY: Owner<'_> = Owner {
+        kind: "connect-proxy",
+        port: 1,
+        socket_path: "",
+        native: false,
+    };
 
     #[test]
     fn any_spelling_becomes_canonical() {
@@ -291,20 +322,61 @@ mod tests {
     fn an_error_names_the_field() {
         let check = |proxy: Value, owner: Owner<'_>, part: &str| {
             let read = ProxyRequest::read(&proxy, Unknown::Refuse);
-            let error = read.and_then(|read| validate_kind(owner, Some(&read))).unwrap_err().to_string();
+            let error = read
+                .and_then(|read| validate_kind(owner, Some(&read)))
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(part), "{error}");
         };
         let web = || json!({"DestinationServiceName": "web"});
         check(json!({}), PROXY, "DestinationServiceName must be non-empty");
         check(web(), Owner { port: 0, ..PROXY }, "Port or SocketPath");
-        check(web(), Owner { native: true, ..PROXY }, "Native");
-        check(web(), Owner { kind: &"k".repeat(KIND_MAX + 1), ..PROXY }, "longer than 64");
-        check(web(), Owner { kind: "mesh-gateway", port: 0, ..PROXY }, "non-zero");
+        check(
+            web(),
+            Owner {
+                native: true,
+                ..PROXY
+            },
+            "Native",
+        );
+        check(
+            web(),
+            Owner {
+                kind: &"k".repeat(KIND_MAX + 1),
+                ..PROXY
+            },
+            "longer than 64",
+        );
+        check(
+            web(),
+            Owner {
+                kind: "mesh-gateway",
+                port: 0,
+                ..PROXY
+            },
+            "non-zero",
+        );
         check(json!({"Nope": 1}), PROXY, "Nope");
         check(json!([]), PROXY, "object");
-        check(json!({"DestinationServiceName": "web", "Upstreams": [{"LocalBindPort": 1}]}), PROXY, "Upstreams[0]");
-        check(json!({"DestinationServiceName": "web", "Mode": "odd"}), PROXY, "Mode");
+        check(
+            json!({"DestinationServiceName": "web", "Upstreams": [{"LocalBindPort": 1}]}),
+            PROXY,
+            "Upstreams[0]",
+        );
+        check(
+            json!({"DestinationServiceName": "web", "Mode": "odd"}),
+            PROXY,
+            "Mode",
+        );
         assert!(validate_kind(PROXY, None).is_err());
-        validate_kind(Owner { kind: "", port: 0, ..PROXY }, None).unwrap();
+        validate_kind(
+            Owner {
+                kind: "",
+                port: 0,
+                ..PROXY
+            },
+            None,
+        )
+        .unwrap();
     }
 }

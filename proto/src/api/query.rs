@@ -10,7 +10,11 @@ use crate::duration::GoDuration;
 use crate::index::Index;
 
 /// The characters that need no escape in a path segment or a query value.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~');
 
 /// Escapes a text for use as one path segment or one query value.
 #[must_use]
@@ -18,8 +22,8 @@ pub fn escape(text: &str) -> impl std::fmt::Display + '_ {
     utf8_percent_encode(text, PLAIN)
 }
 
-/// The parameter of `GET /v1/health/service/:name` that requests the slot of each instance. An extension of Callboard:
-/// a server that does not support it responds without slots.
+/// The parameter of `GET /v1/health/service/:name` that requests the slot of each instance. An
+/// extension of Callboard: a server that does not support it responds without slots.
 pub const SLOTS_PARAM: &str = "slots";
 
 /// The value of `near` for the node of the agent that is asked.
@@ -54,7 +58,10 @@ impl<'a> Params<'a> {
     /// The first value of a parameter.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_ref())
+        self.0
+            .iter()
+            .find(|(given, _)| given == name)
+            .map(|(_, value)| value.as_ref())
     }
 
     /// The first value of a parameter, if it is not empty.
@@ -76,7 +83,10 @@ impl<'a> Params<'a> {
 
     /// All values of a repeatable parameter.
     pub fn all<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> + 's {
-        self.0.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_ref())
+        self.0
+            .iter()
+            .filter(move |(given, _)| given == name)
+            .map(|(_, value)| value.as_ref())
     }
 }
 
@@ -85,7 +95,9 @@ fn decode(text: &str) -> Result<Cow<'_, str>, QueryError> {
         return Ok(Cow::Borrowed(text));
     }
     let spaced = text.replace('+', " ");
-    let decoded = percent_decode_str(&spaced).decode_utf8().map_err(|_| QueryError::NotUtf8)?;
+    let decoded = percent_decode_str(&spaced)
+        .decode_utf8()
+        .map_err(|_| QueryError::NotUtf8)?;
     Ok(Cow::Owned(decoded.into_owned()))
 }
 
@@ -115,7 +127,13 @@ impl Consistency {
     /// Parses the name in the header of responses.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Consistency> {
-        [Consistency::Leader, Consistency::Consistent, Consistency::Stale].into_iter().find(|one| one.as_str() == word)
+        [
+            Consistency::Leader,
+            Consistency::Consistent,
+            Consistency::Stale,
+        ]
+        .into_iter()
+        .find(|one| one.as_str() == word)
     }
 }
 
@@ -184,7 +202,8 @@ impl ReadOptions {
         let consistent = params.has("consistent");
         let mut max_stale = None;
         if let Some(text) = params.filled("max_stale") {
-            let parsed = GoDuration::parse(text).map_err(|_| QueryError::MaxStale(text.chars().take(64).collect()))?;
+            let parsed = GoDuration::parse(text)
+                .map_err(|_| QueryError::MaxStale(text.chars().take(64).collect()))?;
             max_stale = Some(parsed.to_std());
         }
         let stale = params.has("stale") || max_stale.is_some();
@@ -202,7 +221,9 @@ impl ReadOptions {
         };
         let wait = match params.filled("wait") {
             None => None,
-            Some(text) => GoDuration::parse(text).map_err(|_| QueryError::Wait)?.positive(),
+            Some(text) => GoDuration::parse(text)
+                .map_err(|_| QueryError::Wait)?
+                .positive(),
         };
         Ok(ReadOptions {
             index: index.filter(|index| *index > Index::ZERO),
@@ -254,7 +275,10 @@ impl ReadOptions {
             put("near", &escape(near));
         }
         for (key, value) in &self.node_meta {
-            put("node-meta", &format_args!("{}:{}", escape(key), escape(value)));
+            put(
+                "node-meta",
+                &format_args!("{}:{}", escape(key), escape(value)),
+            );
         }
         if let Some(datacenter) = &self.datacenter {
             put("dc", &escape(datacenter));
@@ -268,16 +292,21 @@ impl ReadOptions {
     }
 }
 
-/// Validates the `Cache-Control` header of a cached read: `max-age` and `stale-if-error` take seconds,
-/// `must-revalidate` takes no value. Other directives are ignored, as everywhere in HTTP (RFC 9111, 5.2).
+/// Validates the `Cache-Control` header of a cached read: `max-age` and `stale-if-error` take
+/// seconds, `must-revalidate` takes no value. Other directives are ignored, as everywhere in HTTP
+/// (RFC 9111, 5.2).
 ///
 /// # Errors
 /// [`QueryError::CacheControl`].
 pub fn check_cache_control(header: &str) -> Result<(), QueryError> {
     for directive in header.split(',').map(str::trim) {
-        let (name, value) = directive.split_once('=').map_or((directive, None), |(name, value)| (name, Some(value)));
+        let (name, value) = directive
+            .split_once('=')
+            .map_or((directive, None), |(name, value)| (name, Some(value)));
         let fits = match name.trim().to_ascii_lowercase().as_str() {
-            "max-age" | "stale-if-error" => value.is_some_and(|seconds| seconds.trim().parse::<u32>().is_ok()),
+            "max-age" | "stale-if-error" => {
+                value.is_some_and(|seconds| seconds.trim().parse::<u32>().is_ok())
+            }
             "must-revalidate" => value.is_none(),
             _ => true,
         };
@@ -288,7 +317,8 @@ pub fn check_cache_control(header: &str) -> Result<(), QueryError> {
     Ok(())
 }
 
-/// Parses the flag `passing`: false when absent, true when empty, otherwise a boolean in Go's spelling.
+/// Parses the flag `passing`: false when absent, true when empty, otherwise a boolean in Go's
+/// spelling.
 ///
 /// # Errors
 /// [`QueryError::Passing`] for anything else.
@@ -322,36 +352,64 @@ mod tests {
     #[test]
     fn a_flag_is_set_by_its_presence() {
         assert_eq!(read("stale=false").unwrap().consistency, Consistency::Stale);
-        assert_eq!(read("consistent").unwrap().consistency, Consistency::Consistent);
+        assert_eq!(
+            read("consistent").unwrap().consistency,
+            Consistency::Consistent
+        );
         assert!(read("pretty=").unwrap().pretty);
     }
 
     #[test]
     fn invalid_cache_directives_are_refused() {
-        for fine in ["", "max-age=0", "Max-Age=3, must-revalidate , stale-if-error=9", "no-cache", "private=\"a\""] {
+        for fine in [
+            "",
+            "max-age=0",
+            "Max-Age=3, must-revalidate , stale-if-error=9",
+            "no-cache",
+            "private=\"a\"",
+        ] {
             assert_eq!(check_cache_control(fine), Ok(()), "{fine}");
         }
-        for wrong in ["max-age", "max-age=", "max-age=-1", "no-cache, stale-if-error=x", "must-revalidate=1"] {
-            assert_eq!(check_cache_control(wrong), Err(QueryError::CacheControl), "{wrong}");
+        for wrong in [
+            "max-age",
+            "max-age=",
+            "max-age=-1",
+            "no-cache, stale-if-error=x",
+            "must-revalidate=1",
+        ] {
+            assert_eq!(
+                check_cache_control(wrong),
+                Err(QueryError::CacheControl),
+                "{wrong}"
+            );
         }
     }
 
     #[test]
     fn an_error_names_the_invalid_value() {
-        let check = |query: &str, text: &str| assert_eq!(read(query).unwrap_err().to_string(), text);
+        let check =
+            |query: &str, text: &str| assert_eq!(read(query).unwrap_err().to_string(), text);
         check("index=abc", "Invalid index");
         check("index=1.5", "Invalid index");
         check("index=-2", "Invalid index");
         check("wait=10", "Invalid wait time");
         check("max_stale=x", "Invalid max_stale value \"x\"");
-        check("stale&consistent", "Cannot specify ?stale with ?consistent, conflicting semantics.");
-        check("cached&consistent", "Cannot specify ?cached with ?consistent, conflicting semantics.");
+        check(
+            "stale&consistent",
+            "Cannot specify ?stale with ?consistent, conflicting semantics.",
+        );
+        check(
+            "cached&consistent",
+            "Cannot specify ?cached with ?consistent, conflicting semantics.",
+        );
     }
 
     #[test]
     fn what_clients_send_is_read() {
-        let options =
-            read("index=42&wait=120000ms&stale=&node-meta=os:linux&filter=Node+%3D%3D%20%22a%22&dc=DC1").unwrap();
+        let options = read(
+            "index=42&wait=120000ms&stale=&node-meta=os:linux&filter=Node+%3D%3D%20%22a%22&dc=DC1",
+        )
+        .unwrap();
         assert_eq!(options.index, Some(Index(42)));
         assert_eq!(options.wait, Some(Duration::from_secs(120)));
         assert_eq!(options.filter.as_deref(), Some("Node == \"a\""));

@@ -21,8 +21,8 @@ pub const LOCK_DELAY_DEFAULT: Duration = Duration::from_secs(15);
 /// The maximum number of checks of each kind that a session may depend on.
 pub const CHECKS_MAX: usize = 64;
 
-/// The lock delay: how long the keys of an ended session cannot be locked. A duration, or a number, which means seconds
-/// below 1000 and nanoseconds from 1000 on.
+/// The lock delay: how long the keys of an ended session cannot be locked. A duration, or a number,
+/// which means seconds below 1000 and nanoseconds from 1000 on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LockDelay(pub Duration);
 
@@ -84,10 +84,12 @@ pub struct SessionRequest {
     /// The TTL in Go's notation; empty for none.
     pub ttl: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// The checks of the node that it depends on, in an older field; added to [`Self::node_checks`].
+    /// The checks of the node that it depends on, in an older field; added to
+    /// [`Self::node_checks`].
     pub checks: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// The checks of the node that it depends on: by default the node's own health; none for an empty list.
+    /// The checks of the node that it depends on: by default the node's own health; none for an
+    /// empty list.
     pub node_checks: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     /// The checks of instances on the node that it depends on.
@@ -102,21 +104,37 @@ impl SessionRequest {
     ///
     /// # Errors
     /// The texts are those that clients match on; a server returns 500 with them.
-    pub fn validate(self, id: &str, own_node: &NodeName, ttl_min: Duration) -> Result<SessionRow, InvalidRequest> {
+    pub fn validate(
+        self,
+        id: &str,
+        own_node: &NodeName,
+        ttl_min: Duration,
+    ) -> Result<SessionRow, InvalidRequest> {
         let behavior = match self.behavior.as_str() {
             "" | "release" => SessionBehavior::Release,
             "delete" => SessionBehavior::Delete,
-            other => return Err(InvalidRequest(format!("Invalid Behavior setting '{}'", clip(other)))),
+            other => {
+                return Err(InvalidRequest(format!(
+                    "Invalid Behavior setting '{}'",
+                    clip(other)
+                )));
+            }
         };
         let node = match self.node.as_str() {
             "" => own_node.clone(),
-            name => NodeName::parse(name).map_err(|_| InvalidRequest("Missing node registration".to_owned()))?,
+            name => NodeName::parse(name)
+                .map_err(|_| InvalidRequest("Missing node registration".to_owned()))?,
         };
         let node_checks = match (self.checks, self.node_checks) {
             (None, None) => vec![SERF_HEALTH.to_owned()],
             (older, newer) => older.into_iter().chain(newer).flatten().collect(),
         };
-        let service_checks = self.service_checks.unwrap_or_default().into_iter().map(|check| check.id).collect();
+        let service_checks = self
+            .service_checks
+            .unwrap_or_default()
+            .into_iter()
+            .map(|check| check.id)
+            .collect();
         Ok(SessionRow {
             id: id.into(),
             name: text("Name", &self.name, NAME_MAX)?,
@@ -136,11 +154,19 @@ fn ttl(given: &str, min: Duration) -> Result<crate::text::Text, InvalidRequest> 
     if given.is_empty() {
         return Ok("".into());
     }
-    let invalid = |_| InvalidRequest(format!("Session TTL '{0}' invalid: time: invalid duration {0:?}", clip(given)));
+    let invalid = |_| {
+        InvalidRequest(format!(
+            "Session TTL '{0}' invalid: time: invalid duration {0:?}",
+            clip(given)
+        ))
+    };
     let ttl = GoDuration::parse(given).map_err(invalid)?;
     let (low, high) = (GoDuration::from(min), GoDuration::from(TTL_MAX));
     if ttl.0 != 0 && (ttl < low || ttl > high) {
-        return Err(InvalidRequest(format!("Invalid Session TTL '{}', must be between [{low}={high}]", ttl.0)));
+        return Err(InvalidRequest(format!(
+            "Invalid Session TTL '{}', must be between [{low}={high}]",
+            ttl.0
+        )));
     }
     text("TTL", given, 64)
 }
@@ -207,7 +233,10 @@ impl Session {
         let service_checks: Vec<ServiceCheck> = row
             .service_checks
             .iter()
-            .map(|id| ServiceCheck { id: id.as_str().to_owned(), namespace: String::new() })
+            .map(|id| ServiceCheck {
+                id: id.as_str().to_owned(),
+                namespace: String::new(),
+            })
             .collect();
         Session {
             id: row.id.to_string(),
@@ -242,13 +271,18 @@ mod tests {
     fn read(body: &str) -> Result<SessionRow, String> {
         let request: SessionRequest =
             from_slice(body.as_bytes(), Unknown::Ignore).map_err(|error| error.to_string())?;
-        request.validate("id", &NodeName::parse("n1").unwrap(), TTL_MIN).map_err(|error| error.0)
+        request
+            .validate("id", &NodeName::parse("n1").unwrap(), TTL_MIN)
+            .map_err(|error| error.0)
     }
 
     #[test]
     fn omitted_fields_have_defaults() {
         let row = read("{}").unwrap();
-        assert_eq!((row.node.as_str(), row.lock_delay, row.ttl()), ("n1", LOCK_DELAY_DEFAULT, None));
+        assert_eq!(
+            (row.node.as_str(), row.lock_delay, row.ttl()),
+            ("n1", LOCK_DELAY_DEFAULT, None)
+        );
         assert_eq!(row.node_checks, [CheckId::parse(SERF_HEALTH).unwrap()]);
         assert_eq!(read(r#"{"checks":[]}"#).unwrap().node_checks, []);
         assert_eq!(read(r#"{"NodeChecks":null}"#).unwrap().node_checks.len(), 1);
@@ -257,31 +291,58 @@ mod tests {
     #[test]
     fn lock_delays_are_parsed_like_consul_does() {
         let check = |delay: &str, expected: Duration| {
-            assert_eq!(read(&format!(r#"{{"lockdelay":{delay}}}"#)).unwrap().lock_delay, expected, "{delay}");
+            assert_eq!(
+                read(&format!(r#"{{"lockdelay":{delay}}}"#))
+                    .unwrap()
+                    .lock_delay,
+                expected,
+                "{delay}"
+            );
         };
         check("5", Duration::from_secs(5));
         check("1500000000", Duration::from_millis(1500));
         check("\"0.001s\"", Duration::from_millis(1));
         check("\"0s\"", Duration::ZERO);
         check("\"90s\"", Duration::from_secs(90));
-        assert!(read(r#"{"LockDelay":"soon"}"#).unwrap_err().starts_with("Request decode failed: LockDelay: "));
+        assert!(
+            read(r#"{"LockDelay":"soon"}"#)
+                .unwrap_err()
+                .starts_with("Request decode failed: LockDelay: ")
+        );
     }
 
     #[test]
     fn errors_have_consuls_wording() {
         let check = |body: &str, text: &str| assert_eq!(read(body).unwrap_err(), text);
-        check(r#"{"TTL":"1s"}"#, "Invalid Session TTL '1000000000', must be between [10s=24h0m0s]");
-        check(r#"{"TTL":"25h"}"#, "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]");
-        check(r#"{"TTL":"abc"}"#, "Session TTL 'abc' invalid: time: invalid duration \"abc\"");
+        check(
+            r#"{"TTL":"1s"}"#,
+            "Invalid Session TTL '1000000000', must be between [10s=24h0m0s]",
+        );
+        check(
+            r#"{"TTL":"25h"}"#,
+            "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]",
+        );
+        check(
+            r#"{"TTL":"abc"}"#,
+            "Session TTL 'abc' invalid: time: invalid duration \"abc\"",
+        );
         check(r#"{"Behavior":"odd"}"#, "Invalid Behavior setting 'odd'");
-        assert!(read(r#"{"TTL":10}"#).unwrap_err().starts_with("Request decode failed: TTL: "));
+        assert!(
+            read(r#"{"TTL":10}"#)
+                .unwrap_err()
+                .starts_with("Request decode failed: TTL: ")
+        );
         assert_eq!(read(r#"{"TTL":"0s"}"#).unwrap().ttl(), None);
-        assert_eq!(read(r#"{"TTL":"15s"}"#).unwrap().ttl(), Some(Duration::from_secs(15)));
+        assert_eq!(
+            read(r#"{"TTL":"15s"}"#).unwrap().ttl(),
+            Some(Duration::from_secs(15))
+        );
     }
 
     #[test]
     fn an_answer_has_the_fields_that_clients_know() {
-        let shown = serde_json::to_value(Session::of(&read(r#"{"LockDelay":"1s"}"#).unwrap())).unwrap();
+        let shown =
+            serde_json::to_value(Session::of(&read(r#"{"LockDelay":"1s"}"#).unwrap())).unwrap();
         let expected = serde_json::json!({"ID": "id", "Name": "", "Node": "n1", "LockDelay": 1_000_000_000,
             "Behavior": "release", "TTL": "", "NodeChecks": ["serfHealth"], "ServiceChecks": null,
             "CreateIndex": 0, "ModifyIndex": 0});
@@ -298,6 +359,9 @@ mod tests {
         };
         let body = serde_json::to_string(&request).unwrap();
         assert_eq!(body, r#"{"LockDelay":"1ms","TTL":"15s","NodeChecks":[]}"#);
-        assert_eq!(from_slice::<SessionRequest>(body.as_bytes(), Unknown::Refuse).unwrap(), request);
+        assert_eq!(
+            from_slice::<SessionRequest>(body.as_bytes(), Unknown::Refuse).unwrap(),
+            request
+        );
     }
 }

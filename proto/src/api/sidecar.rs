@@ -1,7 +1,8 @@
-//! `connect.sidecar_service`: a proxy that is registered together with a service, with defaults for omitted fields.
+//! `connect.sidecar_service`: a proxy that is registered together with a service, with defaults for
+//! omitted fields.
 //!
-//! This module sets the proxy's names, port and checks; its request is then handled like any other. Used by the agent
-//! endpoints, which also deregister the proxy with its service.
+//! This module sets the proxy's names, port and checks; its request is then handled like any other.
+//! Used by the agent endpoints, which also deregister the proxy with its service.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +32,9 @@ pub fn sidecar_id(id: &str) -> String {
 #[must_use]
 pub fn free_port(range: (u16, u16), taken: &BTreeSet<u16>, present: Option<u16>) -> Option<u16> {
     let inside = |port: &u16| (range.0..=range.1).contains(port);
-    present.filter(inside).or_else(|| (range.0..=range.1).find(|port| !taken.contains(port)))
+    present
+        .filter(inside)
+        .or_else(|| (range.0..=range.1).find(|port| !taken.contains(port)))
 }
 
 /// A proxy to be registered with a service.
@@ -46,18 +49,35 @@ impl Sidecar {
     /// # Errors
     /// Names the invalid field.
     pub fn take(service: &mut ServiceRequest) -> Result<Option<Sidecar>, InvalidRequest> {
-        let Some(connect) = &mut service.connect else { return Ok(None) };
-        let Some(value) = connect.sidecar_service.take().filter(|value| !value.is_null()) else { return Ok(None) };
+        let Some(connect) = &mut service.connect else {
+            return Ok(None);
+        };
+        let Some(value) = connect
+            .sidecar_service
+            .take()
+            .filter(|value| !value.is_null())
+        else {
+            return Ok(None);
+        };
         let read: Result<ServiceRequest, _> = from_value(value, Unknown::Refuse);
-        let mut request =
-            read.map_err(|error| InvalidRequest(format!("Invalid SidecarService: {}", error.detail())))?;
-        if request.connect.as_ref().is_some_and(|connect| connect.sidecar_service.is_some()) {
+        let mut request = read.map_err(|error| {
+            InvalidRequest(format!("Invalid SidecarService: {}", error.detail()))
+        })?;
+        if request
+            .connect
+            .as_ref()
+            .is_some_and(|connect| connect.sidecar_service.is_some())
+        {
             return invalid("a sidecar cannot have a nested sidecar");
         }
         if connect.native {
             return invalid("a service that is Connect Native needs no sidecar");
         }
-        let id = if service.id.is_empty() { &service.name } else { &service.id };
+        let id = if service.id.is_empty() {
+            &service.name
+        } else {
+            &service.id
+        };
         if !request.id.is_empty() && request.id != sidecar_id(id) {
             return invalid(format_args!(
                 "ID must be {:?} or empty, because it is deregistered with its service",
@@ -97,7 +117,9 @@ impl Sidecar {
             }
         }
         let proxy = serde_json::to_value(&proxy);
-        request.proxy = Some(proxy.map_err(|error| InvalidRequest(format!("Invalid SidecarService: {error}")))?);
+        request.proxy = Some(
+            proxy.map_err(|error| InvalidRequest(format!("Invalid SidecarService: {error}")))?,
+        );
         Ok(Some(Sidecar { request }))
     }
 
@@ -113,14 +135,23 @@ impl Sidecar {
         (self.request.port != 0).then_some(self.request.port)
     }
 
-    /// Returns its request with a port and, by default, two checks: whether the proxy listens, and the service's
-    /// health.
+    /// Returns its request with a port and, by default, two checks: whether the proxy listens, and
+    /// the service's health.
     #[must_use]
     pub fn at(mut self, port: u16) -> ServiceRequest {
         self.request.port = port;
         if self.request.check.is_none() && self.request.checks.is_empty() {
-            let of = self.request.id.strip_suffix(SUFFIX).unwrap_or_default().to_owned();
-            let address = if self.request.address.is_empty() { "127.0.0.1" } else { &self.request.address };
+            let of = self
+                .request
+                .id
+                .strip_suffix(SUFFIX)
+                .unwrap_or_default()
+                .to_owned();
+            let address = if self.request.address.is_empty() {
+                "127.0.0.1"
+            } else {
+                &self.request.address
+            };
             let address = match address.contains(':') && !address.starts_with('[') {
                 true => format!("[{address}]:{port}"),
                 false => format!("{address}:{port}"),
@@ -163,12 +194,21 @@ mod tests {
         assert_eq!((sidecar.id(), sidecar.port()), ("web1-sidecar-proxy", None));
         assert_eq!(Sidecar::take(&mut request), Ok(None), "it is taken once");
         let request = sidecar.at(21000);
-        assert_eq!((request.name.as_str(), request.kind.as_str()), ("web-sidecar-proxy", "connect-proxy"));
+        assert_eq!(
+            (request.name.as_str(), request.kind.as_str()),
+            ("web-sidecar-proxy", "connect-proxy")
+        );
         assert_eq!(request.meta["a"], "b");
         let proxy = request.proxy.unwrap();
-        assert_eq!((&proxy["DestinationServiceID"], &proxy["LocalServicePort"]), (&json!("web1"), &json!(80)));
-        let checks: Vec<_> =
-            request.checks.iter().map(|check| (check.tcp.as_str(), check.alias_service.as_str())).collect();
+        assert_eq!(
+            (&proxy["DestinationServiceID"], &proxy["LocalServicePort"]),
+            (&json!("web1"), &json!(80))
+        );
+        let checks: Vec<_> = request
+            .checks
+            .iter()
+            .map(|check| (check.tcp.as_str(), check.alias_service.as_str()))
+            .collect();
         assert_eq!(checks, [("127.0.0.1:21000", ""), ("", "web1")]);
     }
 
@@ -178,7 +218,10 @@ mod tests {
         let sidecar = Sidecar::take(&mut service(said)).unwrap().unwrap();
         assert_eq!(sidecar.port(), Some(9000));
         let request = sidecar.at(9000);
-        assert_eq!((request.tags.as_slice(), request.checks.len()), (&["x".to_owned()][..], 0));
+        assert_eq!(
+            (request.tags.as_slice(), request.checks.len()),
+            (&["x".to_owned()][..], 0)
+        );
         assert_eq!(request.proxy.unwrap()["LocalServicePort"], 1);
     }
 
@@ -189,8 +232,13 @@ mod tests {
             (json!({"Nope": 1}), "Nope"),
             (json!({"ID": "other"}), "web1-sidecar-proxy"),
         ] {
-            let error = Sidecar::take(&mut service(sidecar)).unwrap_err().to_string();
-            assert!(error.starts_with("Invalid SidecarService: ") && error.contains(part), "{error}");
+            let error = Sidecar::take(&mut service(sidecar))
+                .unwrap_err()
+                .to_string();
+            assert!(
+                error.starts_with("Invalid SidecarService: ") && error.contains(part),
+                "{error}"
+            );
         }
     }
 

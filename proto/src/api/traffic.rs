@@ -1,6 +1,7 @@
 //! `PUT /v1/traffic`: what a process reports about its calls. Consul does not have it.
 //!
-//! A field that is added later needs a default, because processes and nodes are upgraded separately.
+//! A field that is added later needs a default, because processes and nodes are upgraded
+//! separately.
 
 mod failures;
 
@@ -15,11 +16,12 @@ pub const SERVICES_MAX: usize = 128;
 pub const ENDPOINTS_MAX: usize = 256;
 /// The upper bounds of the buckets of [`Durations`], in microseconds.
 pub const BOUNDS_US: [u64; 15] = [
-    500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
-    10_000_000, 30_000_000,
+    500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
+    2_500_000, 5_000_000, 10_000_000, 30_000_000,
 ];
 
-/// Numbers of calls by the time to the response headers. The last bucket has those above all bounds.
+/// Numbers of calls by the time to the response headers. The last bucket has those above all
+/// bounds.
 pub type Durations = [u64; BOUNDS_US.len() + 1];
 
 /// The calls of one process since its last summary.
@@ -50,12 +52,15 @@ pub struct ServiceCalls {
     pub service: String,
     /// Attempts at its endpoints, and calls that found no endpoint.
     pub calls: u64,
-    /// The calls that failed: any 5xx, a server-side gRPC status, a refused or broken connection, a status that the
-    /// other endpoints do not give, a refusal by an intention or a rate limit, or no endpoint.
+    /// The calls that failed: any 5xx, a server-side gRPC status, a refused or broken connection,
+    /// a status that the other endpoints do not give, a refusal by an intention or a rate
+    /// limit, or no endpoint.
     pub errors: u64,
-    /// The calls without a response: they timed out, or their caller cancelled them. Not part of `Errors`.
+    /// The calls without a response: they timed out, or their caller cancelled them. Not part of
+    /// `Errors`.
     pub unanswered: u64,
-    /// Timed calls by duration: up to 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500 ms, 1, 2.5, 5, 10, 30 s, and above.
+    /// Timed calls by duration: up to 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500 ms, 1, 2.5, 5, 10,
+    /// 30 s, and above.
     pub durations: Durations,
     /// The ejected and the most called endpoints; at most 256 in a summary.
     pub endpoints: Vec<EndpointCalls>,
@@ -81,11 +86,12 @@ pub struct EndpointCalls {
     pub errors: u64,
     /// The attempts that timed out or were cancelled before the response.
     pub unanswered: u64,
-    /// The attempts that count against the endpoint if its peers do not have them, such as those with status 404. Missing
-    /// if it is the sum of `Errors` and `Unanswered`.
+    /// The attempts that count against the endpoint if its peers do not have them, such as those
+    /// with status 404. Missing if it is the sum of `Errors` and `Unanswered`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bad: Option<u64>,
-    /// The moving average of the time to a response, in microseconds; missing if no attempt succeeded.
+    /// The moving average of the time to a response, in microseconds; missing if no attempt
+    /// succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency_us: Option<u32>,
     /// The geometric mean of the times to a good response in this period, in microseconds.

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::limits::{META_KEY_MAX, META_PAIRS_MAX, META_VALUE_MAX};
 use crate::text::{Meta, Text};
 
-/// A request that was parsed but is invalid. The text names the field and is the body of the 400 response.
+/// A request that was parsed but is invalid. The text names the field and is the body of the 400
+/// response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidRequest(pub String);
@@ -31,24 +32,36 @@ pub fn text(field: &str, value: &str, max: usize) -> Result<Text, InvalidRequest
 pub fn only_default(field: &str, value: &str) -> Result<(), InvalidRequest> {
     match value {
         "" | "default" => Ok(()),
-        _ => Err(InvalidRequest(format!("Invalid {field}: only \"default\" is accepted"))),
+        _ => Err(InvalidRequest(format!(
+            "Invalid {field}: only \"default\" is accepted"
+        ))),
     }
 }
 
-/// Accepts metadata: at most 64 pairs, keys of 1 to 128 characters `A-Z a-z 0-9 _ -`, values of at most 512 characters.
+/// Accepts metadata: at most 64 pairs, keys of 1 to 128 characters `A-Z a-z 0-9 _ -`, values of at
+/// most 512 characters.
 ///
 /// # Errors
 /// Names the pair and the rule.
-pub fn validate_meta(field: &str, pairs: &BTreeMap<String, String>) -> Result<Meta, InvalidRequest> {
+pub fn validate_meta(
+    field: &str,
+    pairs: &BTreeMap<String, String>,
+) -> Result<Meta, InvalidRequest> {
     if pairs.len() > META_PAIRS_MAX {
-        return Err(InvalidRequest(format!("Invalid {field}: {} pairs given; at most 64 are accepted", pairs.len())));
+        return Err(InvalidRequest(format!(
+            "Invalid {field}: {} pairs given; at most 64 are accepted",
+            pairs.len()
+        )));
     }
     for (key, value) in pairs {
-        let plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
+        let plain = key
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
         if key.is_empty() || key.len() > META_KEY_MAX || !plain {
             let key: String = key.chars().take(64).collect();
             return Err(InvalidRequest(format!(
-                "Invalid {field}: key {key:?} must be 1 to 128 characters of A-Z, a-z, 0-9, _ and -"
+                "Invalid {field}: key {key:?} must be 1 to 128 characters of A-Z, a-z, 0-9, _ and \
+                 -"
             )));
         }
         if value.len() > META_VALUE_MAX {
@@ -57,9 +70,16 @@ pub fn validate_meta(field: &str, pairs: &BTreeMap<String, String>) -> Result<Me
                 value.len()
             )));
         }
-        if key.starts_with("consul-") && !matches!(key.as_str(), "consul-network-segment" | "consul-version") {
-            return Err(InvalidRequest(format!("Invalid {field}: key {key:?} begins with consul-, which is reserved")));
+        if key.starts_with("consul-")
+            && !matches!(key.as_str(), "consul-network-segment" | "consul-version")
+        {
+            return Err(InvalidRequest(format!(
+                "Invalid {field}: key {key:?} begins with consul-, which is reserved"
+            )));
         }
     }
-    Ok(pairs.iter().map(|(key, value)| (key.as_str(), Text::from(value.as_str()))).collect())
+    Ok(pairs
+        .iter()
+        .map(|(key, value)| (key.as_str(), Text::from(value.as_str())))
+        .collect())
 }

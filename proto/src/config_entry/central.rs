@@ -1,11 +1,13 @@
 //! The settings that a proxy inherits from config entries.
 //!
-//! `proxy-defaults` applies to all proxies, `service-defaults` to those of one service. The most specific setting wins:
-//! the proxy's registration, then its service, then all proxies. Used for requests with `?merge-central-config`.
+//! `proxy-defaults` applies to all proxies, `service-defaults` to those of one service. The most
+//! specific setting wins: the proxy's registration, then its service, then all proxies. Used for
+//! requests with `?merge-central-config`.
 
 use serde_json::{Map, Value};
 
-/// Settings that are inherited as a whole, each with the field that shows whether it is set; `None` for plain texts.
+/// Settings that are inherited as a whole, each with the field that shows whether it is set; `None`
+/// for plain texts.
 const WHOLE: [(&str, Option<&str>); 5] = [
     ("Mode", None),
     ("MutualTLSMode", None),
@@ -23,11 +25,14 @@ const NAMED: [(&str, &str); 5] = [
     ("BalanceInboundConnections", "balance_inbound_connections"),
 ];
 
-/// Adds inherited settings to those of a proxy. `proxies` is the entry for all proxies, `service` the one for the
-/// proxied service, both in the form of responses.
+/// Adds inherited settings to those of a proxy. `proxies` is the entry for all proxies, `service`
+/// the one for the proxied service, both in the form of responses.
 pub fn merge(proxy: &mut Value, proxies: Option<&Value>, service: Option<&Value>) {
     let Value::Object(proxy) = proxy else { return };
-    let (proxies, service) = (proxies.unwrap_or(&Value::Null), service.unwrap_or(&Value::Null));
+    let (proxies, service) = (
+        proxies.unwrap_or(&Value::Null),
+        service.unwrap_or(&Value::Null),
+    );
     merge_config(proxy, proxies, service);
     for (name, said_by) in WHOLE {
         let is_said = |value: &Value| match said_by {
@@ -37,7 +42,10 @@ pub fn merge(proxy: &mut Value, proxies: Option<&Value>, service: Option<&Value>
         if proxy.get(name).is_some_and(is_said) {
             continue;
         }
-        if let Some(value) = [service, proxies].iter().filter_map(|entry| entry.get(name)).find(|value| is_said(value))
+        if let Some(value) = [service, proxies]
+            .iter()
+            .filter_map(|entry| entry.get(name))
+            .find(|value| is_said(value))
         {
             proxy.insert(name.to_owned(), value.clone());
         }
@@ -47,8 +55,13 @@ pub fn merge(proxy: &mut Value, proxies: Option<&Value>, service: Option<&Value>
     {
         proxy.insert("AccessLogs".to_owned(), logs.clone());
     }
-    let extensions =
-        |entry: &Value| entry.get("EnvoyExtensions").and_then(Value::as_array).cloned().unwrap_or_default();
+    let extensions = |entry: &Value| {
+        entry
+            .get("EnvoyExtensions")
+            .and_then(Value::as_array)
+            .cloned()
+            .unwrap_or_default()
+    };
     let extensions = [extensions(proxies), extensions(service)].concat();
     if !extensions.is_empty() && !proxy.get("EnvoyExtensions").is_some_and(is_set) {
         proxy.insert("EnvoyExtensions".to_owned(), extensions.into());
@@ -58,7 +71,11 @@ pub fn merge(proxy: &mut Value, proxies: Option<&Value>, service: Option<&Value>
 
 /// Merges the free settings by key.
 fn merge_config(proxy: &mut Map<String, Value>, proxies: &Value, service: &Value) {
-    let mut config = proxies.get("Config").and_then(Value::as_object).cloned().unwrap_or_default();
+    let mut config = proxies
+        .get("Config")
+        .and_then(Value::as_object)
+        .cloned()
+        .unwrap_or_default();
     for (field, name) in NAMED {
         if let Some(value) = service.get(field).filter(|value| is_set(value)) {
             config.insert(name.to_owned(), value.clone());
@@ -74,18 +91,41 @@ fn merge_config(proxy: &mut Map<String, Value>, proxies: &Value, service: &Value
 
 /// Merges the service's settings for its upstreams: individual ones before the defaults.
 fn merge_upstreams(proxy: &mut Map<String, Value>, service: &Value) {
-    let Some(said) = service.get("UpstreamConfig") else { return };
-    let overrides = said.get("Overrides").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let Some(Value::Array(upstreams)) = proxy.get_mut("Upstreams") else { return };
+    let Some(said) = service.get("UpstreamConfig") else {
+        return;
+    };
+    let overrides = said
+        .get("Overrides")
+        .and_then(Value::as_array)
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    let Some(Value::Array(upstreams)) = proxy.get_mut("Upstreams") else {
+        return;
+    };
     for upstream in upstreams {
-        if upstream.get("DestinationType").and_then(Value::as_str).is_some_and(|kind| kind == "prepared_query") {
+        if upstream
+            .get("DestinationType")
+            .and_then(Value::as_str)
+            .is_some_and(|kind| kind == "prepared_query")
+        {
             continue;
         }
-        let name = upstream.get("DestinationName").and_then(Value::as_str).unwrap_or_default();
-        let named = overrides.iter().find(|one| one.get("Name").and_then(Value::as_str) == Some(name));
+        let name = upstream
+            .get("DestinationName")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        let named = overrides
+            .iter()
+            .find(|one| one.get("Name").and_then(Value::as_str) == Some(name));
         let mut config = Map::new();
-        for settings in [said.get("Defaults"), named].into_iter().flatten().filter_map(Value::as_object) {
-            let settings = settings.iter().filter(|(field, value)| *field != "Name" && is_set(value));
+        for settings in [said.get("Defaults"), named]
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_object)
+        {
+            let settings = settings
+                .iter()
+                .filter(|(field, value)| *field != "Name" && is_set(value));
             config.extend(settings.map(|(field, value)| (snake(field), value.clone())));
         }
         if let Some(Value::Object(own)) = upstream.get("Config") {
@@ -144,7 +184,10 @@ mod tests {
         assert_eq!(merged(own, proxies.clone(), service.clone()), expect);
         let own = json!({"Config": {"protocol": "grpc"}, "Mode": "direct", "MeshGateway": {"Mode": "remote"}});
         let found = merged(own, proxies, service);
-        assert_eq!((&found["Config"]["protocol"], &found["Mode"]), (&json!("grpc"), &json!("direct")));
+        assert_eq!(
+            (&found["Config"]["protocol"], &found["Mode"]),
+            (&json!("grpc"), &json!("direct"))
+        );
         assert_eq!(found["MeshGateway"]["Mode"], "remote");
     }
 

@@ -1,8 +1,9 @@
 //! Compiles config entries to the discovery chain of a service, which callers follow.
 //!
-//! A call starts at the service's router, continues to a splitter and ends at a resolver. Each may refer to another
-//! service, whose splitter and resolver then apply. Redirects are followed, nested splitters are flattened, and
-//! unreachable nodes are removed. Used by the HTTP API; `chain` has checked the entries when they were written.
+//! A call starts at the service's router, continues to a splitter and ends at a resolver. Each may
+//! refer to another service, whose splitter and resolver then apply. Redirects are followed, nested
+//! splitters are flattened, and unreachable nodes are removed. Used by the HTTP API; `chain` has
+//! checked the entries when they were written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,10 @@ use serde_json::Value;
 
 use super::chain::{self, Entries};
 use super::rules::InvalidEntry;
-use super::{ConfigEntry, EntryKind, HttpMatch, Route, RouteMatch, ServiceResolver, ServiceRouter, ServiceSplitter};
+use super::{
+    ConfigEntry, EntryKind, HttpMatch, Route, RouteMatch, ServiceResolver, ServiceRouter,
+    ServiceSplitter,
+};
 use crate::api::discovery_chain::{
     Chain, ChainRequest, FailoverNode, Node, NodeType, ResolverNode, RouteNode, SplitNode, Target,
 };
@@ -50,16 +54,31 @@ pub fn compile(entries: &dyn Entries, asked: Asked<'_>) -> Result<Chain, Invalid
         looks_inside: matches!(protocol, "http" | "http2" | "grpc"),
         nodes: BTreeMap::new(),
         targets: BTreeMap::new(),
-        customised: if protocol == found { String::new() } else { format!("protocol={protocol}\n") },
+        customised: if protocol == found {
+            String::new()
+        } else {
+            format!("protocol={protocol}\n")
+        },
         under_way: BTreeSet::new(),
     };
     let start = compiler.start()?;
     compiler.multiply_out();
-    let Compiler { mut nodes, mut targets, customised, .. } = compiler;
+    let Compiler {
+        mut nodes,
+        mut targets,
+        customised,
+        ..
+    } = compiler;
     drop_unreached(&start, &mut nodes, &mut targets);
-    let is_default = nodes.get(&start).and_then(|node| node.resolver.as_ref()).is_some_and(|resolver| {
-        resolver.default && targets.get(&resolver.target).is_some_and(|target| target.service == asked.service)
-    });
+    let is_default = nodes
+        .get(&start)
+        .and_then(|node| node.resolver.as_ref())
+        .is_some_and(|resolver| {
+            resolver.default
+                && targets
+                    .get(&resolver.target)
+                    .is_some_and(|target| target.service == asked.service)
+        });
     let service_meta = match entries.entry(EntryKind::ServiceDefaults, asked.service) {
         Some(ConfigEntry::Defaults(defaults)) => defaults.meta.clone(),
         _ => BTreeMap::new(),
@@ -69,7 +88,11 @@ pub fn compile(entries: &dyn Entries, asked: Asked<'_>) -> Result<Chain, Invalid
         namespace: "default".to_owned(),
         partition: "default".to_owned(),
         datacenter: asked.datacenter.to_owned(),
-        customization_hash: if customised.is_empty() { String::new() } else { format!("{:08x}", fnv1a(&customised)) },
+        customization_hash: if customised.is_empty() {
+            String::new()
+        } else {
+            format!("{:08x}", fnv1a(&customised))
+        },
         default: is_default,
         protocol: protocol.to_owned(),
         service_meta,
@@ -81,7 +104,9 @@ pub fn compile(entries: &dyn Entries, asked: Asked<'_>) -> Result<Chain, Invalid
 
 /// FNV-1a, 32 bits (draft-eastlake-fnv): enough to distinguish a few customized chains.
 fn fnv1a(text: &str) -> u32 {
-    text.bytes().fold(0x811c_9dc5, |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    text.bytes().fold(0x811c_9dc5, |hash: u32, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+    })
 }
 
 /// The service and subset that a name refers to, before redirects.
@@ -94,8 +119,15 @@ struct Meant {
 
 impl Meant {
     fn id(&self) -> String {
-        let subset = if self.subset.is_empty() { String::new() } else { format!("{}.", self.subset) };
-        format!("{subset}{}.default.default.{}", self.service, self.datacenter)
+        let subset = if self.subset.is_empty() {
+            String::new()
+        } else {
+            format!("{}.", self.subset)
+        };
+        format!(
+            "{subset}{}.default.default.{}",
+            self.service, self.datacenter
+        )
     }
 }
 
@@ -113,14 +145,22 @@ struct Compiler<'a> {
 
 impl<'a> Compiler<'a> {
     fn router(&self, service: &str) -> Option<&'a ServiceRouter> {
-        match self.entries.entry(EntryKind::ServiceRouter, service).filter(|_| self.looks_inside) {
+        match self
+            .entries
+            .entry(EntryKind::ServiceRouter, service)
+            .filter(|_| self.looks_inside)
+        {
             Some(ConfigEntry::Router(router)) => Some(router),
             _ => None,
         }
     }
 
     fn splitter(&self, service: &str) -> Option<&'a ServiceSplitter> {
-        match self.entries.entry(EntryKind::ServiceSplitter, service).filter(|_| self.looks_inside) {
+        match self
+            .entries
+            .entry(EntryKind::ServiceSplitter, service)
+            .filter(|_| self.looks_inside)
+        {
             Some(ConfigEntry::Splitter(splitter)) => Some(splitter),
             _ => None,
         }
@@ -134,7 +174,11 @@ impl<'a> Compiler<'a> {
     }
 
     fn meant(&self, service: &str, subset: &str) -> Meant {
-        Meant { service: service.to_owned(), subset: subset.to_owned(), datacenter: self.asked.datacenter.to_owned() }
+        Meant {
+            service: service.to_owned(),
+            subset: subset.to_owned(),
+            datacenter: self.asked.datacenter.to_owned(),
+        }
     }
 
     fn add(&mut self, node: Node) -> Result<String, InvalidEntry> {
@@ -157,11 +201,16 @@ impl<'a> Compiler<'a> {
     /// Returns the first node of the chain.
     fn start(&mut self) -> Result<String, InvalidEntry> {
         let own = self.asked.service;
-        let Some(router) = self.router(own) else { return self.splitter_or_resolver(own) };
+        let Some(router) = self.router(own) else {
+            return self.splitter_or_resolver(own);
+        };
         let mut routes = Vec::with_capacity(router.routes.len() + 1);
         for route in &router.routes {
             let to = route.destination.as_ref();
-            let service = to.map(|to| to.service.as_str()).filter(|name| !name.is_empty()).unwrap_or(own);
+            let service = to
+                .map(|to| to.service.as_str())
+                .filter(|name| !name.is_empty())
+                .unwrap_or(own);
             let subset = to.map_or("", |to| to.service_subset.as_str());
             let next_node = if subset.is_empty() {
                 self.splitter_or_resolver(service)?
@@ -169,12 +218,24 @@ impl<'a> Compiler<'a> {
                 let meant = self.meant(service, subset);
                 self.resolver(meant, None)?
             };
-            routes.push(RouteNode { definition: route.clone(), next_node });
+            routes.push(RouteNode {
+                definition: route.clone(),
+                next_node,
+            });
         }
         // The last route sends all other calls to the service itself.
-        let http = HttpMatch { path_prefix: "/".to_owned(), ..HttpMatch::default() };
-        let rest = Route { matches: Some(RouteMatch { http: Some(http) }), destination: None };
-        routes.push(RouteNode { definition: rest, next_node: self.splitter_or_resolver(own)? });
+        let http = HttpMatch {
+            path_prefix: "/".to_owned(),
+            ..HttpMatch::default()
+        };
+        let rest = Route {
+            matches: Some(RouteMatch { http: Some(http) }),
+            destination: None,
+        };
+        routes.push(RouteNode {
+            definition: rest,
+            next_node: self.splitter_or_resolver(own)?,
+        });
         self.add(Node {
             kind: NodeType::Router,
             name: format!("{own}.default.default"),
@@ -204,14 +265,22 @@ impl<'a> Compiler<'a> {
         self.under_way.insert(key.clone());
         let mut splits = Vec::with_capacity(splitter.splits.len());
         for split in &splitter.splits {
-            let other = if split.service.is_empty() { service } else { &split.service };
+            let other = if split.service.is_empty() {
+                service
+            } else {
+                &split.service
+            };
             let next_node = if split.service_subset.is_empty() && other != service {
                 self.splitter_or_resolver(other)?
             } else {
                 let meant = self.meant(other, &split.service_subset);
                 self.resolver(meant, None)?
             };
-            splits.push(SplitNode { definition: split.clone(), weight: split.weight, next_node });
+            splits.push(SplitNode {
+                definition: split.clone(),
+                weight: split.weight,
+                next_node,
+            });
         }
         self.under_way.remove(&key);
         self.add(Node {
@@ -225,7 +294,10 @@ impl<'a> Compiler<'a> {
     }
 
     /// Follows redirects and applies the default subset.
-    fn followed(&self, mut meant: Meant) -> Result<(Meant, Option<&'a ServiceResolver>), InvalidEntry> {
+    fn followed(
+        &self,
+        mut meant: Meant,
+    ) -> Result<(Meant, Option<&'a ServiceResolver>), InvalidEntry> {
         let mut seen = BTreeSet::from([meant.clone()]);
         loop {
             let resolver = self.resolver_of(&meant.service);
@@ -233,7 +305,11 @@ impl<'a> Compiler<'a> {
             if let Some(redirect) = resolver.and_then(|resolver| resolver.redirect.as_ref()) {
                 if !redirect.service.is_empty() && redirect.service != next.service {
                     // A subset belongs to the service that defines it.
-                    next = Meant { service: redirect.service.clone(), subset: String::new(), ..next };
+                    next = Meant {
+                        service: redirect.service.clone(),
+                        subset: String::new(),
+                        ..next
+                    };
                 }
                 if !redirect.service_subset.is_empty() {
                     next.subset.clone_from(&redirect.service_subset);
@@ -258,9 +334,13 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// Returns the resolver node of a target. `turned_from` is the target whose failover refers to it, which has no
-    /// failover of its own.
-    fn resolver(&mut self, meant: Meant, turned_from: Option<&str>) -> Result<String, InvalidEntry> {
+    /// Returns the resolver node of a target. `turned_from` is the target whose failover refers to
+    /// it, which has no failover of its own.
+    fn resolver(
+        &mut self,
+        meant: Meant,
+        turned_from: Option<&str>,
+    ) -> Result<String, InvalidEntry> {
         let (meant, resolver) = self.followed(meant)?;
         let id = meant.id();
         let key = format!("resolver:{id}");
@@ -268,13 +348,17 @@ impl<'a> Compiler<'a> {
         if known || (turned_from.is_some() && self.targets.contains_key(&id)) {
             return Ok(key);
         }
-        if !resolver.map_or(meant.subset.is_empty(), |resolver| resolver.has_subset(&meant.subset)) {
+        if !resolver.map_or(meant.subset.is_empty(), |resolver| {
+            resolver.has_subset(&meant.subset)
+        }) {
             return Err(InvalidEntry(format!(
                 "service {:?} does not have a subset named {:?}",
                 meant.service, meant.subset
             )));
         }
-        let written = resolver.map(|resolver| resolver.connect_timeout).filter(|timeout| timeout.0 > 0);
+        let written = resolver
+            .map(|resolver| resolver.connect_timeout)
+            .filter(|timeout| timeout.0 > 0);
         let found = written.unwrap_or(CONNECT_TIMEOUT);
         let wanted = self.asked.request.override_connect_timeout;
         let connect_timeout = if wanted.0 > 0 { wanted } else { found };
@@ -295,7 +379,9 @@ impl<'a> Compiler<'a> {
             resolver: Some(ResolverNode {
                 default: resolver.is_none(),
                 connect_timeout,
-                request_timeout: resolver.map(|resolver| resolver.request_timeout).unwrap_or_default(),
+                request_timeout: resolver
+                    .map(|resolver| resolver.request_timeout)
+                    .unwrap_or_default(),
                 target: id.clone(),
                 failover: None,
             }),
@@ -305,7 +391,11 @@ impl<'a> Compiler<'a> {
             Some(resolver) => self.failover(resolver, &meant, &id)?,
             None => None,
         };
-        if let Some(end) = self.nodes.get_mut(&key).and_then(|node| node.resolver.as_mut()) {
+        if let Some(end) = self
+            .nodes
+            .get_mut(&key)
+            .and_then(|node| node.resolver.as_mut())
+        {
             end.failover = failover;
         }
         Ok(key)
@@ -323,18 +413,38 @@ impl<'a> Compiler<'a> {
         meant: &Meant,
         id: &str,
     ) -> Result<Option<FailoverNode>, InvalidEntry> {
-        let failover = resolver.failover.get(&meant.subset).filter(|_| !meant.subset.is_empty());
-        let policy = failover.or_else(|| resolver.failover.get("*")).and_then(|failover| failover.policy.clone());
-        let or = |one: &str, other: &str| if one.is_empty() { other.to_owned() } else { one.to_owned() };
+        let failover = resolver
+            .failover
+            .get(&meant.subset)
+            .filter(|_| !meant.subset.is_empty());
+        let policy = failover
+            .or_else(|| resolver.failover.get("*"))
+            .and_then(|failover| failover.policy.clone());
+        let or = |one: &str, other: &str| {
+            if one.is_empty() {
+                other.to_owned()
+            } else {
+                one.to_owned()
+            }
+        };
         let place = |service: &str, subset: &str, datacenter: &str| {
             let service = or(service, &meant.service);
             // Another service has its own subsets.
-            let subset = if service == meant.service { or(subset, &meant.subset) } else { subset.to_owned() };
-            Meant { service, subset, datacenter: or(datacenter, &meant.datacenter) }
+            let subset = if service == meant.service {
+                or(subset, &meant.subset)
+            } else {
+                subset.to_owned()
+            };
+            Meant {
+                service,
+                subset,
+                datacenter: or(datacenter, &meant.datacenter),
+            }
         };
         let mut targets: Vec<String> = Vec::new();
         for to in spill::failover(resolver, &meant.subset, self.asked.datacenter) {
-            let (turned, _) = self.followed(place(&to.service, &to.service_subset, &to.datacenter))?;
+            let (turned, _) =
+                self.followed(place(&to.service, &to.service_subset, &to.datacenter))?;
             let other = turned.id();
             // A target is not its own failover.
             if other != id && !targets.contains(&other) {
@@ -352,17 +462,29 @@ impl<'a> Compiler<'a> {
         resolver: Option<&ServiceResolver>,
         connect_timeout: GoDuration,
     ) -> Target {
-        let defaults = match self.entries.entry(EntryKind::ServiceDefaults, &meant.service) {
+        let defaults = match self
+            .entries
+            .entry(EntryKind::ServiceDefaults, &meant.service)
+        {
             Some(ConfigEntry::Defaults(defaults)) => Some(defaults),
             _ => None,
         };
-        let external = defaults.map(|defaults| defaults.external_sni.clone()).filter(|sni| !sni.is_empty());
-        let subset = if meant.subset.is_empty() { String::new() } else { format!("{}.", meant.subset) };
-        let name =
-            format!("{subset}{}.default.{}.internal.{}", meant.service, meant.datacenter, self.asked.trust_domain);
+        let external = defaults
+            .map(|defaults| defaults.external_sni.clone())
+            .filter(|sni| !sni.is_empty());
+        let subset = if meant.subset.is_empty() {
+            String::new()
+        } else {
+            format!("{}.", meant.subset)
+        };
+        let name = format!(
+            "{subset}{}.default.{}.internal.{}",
+            meant.service, meant.datacenter, self.asked.trust_domain
+        );
         let written = defaults.and_then(|defaults| defaults.mesh_gateway.clone());
-        let written =
-            written.filter(|gateway| !gateway.is_null()).unwrap_or_else(|| Value::Object(serde_json::Map::new()));
+        let written = written
+            .filter(|gateway| !gateway.is_null())
+            .unwrap_or_else(|| Value::Object(serde_json::Map::new()));
         let wanted = &self.asked.request.override_mesh_gateway.mode;
         let mesh_gateway = if wanted.is_empty() || written["Mode"] == wanted.as_str() {
             written
@@ -379,7 +501,10 @@ impl<'a> Compiler<'a> {
             partition: "default".to_owned(),
             datacenter: meant.datacenter.clone(),
             mesh_gateway,
-            subset: resolver.and_then(|resolver| resolver.subsets.get(&meant.subset)).cloned().unwrap_or_default(),
+            subset: resolver
+                .and_then(|resolver| resolver.subsets.get(&meant.subset))
+                .cloned()
+                .unwrap_or_default(),
             connect_timeout,
             external: external.is_some(),
             sni: external.unwrap_or_else(|| name.clone()),
@@ -389,17 +514,32 @@ impl<'a> Compiler<'a> {
 
     /// Replaces a split that leads to another splitter by that splitter's splits.
     fn multiply_out(&mut self) {
-        let splitters: Vec<String> = self.nodes.keys().filter(|key| key.starts_with("splitter:")).cloned().collect();
+        let splitters: Vec<String> = self
+            .nodes
+            .keys()
+            .filter(|key| key.starts_with("splitter:"))
+            .cloned()
+            .collect();
         for key in splitters {
             // Splitters form no cycle, so this terminates.
             loop {
-                let splits = self.nodes.get(&key).map(|node| node.splits.clone()).unwrap_or_default();
-                if !splits.iter().any(|split| split.next_node.starts_with("splitter:")) {
+                let splits = self
+                    .nodes
+                    .get(&key)
+                    .map(|node| node.splits.clone())
+                    .unwrap_or_default();
+                if !splits
+                    .iter()
+                    .any(|split| split.next_node.starts_with("splitter:"))
+                {
                     break;
                 }
                 let mut flat: Vec<SplitNode> = Vec::new();
                 for split in splits {
-                    let Some(inner) = self.nodes.get(&split.next_node).filter(|node| node.kind == NodeType::Splitter)
+                    let Some(inner) = self
+                        .nodes
+                        .get(&split.next_node)
+                        .filter(|node| node.kind == NodeType::Splitter)
                     else {
                         flat.push(split);
                         continue;
@@ -420,12 +560,18 @@ impl<'a> Compiler<'a> {
 }
 
 /// Removes nodes and targets that no call can reach.
-fn drop_unreached(start: &str, nodes: &mut BTreeMap<String, Node>, targets: &mut BTreeMap<String, Target>) {
+fn drop_unreached(
+    start: &str,
+    nodes: &mut BTreeMap<String, Node>,
+    targets: &mut BTreeMap<String, Target>,
+) {
     let mut reached = BTreeSet::new();
     let mut ends = BTreeSet::new();
     let mut left = vec![start.to_owned()];
     while let Some(key) = left.pop() {
-        let Some(node) = nodes.get(&key) else { continue };
+        let Some(node) = nodes.get(&key) else {
+            continue;
+        };
         if !reached.insert(key) {
             continue;
         }
@@ -433,7 +579,11 @@ fn drop_unreached(start: &str, nodes: &mut BTreeMap<String, Node>, targets: &mut
         left.extend(node.splits.iter().map(|split| split.next_node.clone()));
         if let Some(end) = &node.resolver {
             ends.insert(end.target.clone());
-            ends.extend(end.failover.iter().flat_map(|failover| failover.targets.iter().cloned()));
+            ends.extend(
+                end.failover
+                    .iter()
+                    .flat_map(|failover| failover.targets.iter().cloned()),
+            );
         }
     }
     nodes.retain(|key, _| reached.contains(key));

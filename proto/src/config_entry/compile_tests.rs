@@ -24,17 +24,29 @@ impl Table {
         let mut table = Table::default();
         for entry in entries.as_array().unwrap() {
             let entry = ConfigEntry::parse(entry.to_string().as_bytes()).unwrap();
-            table.0.insert((entry.kind(), entry.name().to_owned()), entry);
+            table
+                .0
+                .insert((entry.kind(), entry.name().to_owned()), entry);
         }
         table
     }
 
     fn check(&self) -> Result<(), InvalidEntry> {
-        self.0.keys().try_for_each(|(_, name)| chain::check(self, name))
+        self.0
+            .keys()
+            .try_for_each(|(_, name)| chain::check(self, name))
     }
 
     fn chain(&self, service: &str, request: &ChainRequest) -> Result<Chain, InvalidEntry> {
-        compile(self, Asked { service, datacenter: "dc1", trust_domain: "t.consul", request })
+        compile(
+            self,
+            Asked {
+                service,
+                datacenter: "dc1",
+                trust_domain: "t.consul",
+                request,
+            },
+        )
     }
 }
 
@@ -45,7 +57,10 @@ fn compiled(entries: Value, service: &str) -> Value {
 }
 
 fn http(names: &[&str]) -> Vec<Value> {
-    names.iter().map(|name| json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"})).collect()
+    names
+        .iter()
+        .map(|name| json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"}))
+        .collect()
 }
 
 #[test]
@@ -81,9 +96,17 @@ fn routes_splits_and_subsets_end_in_targets() {
     assert_eq!(chain["StartNode"], "router:web.default.default");
     let routes = &chain["Nodes"]["router:web.default.default"]["Routes"];
     assert_eq!(routes[0]["NextNode"], "splitter:api.default.default");
-    assert_eq!(routes[1]["NextNode"], "splitter:web.default.default", "calls without a matching route");
-    let splits = chain["Nodes"]["splitter:web.default.default"]["Splits"].as_array().unwrap();
-    let shares: Vec<_> = splits.iter().map(|split| (split["Weight"].as_f64().unwrap(), &split["NextNode"])).collect();
+    assert_eq!(
+        routes[1]["NextNode"], "splitter:web.default.default",
+        "calls without a matching route"
+    );
+    let splits = chain["Nodes"]["splitter:web.default.default"]["Splits"]
+        .as_array()
+        .unwrap();
+    let shares: Vec<_> = splits
+        .iter()
+        .map(|split| (split["Weight"].as_f64().unwrap(), &split["NextNode"]))
+        .collect();
     // The splits of api's own splitter replace the split that leads to it.
     assert_eq!(
         shares,
@@ -93,8 +116,14 @@ fn routes_splits_and_subsets_end_in_targets() {
             (5.0, &json!("resolver:b.api.default.default.dc1")),
         ]
     );
-    assert_eq!(chain["Targets"]["v1.web.default.default.dc1"]["Subset"]["Filter"], "Service.Meta.v == 1");
-    assert_eq!(chain["Targets"]["a.api.default.default.dc1"]["ConnectTimeout"], "1s");
+    assert_eq!(
+        chain["Targets"]["v1.web.default.default.dc1"]["Subset"]["Filter"],
+        "Service.Meta.v == 1"
+    );
+    assert_eq!(
+        chain["Targets"]["a.api.default.default.dc1"]["ConnectTimeout"],
+        "1s"
+    );
     assert_eq!(chain.get("Default"), None);
 }
 
@@ -112,7 +141,11 @@ fn redirects_are_followed_and_failovers_are_targets_only() {
     assert_eq!(chain["StartNode"], "resolver:v1.web.default.default.dc1");
     let node = &chain["Nodes"]["resolver:v1.web.default.default.dc1"];
     assert_eq!(node["LoadBalancer"]["Policy"], "maglev");
-    let expected = ["v2.web.default.default.dc1", "spare.default.default.dc1", "v1.web.default.default.dc2"];
+    let expected = [
+        "v2.web.default.default.dc1",
+        "spare.default.default.dc1",
+        "v1.web.default.default.dc2",
+    ];
     assert_eq!(node["Resolver"]["Failover"]["Targets"], json!(expected));
     assert_eq!(chain["Nodes"].as_object().unwrap().len(), 1);
     assert_eq!(chain["Targets"].as_object().unwrap().len(), 4);
@@ -125,17 +158,36 @@ fn a_caller_may_override_settings() {
     entries.push(json!({"Kind": "service-router", "Name": "web", "Routes": []}));
     let table = Table::of(Value::Array(entries));
     let plain = table.chain("web", &ChainRequest::default()).unwrap();
-    assert_eq!((plain.customization_hash.as_str(), plain.nodes[&plain.start_node].kind), ("", NodeType::Router));
-    let request = ChainRequest { override_protocol: "tcp".into(), ..ChainRequest::default() };
+    assert_eq!(
+        (
+            plain.customization_hash.as_str(),
+            plain.nodes[&plain.start_node].kind
+        ),
+        ("", NodeType::Router)
+    );
+    let request = ChainRequest {
+        override_protocol: "tcp".into(),
+        ..ChainRequest::default()
+    };
     let tcp = table.chain("web", &request).unwrap();
-    assert_eq!((tcp.protocol.as_str(), tcp.nodes[&tcp.start_node].kind), ("tcp", NodeType::Resolver));
+    assert_eq!(
+        (tcp.protocol.as_str(), tcp.nodes[&tcp.start_node].kind),
+        ("tcp", NodeType::Resolver)
+    );
     assert_eq!(tcp.customization_hash.len(), 8);
-    let request: ChainRequest =
-        serde_json::from_value(json!({"OverrideConnectTimeout": "7s", "OverrideMeshGateway": {"Mode": "local"}}))
-            .unwrap();
+    let request: ChainRequest = serde_json::from_value(
+        json!({"OverrideConnectTimeout": "7s", "OverrideMeshGateway": {"Mode": "local"}}),
+    )
+    .unwrap();
     let slow = table.chain("web", &request).unwrap();
     let target = &slow.targets["web.default.default.dc1"];
-    assert_eq!((target.connect_timeout.to_string().as_str(), &target.mesh_gateway), ("7s", &json!({"Mode": "local"})));
+    assert_eq!(
+        (
+            target.connect_timeout.to_string().as_str(),
+            &target.mesh_gateway
+        ),
+        ("7s", &json!({"Mode": "local"}))
+    );
     assert_ne!(slow.customization_hash, tcp.customization_hash);
 }
 
@@ -154,7 +206,10 @@ fn intentions_with_permissions_require_http() {
     let intentions = json!({"Kind": "service-intentions", "Name": "web", "Sources": [
         {"Name": "a", "Permissions": [{"Action": "allow", "HTTP": {"PathPrefix": "/x", "Methods": ["get"]}}]}]});
     let refused = Table::of(json!([intentions])).check().unwrap_err().0;
-    assert!(refused.contains("Permissions") && refused.contains("tcp"), "{refused}");
+    assert!(
+        refused.contains("Permissions") && refused.contains("tcp"),
+        "{refused}"
+    );
     let mut entries = http(&["web"]);
     entries.push(intentions);
     Table::of(Value::Array(entries)).check().unwrap();
@@ -166,7 +221,8 @@ fn intentions_are_normalized_and_validated() {
         let entry = json!({"Kind": "service-intentions", "Name": "web", "sources": sources});
         ConfigEntry::parse(entry.to_string().as_bytes()).map_err(|error| error.to_string())
     };
-    let entry = parse(json!([{"name": "*", "action": "deny"}, {"Name": "b", "Action": "allow"}])).unwrap();
+    let entry =
+        parse(json!([{"name": "*", "action": "deny"}, {"Name": "b", "Action": "allow"}])).unwrap();
     let expected = json!({"Kind": "service-intentions", "Name": "web", "Sources": [
         {"Name": "b", "Action": "allow", "Precedence": 9, "Type": "consul"},
         {"Name": "*", "Action": "deny", "Precedence": 8, "Type": "consul"}]});
@@ -178,11 +234,23 @@ fn intentions_are_normalized_and_validated() {
     check(json!([]), "At least one source");
     check(json!([{"Name": "a"}]), "Action must be set");
     check(json!([{"Name": "a*", "Action": "deny"}]), "wildcard");
-    check(json!([{"Name": "a", "Action": "deny"}, {"Name": "a", "Action": "allow"}]), "more than once");
+    check(
+        json!([{"Name": "a", "Action": "deny"}, {"Name": "a", "Action": "allow"}]),
+        "more than once",
+    );
     check(json!([{"Name": "a", "Action": "perhaps"}]), "perhaps");
-    check(json!([{"Name": "a", "Permissions": [{"Action": "allow", "HTTP": {}}]}]), "has no condition");
-    check(json!([{"Name": "a", "Permissions": [{"Action": "allow", "HTTP": {"PathRegex": "("}}]}]), "PathRegex");
-    check(json!([{"Name": "a", "Namespace": "x", "Action": "deny"}]), "Namespace");
+    check(
+        json!([{"Name": "a", "Permissions": [{"Action": "allow", "HTTP": {}}]}]),
+        "has no condition",
+    );
+    check(
+        json!([{"Name": "a", "Permissions": [{"Action": "allow", "HTTP": {"PathRegex": "("}}]}]),
+        "PathRegex",
+    );
+    check(
+        json!([{"Name": "a", "Namespace": "x", "Action": "deny"}]),
+        "Namespace",
+    );
 }
 
 fn entry() -> impl Strategy<Value = Value> {
@@ -201,8 +269,8 @@ fn entry() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    /// Valid entries produce a chain for every service, in which every path ends at a target, every node is reachable,
-    /// and weights add up.
+    /// Valid entries produce a chain for every service, in which every path ends at a target, every
+    /// node is reachable, and weights add up.
     #[test]
     fn valid_entries_compile(entries in proptest::collection::vec(entry(), 0..8)) {
         let mut all = http(&["a", "b", "c"]);

@@ -149,13 +149,19 @@ pub struct PassiveHealthCheck {
     #[serde(skip_serializing_if = "is_default")]
     /// The number of consecutive failures; 0 for the default.
     pub max_failures: u32,
-    #[serde(rename = "EnforcingConsecutive5xx", skip_serializing_if = "Option::is_none")]
+    #[serde(
+        rename = "EnforcingConsecutive5xx",
+        skip_serializing_if = "Option::is_none"
+    )]
     /// The probability that an ejection is enforced, in percent.
     pub enforcing_consecutive_5xx: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     /// The maximum share of ejected instances, in percent.
     pub max_ejection_percent: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_optional_nanos")]
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        serialize_with = "as_optional_nanos"
+    )]
     /// The duration of the first ejection.
     pub base_ejection_time: Option<GoDuration>,
 }
@@ -167,12 +173,24 @@ impl ServiceDefaults {
 
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let rules = Rules("");
-        rules.require(self.protocol.len() <= 64, "Protocol is longer than 64 bytes")?;
-        let balance = matches!(self.balance_inbound_connections.as_str(), "" | "exact_balance");
-        rules.require(balance, "BalanceInboundConnections is neither empty nor exact_balance")?;
-        let Some(upstreams) = &self.upstream_config else { return Ok(()) };
+        rules.require(
+            self.protocol.len() <= 64,
+            "Protocol is longer than 64 bytes",
+        )?;
+        let balance = matches!(
+            self.balance_inbound_connections.as_str(),
+            "" | "exact_balance"
+        );
+        rules.require(
+            balance,
+            "BalanceInboundConnections is neither empty nor exact_balance",
+        )?;
+        let Some(upstreams) = &self.upstream_config else {
+            return Ok(());
+        };
         if let Some(defaults) = &upstreams.defaults {
-            Rules("UpstreamConfig.Defaults").require(defaults.name.is_empty(), "Name must be empty")?;
+            Rules("UpstreamConfig.Defaults")
+                .require(defaults.name.is_empty(), "Name must be empty")?;
             defaults.validate("UpstreamConfig.Defaults")?;
         }
         for (number, upstream) in upstreams.overrides.iter().enumerate() {
@@ -192,7 +210,10 @@ impl UpstreamConfig {
         rules.absent("Peer", &self.peer)?;
         if let Some(check) = &self.passive_health_check {
             rules.not_negative("PassiveHealthCheck.Interval", check.interval)?;
-            rules.not_negative("PassiveHealthCheck.BaseEjectionTime", check.base_ejection_time.unwrap_or_default())?;
+            rules.not_negative(
+                "PassiveHealthCheck.BaseEjectionTime",
+                check.base_ejection_time.unwrap_or_default(),
+            )?;
             for (field, percent) in [
                 ("EnforcingConsecutive5xx", check.enforcing_consecutive_5xx),
                 ("MaxEjectionPercent", check.max_ejection_percent),

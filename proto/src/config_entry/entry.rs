@@ -1,8 +1,9 @@
 //! A config entry of any kind, as JSON.
 //!
-//! [`ConfigEntry::parse`] is strict, for the control node: it accepts any spelling of a field but no unknown one.
-//! Deserializing a [`ConfigEntry`] is lenient, for clients: it ignores fields of a newer server. Serialized, an entry
-//! has the form of Consul's responses: CamelCase, without zero values.
+//! [`ConfigEntry::parse`] is strict, for the control node: it accepts any spelling of a field but
+//! no unknown one. Deserializing a [`ConfigEntry`] is lenient, for clients: it ignores fields of a
+//! newer server. Serialized, an entry has the form of Consul's responses: CamelCase, without zero
+//! values.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +28,8 @@ use crate::name::ServiceName;
 /// Why a body is not a valid entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
-    /// It cannot be parsed: invalid JSON, an unknown kind or field, a value of the wrong type. The text names the
-    /// field.
+    /// It cannot be parsed: invalid JSON, an unknown kind or field, a value of the wrong type. The
+    /// text names the field.
     #[error("Request decoding failed: {0}")]
     Decode(String),
     /// It can be parsed but is invalid.
@@ -68,7 +69,8 @@ impl ConfigEntry {
     /// Parses, normalizes and validates an entry.
     ///
     /// # Errors
-    /// [`EntryError::Decode`] names the field that cannot be parsed, [`EntryError::Invalid`] the broken rule.
+    /// [`EntryError::Decode`] names the field that cannot be parsed, [`EntryError::Invalid`] the
+    /// broken rule.
     pub fn parse(body: &[u8]) -> Result<ConfigEntry, EntryError> {
         let entry = ConfigEntry::decode(body)?;
         entry.validate()?;
@@ -81,18 +83,25 @@ impl ConfigEntry {
     /// [`EntryError::Decode`] names the field that cannot be parsed.
     pub fn decode(body: &[u8]) -> Result<ConfigEntry, EntryError> {
         let value = json::parse(body).map_err(EntryError::Decode)?;
-        let mut entry = ConfigEntry::read(loose::entry(value), Unknown::Refuse).map_err(EntryError::Decode)?;
+        let mut entry =
+            ConfigEntry::read(loose::entry(value), Unknown::Refuse).map_err(EntryError::Decode)?;
         entry.normalise();
         Ok(entry)
     }
 
     /// Parses an entry from a JSON object, without validation.
     fn read(value: Value, unknown: Unknown) -> Result<ConfigEntry, String> {
-        let Value::Object(mut fields) = value else { return Err("expected a JSON object".to_owned()) };
+        let Value::Object(mut fields) = value else {
+            return Err("expected a JSON object".to_owned());
+        };
         let kind = take(&mut fields, "Kind");
         let kind: EntryKind = match &kind {
-            Some(Value::String(text)) => text.parse().map_err(|error: UnknownKind| error.to_string())?,
-            Some(Value::Null) | None => return Err("Kind is missing; expected the kind of the entry".to_owned()),
+            Some(Value::String(text)) => text
+                .parse()
+                .map_err(|error: UnknownKind| error.to_string())?,
+            Some(Value::Null) | None => {
+                return Err("Kind is missing; expected the kind of the entry".to_owned());
+            }
             Some(_) => return Err("Kind: expected a string".to_owned()),
         };
         // Clients may write back an entry that they read; its indexes are ignored.
@@ -121,9 +130,15 @@ impl ConfigEntry {
         }
         let value = Value::Object(fields);
         Ok(match kind {
-            EntryKind::ServiceDefaults => ConfigEntry::Defaults(Box::new(from_value(value, unknown).map_err(detail)?)),
-            EntryKind::ServiceResolver => ConfigEntry::Resolver(Box::new(from_value(value, unknown).map_err(detail)?)),
-            EntryKind::ServiceSplitter => ConfigEntry::Splitter(from_value(value, unknown).map_err(detail)?),
+            EntryKind::ServiceDefaults => {
+                ConfigEntry::Defaults(Box::new(from_value(value, unknown).map_err(detail)?))
+            }
+            EntryKind::ServiceResolver => {
+                ConfigEntry::Resolver(Box::new(from_value(value, unknown).map_err(detail)?))
+            }
+            EntryKind::ServiceSplitter => {
+                ConfigEntry::Splitter(from_value(value, unknown).map_err(detail)?)
+            }
             EntryKind::ServiceIntentions => {
                 ConfigEntry::Intentions(Box::new(from_value(value, unknown).map_err(detail)?))
             }
@@ -155,7 +170,10 @@ impl ConfigEntry {
             return rules.broken(format!("Name: {error}"));
         }
         if let Some(only) = kind.only_name().filter(|only| *only != self.name()) {
-            return rules.broken(format!("invalid name ({:?}), only {only:?} is supported", self.name()));
+            return rules.broken(format!(
+                "invalid name ({:?}), only {only:?} is supported",
+                self.name()
+            ));
         }
         let none = BTreeMap::new();
         let (namespace, partition, meta) = match self {
@@ -171,7 +189,9 @@ impl ConfigEntry {
         validate_meta("Meta", meta).map_err(|error| InvalidEntry(error.0))?;
         match self {
             ConfigEntry::Defaults(entry) => entry.validate(),
-            ConfigEntry::Resolver(entry) => entry.validate().and_then(|()| crate::spill::validate(entry)),
+            ConfigEntry::Resolver(entry) => entry
+                .validate()
+                .and_then(|()| crate::spill::validate(entry)),
             ConfigEntry::Splitter(entry) => entry.validate(),
             ConfigEntry::Router(entry) => entry.validate(),
             ConfigEntry::Intentions(entry) => entry.validate(),
@@ -185,16 +205,32 @@ impl ConfigEntry {
         let mut found: Vec<&str> = match self {
             ConfigEntry::Resolver(entry) => {
                 let failovers = entry.failover.values();
-                let targets = failovers.clone().flat_map(|failover| &failover.targets).map(|target| &*target.service);
+                let targets = failovers
+                    .clone()
+                    .flat_map(|failover| &failover.targets)
+                    .map(|target| &*target.service);
                 let redirect = entry.redirect.iter().map(|redirect| &*redirect.service);
-                failovers.map(|failover| &*failover.service).chain(targets).chain(redirect).collect()
+                failovers
+                    .map(|failover| &*failover.service)
+                    .chain(targets)
+                    .chain(redirect)
+                    .collect()
             }
-            ConfigEntry::Splitter(entry) => entry.splits.iter().map(|split| &*split.service).collect(),
+            ConfigEntry::Splitter(entry) => {
+                entry.splits.iter().map(|split| &*split.service).collect()
+            }
             ConfigEntry::Router(entry) => {
-                let destinations = entry.routes.iter().filter_map(|route| route.destination.as_ref());
-                destinations.map(|destination| &*destination.service).collect()
+                let destinations = entry
+                    .routes
+                    .iter()
+                    .filter_map(|route| route.destination.as_ref());
+                destinations
+                    .map(|destination| &*destination.service)
+                    .collect()
             }
-            ConfigEntry::Defaults(_) | ConfigEntry::Intentions(_) | ConfigEntry::Opaque(_) => Vec::new(),
+            ConfigEntry::Defaults(_) | ConfigEntry::Intentions(_) | ConfigEntry::Opaque(_) => {
+                Vec::new()
+            }
         };
         // An empty name means the service itself.
         found.retain(|service| !service.is_empty() && !service.eq_ignore_ascii_case(self.name()));
@@ -252,11 +288,23 @@ impl Serialize for ConfigEntry {
         }
         let kind = self.kind().as_str();
         match self {
-            ConfigEntry::Defaults(entry) => Kinded { kind, entry: &**entry }.serialize(serializer),
-            ConfigEntry::Resolver(entry) => Kinded { kind, entry: &**entry }.serialize(serializer),
+            ConfigEntry::Defaults(entry) => Kinded {
+                kind,
+                entry: &**entry,
+            }
+            .serialize(serializer),
+            ConfigEntry::Resolver(entry) => Kinded {
+                kind,
+                entry: &**entry,
+            }
+            .serialize(serializer),
             ConfigEntry::Splitter(entry) => Kinded { kind, entry }.serialize(serializer),
             ConfigEntry::Router(entry) => Kinded { kind, entry }.serialize(serializer),
-            ConfigEntry::Intentions(entry) => Kinded { kind, entry: &**entry }.serialize(serializer),
+            ConfigEntry::Intentions(entry) => Kinded {
+                kind,
+                entry: &**entry,
+            }
+            .serialize(serializer),
             ConfigEntry::Opaque(entry) => {
                 let mut map = serializer.serialize_map(Some(entry.fields.len() + 2))?;
                 map.serialize_entry("Kind", kind)?;

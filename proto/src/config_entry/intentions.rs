@@ -1,7 +1,7 @@
 //! `service-intentions`: which services may call a service, and with which requests.
 //!
-//! An entry belongs to one called service (or `*`, any) and lists the callers. [`crate::intention`] selects the
-//! intention that applies to a call; this file parses and validates a single entry.
+//! An entry belongs to one called service (or `*`, any) and lists the callers. [`crate::intention`]
+//! selects the intention that applies to a call; this file parses and validates a single entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,8 +14,8 @@ use super::rules::{InvalidEntry, Rules, is_default};
 /// The name that matches every service.
 pub const ANY: &str = "*";
 
-/// The precedence of an intention: 9 for two exact names, 8 for an exact destination, 6 for an exact source, 5 for
-/// none.
+/// The precedence of an intention: 9 for two exact names, 8 for an exact destination, 6 for an
+/// exact source, 5 for none.
 #[must_use]
 pub fn precedence(source: &str, destination: &str) -> u8 {
     match (source == ANY, destination == ANY) {
@@ -201,19 +201,28 @@ impl ServiceIntentions {
             if source.kind.is_empty() {
                 "consul".clone_into(&mut source.kind);
             }
-            for method in
-                source.permissions.iter_mut().filter_map(|one| one.http.as_mut()).flat_map(|one| &mut one.methods)
+            for method in source
+                .permissions
+                .iter_mut()
+                .filter_map(|one| one.http.as_mut())
+                .flat_map(|one| &mut one.methods)
             {
                 method.make_ascii_uppercase();
             }
         }
-        self.sources.sort_by(|a, b| b.precedence.cmp(&a.precedence).then_with(|| a.name.cmp(&b.name)));
+        self.sources.sort_by(|a, b| {
+            b.precedence
+                .cmp(&a.precedence)
+                .then_with(|| a.name.cmp(&b.name))
+        });
     }
 
     /// Returns whether any source has permissions, which require HTTP.
     #[must_use]
     pub fn has_permissions(&self) -> bool {
-        self.sources.iter().any(|source| !source.permissions.is_empty())
+        self.sources
+            .iter()
+            .any(|source| !source.permissions.is_empty())
     }
 
     /// Checks every rule that does not depend on other entries.
@@ -231,7 +240,9 @@ impl ServiceIntentions {
             ));
         }
         if self.name == ANY && self.has_permissions() {
-            return rules.broken("Permissions cannot be given for the wildcard service, whose protocol is not known");
+            return rules.broken(
+                "Permissions cannot be given for the wildcard service, whose protocol is not known",
+            );
         }
         let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
         for (number, source) in self.sources.iter().enumerate() {
@@ -239,10 +250,16 @@ impl ServiceIntentions {
             source.validate(&place)?;
             let rules = Rules(&place);
             if !names.insert(&source.name) {
-                return rules.broken(format!("the source {:?} is listed more than once", source.name));
+                return rules.broken(format!(
+                    "the source {:?} is listed more than once",
+                    source.name
+                ));
             }
             if !source.legacy_id.is_empty() && !ids.insert(&source.legacy_id) {
-                return rules.broken(format!("LegacyID {:?} is used more than once", source.legacy_id));
+                return rules.broken(format!(
+                    "LegacyID {:?} is used more than once",
+                    source.legacy_id
+                ));
             }
         }
         Ok(())
@@ -251,7 +268,9 @@ impl ServiceIntentions {
 
 fn whole_wildcard(rules: &Rules<'_>, field: &str, name: &str) -> Result<(), InvalidEntry> {
     if name != ANY && name.contains('*') {
-        return rules.broken(format!("{field} {name:?}: the wildcard * must be the whole name"));
+        return rules.broken(format!(
+            "{field} {name:?}: the wildcard * must be the whole name"
+        ));
     }
     Ok(())
 }
@@ -265,15 +284,27 @@ impl SourceIntention {
         rules.only_default("Partition", &self.partition)?;
         rules.absent("Peer", &self.peer)?;
         rules.absent("SamenessGroup", &self.sameness_group)?;
-        rules.require(matches!(self.kind.as_str(), "" | "consul"), "Type must be \"consul\"")?;
-        rules.require(self.description.len() <= 512, "Description is longer than 512 characters")?;
+        rules.require(
+            matches!(self.kind.as_str(), "" | "consul"),
+            "Type must be \"consul\"",
+        )?;
+        rules.require(
+            self.description.len() <= 512,
+            "Description is longer than 512 characters",
+        )?;
         match (self.action, self.permissions.is_empty()) {
-            (None, true) => return rules.broken("Action must be set to 'allow' or 'deny', or Permissions given"),
+            (None, true) => {
+                return rules
+                    .broken("Action must be set to 'allow' or 'deny', or Permissions given");
+            }
             (Some(_), false) => return rules.broken("Action and Permissions exclude each other"),
             _ => {}
         }
         if self.permissions.len() > PERMISSIONS_MAX {
-            return rules.broken(format!("Permissions: {} are more than {PERMISSIONS_MAX}", self.permissions.len()));
+            return rules.broken(format!(
+                "Permissions: {} are more than {PERMISSIONS_MAX}",
+                self.permissions.len()
+            ));
         }
         for (number, permission) in self.permissions.iter().enumerate() {
             let place = format!("{place}.Permissions[{number}]");
@@ -291,29 +322,54 @@ impl HttpPermission {
         let rules = Rules(place);
         let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
         let given = paths.iter().filter(|path| !path.is_empty()).count();
-        rules.require(given <= 1, "only one of PathExact, PathPrefix and PathRegex may be set")?;
-        for (field, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
-            rules.require(path.is_empty() || path.starts_with('/'), &format!("{field} must begin with a slash"))?;
+        rules.require(
+            given <= 1,
+            "only one of PathExact, PathPrefix and PathRegex may be set",
+        )?;
+        for (field, path) in [
+            ("PathExact", &self.path_exact),
+            ("PathPrefix", &self.path_prefix),
+        ] {
+            rules.require(
+                path.is_empty() || path.starts_with('/'),
+                &format!("{field} must begin with a slash"),
+            )?;
         }
         rules.pattern("PathRegex", &self.path_regex)?;
         let mut seen = BTreeSet::new();
         for method in &self.methods {
-            let known = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"]
-                .contains(&method.as_str());
+            let known = [
+                "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE",
+            ]
+            .contains(&method.as_str());
             if !known {
                 let method: String = method.chars().take(32).collect();
-                return rules.broken(format!("Methods holds {method:?}, which is not an HTTP method"));
+                return rules.broken(format!(
+                    "Methods holds {method:?}, which is not an HTTP method"
+                ));
             }
-            rules.require(seen.insert(method), "Methods contains a method more than once")?;
+            rules.require(
+                seen.insert(method),
+                "Methods contains a method more than once",
+            )?;
         }
         for (number, header) in self.header.iter().enumerate() {
             let place = format!("{place}.Header[{number}]");
             let rules = Rules(&place);
             rules.require(!header.name.is_empty(), "Name is required")?;
-            let values = [&header.exact, &header.prefix, &header.suffix, &header.contains, &header.regex];
-            let given = values.iter().filter(|value| !value.is_empty()).count() + usize::from(header.present);
-            rules
-                .require(given == 1, "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex must be set")?;
+            let values = [
+                &header.exact,
+                &header.prefix,
+                &header.suffix,
+                &header.contains,
+                &header.regex,
+            ];
+            let given = values.iter().filter(|value| !value.is_empty()).count()
+                + usize::from(header.present);
+            rules.require(
+                given == 1,
+                "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex must be set",
+            )?;
             rules.pattern("Regex", &header.regex)?;
         }
         let something = given > 0 || !self.methods.is_empty() || !self.header.is_empty();

@@ -121,7 +121,9 @@ impl FromStr for EntryKind {
     type Err = UnknownKind;
 
     fn from_str(text: &str) -> Result<EntryKind, UnknownKind> {
-        let found = EntryKind::ALL.into_iter().find(|kind| kind.as_str() == text);
+        let found = EntryKind::ALL
+            .into_iter()
+            .find(|kind| kind.as_str() == text);
         found.ok_or_else(|| UnknownKind(text.chars().take(64).collect()))
     }
 }

@@ -8,7 +8,13 @@ use super::rules::{InvalidEntry, Rules, is_default};
 use crate::duration::{GoDuration, as_nanos};
 
 /// The accepted policies. Without one the client chooses.
-pub const POLICIES: [&str; 5] = ["random", "round_robin", "least_request", "ring_hash", "maglev"];
+pub const POLICIES: [&str; 5] = [
+    "random",
+    "round_robin",
+    "least_request",
+    "ring_hash",
+    "maglev",
+];
 
 /// The load balancing settings of a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -77,7 +83,11 @@ pub struct CookieConfig {
     #[serde(skip_serializing_if = "is_default")]
     /// Whether it is a session cookie.
     pub session: bool,
-    #[serde(rename = "TTL", skip_serializing_if = "is_default", serialize_with = "as_nanos")]
+    #[serde(
+        rename = "TTL",
+        skip_serializing_if = "is_default",
+        serialize_with = "as_nanos"
+    )]
     /// Its lifetime otherwise.
     pub ttl: GoDuration,
     #[serde(skip_serializing_if = "is_default")]
@@ -90,20 +100,36 @@ impl LoadBalancer {
         let rules = Rules("LoadBalancer");
         let policy = self.policy.as_str();
         if !policy.is_empty() && !POLICIES.contains(&policy) {
-            return rules.broken(format!("unsupported Policy {policy:?}; one of {} is expected", POLICIES.join(", ")));
+            return rules.broken(format!(
+                "unsupported Policy {policy:?}; one of {} is expected",
+                POLICIES.join(", ")
+            ));
         }
         if let Some(ring) = &self.ring_hash_config {
-            rules.require(policy == "ring_hash", "RingHashConfig is for the Policy ring_hash only")?;
-            let ordered = ring.maximum_ring_size == 0 || ring.minimum_ring_size <= ring.maximum_ring_size;
-            rules.require(ordered, "RingHashConfig.MinimumRingSize must not be above MaximumRingSize")?;
+            rules.require(
+                policy == "ring_hash",
+                "RingHashConfig is for the Policy ring_hash only",
+            )?;
+            let ordered =
+                ring.maximum_ring_size == 0 || ring.minimum_ring_size <= ring.maximum_ring_size;
+            rules.require(
+                ordered,
+                "RingHashConfig.MinimumRingSize must not be above MaximumRingSize",
+            )?;
             const SIZE_MAX: u64 = 8 << 20;
             let bounded = ring.minimum_ring_size <= SIZE_MAX && ring.maximum_ring_size <= SIZE_MAX;
             rules.require(bounded, "RingHashConfig: a ring has at most 8388608 points")?;
         }
         let least = self.least_request_config.is_none() || policy == "least_request";
-        rules.require(least, "LeastRequestConfig is for the Policy least_request only")?;
+        rules.require(
+            least,
+            "LeastRequestConfig is for the Policy least_request only",
+        )?;
         let hashes = self.hash_policies.is_empty() || matches!(policy, "ring_hash" | "maglev");
-        rules.require(hashes, "HashPolicies are for the Policies ring_hash and maglev only")?;
+        rules.require(
+            hashes,
+            "HashPolicies are for the Policies ring_hash and maglev only",
+        )?;
         for (place, hash) in self.hash_policies.iter().enumerate() {
             hash.validate(&format!("HashPolicies[{place}]"))?;
         }
@@ -115,19 +141,34 @@ impl HashPolicy {
     fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
         let rules = Rules(place);
         if self.source_ip {
-            let alone = self.field.is_empty() && self.field_value.is_empty() && self.cookie_config.is_none();
-            return rules.require(alone, "SourceIP excludes Field, FieldValue and CookieConfig");
+            let alone = self.field.is_empty()
+                && self.field_value.is_empty()
+                && self.cookie_config.is_none();
+            return rules.require(
+                alone,
+                "SourceIP excludes Field, FieldValue and CookieConfig",
+            );
         }
         match self.field.as_str() {
             "header" | "cookie" | "query_parameter" => {}
             "" => return rules.broken("Field or SourceIP is missing"),
-            other => return rules.broken(format!("Field {other:?} is none of header, cookie, query_parameter")),
+            other => {
+                return rules.broken(format!(
+                    "Field {other:?} is none of header, cookie, query_parameter"
+                ));
+            }
         }
         rules.require(!self.field_value.is_empty(), "FieldValue is missing")?;
         if let Some(cookie) = &self.cookie_config {
-            rules.require(self.field == "cookie", "CookieConfig is for the Field cookie only")?;
+            rules.require(
+                self.field == "cookie",
+                "CookieConfig is for the Field cookie only",
+            )?;
             rules.not_negative("CookieConfig.TTL", cookie.ttl)?;
-            rules.require(!cookie.session || cookie.ttl.0 == 0, "CookieConfig: Session and TTL exclude each other")?;
+            rules.require(
+                !cookie.session || cookie.ttl.0 == 0,
+                "CookieConfig: Session and TTL exclude each other",
+            )?;
         }
         Ok(())
     }

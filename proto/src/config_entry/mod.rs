@@ -1,8 +1,9 @@
 //! Config entries: the rules by which clients reach services, as operators write them.
 //!
-//! The kinds that a client follows are typed, one file each; the others are stored as objects (`opaque`). `entry` parses,
-//! validates and serializes all of them. [`chain`] checks entries against each other, [`compile`] computes the discovery
-//! chain of a service, [`central`] the settings that a proxy inherits.
+//! The kinds that a client follows are typed, one file each; the others are stored as objects
+//! (`opaque`). `entry` parses, validates and serializes all of them. [`chain`] checks entries
+//! against each other, [`compile`] computes the discovery chain of a service, [`central`] the
+//! settings that a proxy inherits.
 
 #[cfg(feature = "server")]
 pub mod central;
@@ -28,13 +29,22 @@ mod compile_tests;
 #[cfg(test)]
 mod tests;
 
-pub use defaults::{PassiveHealthCheck, ServiceDefaults, UpstreamConfig, UpstreamConfiguration, UpstreamLimits};
+pub use defaults::{
+    PassiveHealthCheck, ServiceDefaults, UpstreamConfig, UpstreamConfiguration, UpstreamLimits,
+};
 pub use entry::{ConfigEntry, EntryError, OpaqueEntry};
-pub use intentions::{Action, HeaderPermission, HttpPermission, Permission, ServiceIntentions, SourceIntention};
+pub use intentions::{
+    Action, HeaderPermission, HttpPermission, Permission, ServiceIntentions, SourceIntention,
+};
 pub use kind::{EntryKind, UnknownKind};
-pub use load_balancer::{CookieConfig, HashPolicy, LeastRequestConfig, LoadBalancer, POLICIES, RingHashConfig};
+pub use load_balancer::{
+    CookieConfig, HashPolicy, LeastRequestConfig, LoadBalancer, POLICIES, RingHashConfig,
+};
 pub use pattern::check_pattern;
 pub use resolver::{Failover, FailoverPolicy, FailoverTarget, Redirect, ServiceResolver, Subset};
-pub use router::{HeaderMatch, HttpMatch, QueryMatch, RETRY_ON, Route, RouteDestination, RouteMatch, ServiceRouter};
+pub use router::{
+    HeaderMatch, HttpMatch, QueryMatch, RETRY_ON, Route, RouteDestination, RouteMatch,
+    ServiceRouter,
+};
 pub use rules::{HeaderModifiers, InvalidEntry, PATTERN_BYTES_MAX};
 pub use splitter::{ServiceSplitter, Split};

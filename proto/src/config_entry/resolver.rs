@@ -159,11 +159,16 @@ impl ServiceResolver {
         for (name, subset) in &self.subsets {
             rules.subset_name(name)?;
             if let Err(error) = Filter::<ServiceEntry>::parse(&subset.filter) {
-                return rules.broken(format!("Filter of the subset {name:?} is not valid: {error}"));
+                return rules.broken(format!(
+                    "Filter of the subset {name:?} is not valid: {error}"
+                ));
             }
         }
         if !self.has_subset(&self.default_subset) {
-            return rules.broken(format!("DefaultSubset {:?} is not a subset", self.default_subset));
+            return rules.broken(format!(
+                "DefaultSubset {:?} is not a subset",
+                self.default_subset
+            ));
         }
         if let Some(redirect) = &self.redirect {
             self.validate_redirect(redirect)?;
@@ -176,10 +181,13 @@ impl ServiceResolver {
         }
         rules.not_negative("ConnectTimeout", self.connect_timeout)?;
         rules.not_negative("RequestTimeout", self.request_timeout)?;
-        self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::validate)
+        self.load_balancer
+            .as_ref()
+            .map_or(Ok(()), LoadBalancer::validate)
     }
 
-    /// Returns whether a subset is defined; the empty name means the whole service and always exists.
+    /// Returns whether a subset is defined; the empty name means the whole service and always
+    /// exists.
     #[must_use]
     pub fn has_subset(&self, name: &str) -> bool {
         name.is_empty() || self.subsets.contains_key(name)
@@ -191,7 +199,10 @@ impl ServiceResolver {
 
     fn validate_redirect(&self, redirect: &Redirect) -> Result<(), InvalidEntry> {
         let rules = Rules("Redirect");
-        rules.require(self.failover.is_empty(), "Redirect and Failover exclude each other")?;
+        rules.require(
+            self.failover.is_empty(),
+            "Redirect and Failover exclude each other",
+        )?;
         rules.only_default("Namespace", &redirect.namespace)?;
         rules.only_default("Partition", &redirect.partition)?;
         rules.absent("Peer", &redirect.peer)?;
@@ -202,29 +213,54 @@ impl ServiceResolver {
         let named = redirect.service_subset.is_empty() || !redirect.service.is_empty();
         rules.require(named, "ServiceSubset is defined without Service")?;
         if self.is_self(&redirect.service) && !self.has_subset(&redirect.service_subset) {
-            return rules.broken(format!("ServiceSubset {:?} is not a subset", redirect.service_subset));
+            return rules.broken(format!(
+                "ServiceSubset {:?} is not a subset",
+                redirect.service_subset
+            ));
         }
         let elsewhere = !self.is_self(&redirect.service) || !redirect.datacenter.is_empty();
-        rules.require(elsewhere || !redirect.service_subset.is_empty(), "a service cannot be redirected to itself")
+        rules.require(
+            elsewhere || !redirect.service_subset.is_empty(),
+            "a service cannot be redirected to itself",
+        )
     }
 
     fn validate_failover(&self, place: &str, failover: &Failover) -> Result<(), InvalidEntry> {
         let rules = Rules(place);
         rules.only_default("Namespace", &failover.namespace)?;
         rules.absent("SamenessGroup", &failover.sameness_group)?;
-        let single =
-            !failover.service.is_empty() || !failover.service_subset.is_empty() || !failover.datacenters.is_empty();
+        let single = !failover.service.is_empty()
+            || !failover.service_subset.is_empty()
+            || !failover.datacenters.is_empty();
         let some = single || !failover.targets.is_empty();
-        rules.require(some, "one of Service, ServiceSubset, Datacenters or Targets is required")?;
+        rules.require(
+            some,
+            "one of Service, ServiceSubset, Datacenters or Targets is required",
+        )?;
         let exclusive = !single || failover.targets.is_empty();
-        rules.require(exclusive, "Targets excludes Service, ServiceSubset and Datacenters")?;
+        rules.require(
+            exclusive,
+            "Targets excludes Service, ServiceSubset and Datacenters",
+        )?;
         if self.is_self(&failover.service) && !self.has_subset(&failover.service_subset) {
-            return rules.broken(format!("ServiceSubset {:?} is not a subset", failover.service_subset));
+            return rules.broken(format!(
+                "ServiceSubset {:?} is not a subset",
+                failover.service_subset
+            ));
         }
-        rules.require(!failover.datacenters.iter().any(String::is_empty), "found an empty datacenter")?;
+        rules.require(
+            !failover.datacenters.iter().any(String::is_empty),
+            "found an empty datacenter",
+        )?;
         if let Some(policy) = &failover.policy {
-            let known = matches!(policy.mode.as_str(), "" | "sequential" | "order-by-locality");
-            rules.require(known, "Policy.Mode is neither sequential nor order-by-locality")?;
+            let known = matches!(
+                policy.mode.as_str(),
+                "" | "sequential" | "order-by-locality"
+            );
+            rules.require(
+                known,
+                "Policy.Mode is neither sequential nor order-by-locality",
+            )?;
         }
         for (number, target) in failover.targets.iter().enumerate() {
             let place = format!("{place}.Targets[{number}]");
@@ -234,7 +270,10 @@ impl ServiceResolver {
             rules.absent("Peer", &target.peer)?;
             rules.require(!is_default(target), "the target is empty")?;
             if self.is_self(&target.service) && !self.has_subset(&target.service_subset) {
-                return rules.broken(format!("ServiceSubset {:?} is not a subset", target.service_subset));
+                return rules.broken(format!(
+                    "ServiceSubset {:?} is not a subset",
+                    target.service_subset
+                ));
             }
         }
         Ok(())

@@ -188,7 +188,10 @@ pub struct RouteDestination {
 impl ServiceRouter {
     /// Converts methods to upper case, as in requests.
     pub(super) fn normalise(&mut self) {
-        let matches = self.routes.iter_mut().filter_map(|route| route.matches.as_mut()?.http.as_mut());
+        let matches = self
+            .routes
+            .iter_mut()
+            .filter_map(|route| route.matches.as_mut()?.http.as_mut());
         for method in matches.flat_map(|http| &mut http.methods) {
             method.make_ascii_uppercase();
         }
@@ -197,12 +200,17 @@ impl ServiceRouter {
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         for (number, route) in self.routes.iter().enumerate() {
             let place = format!("Routes[{number}]");
-            let http = route.matches.as_ref().and_then(|matches| matches.http.as_ref());
+            let http = route
+                .matches
+                .as_ref()
+                .and_then(|matches| matches.http.as_ref());
             if let Some(http) = http {
                 http.validate(&place)?;
             }
             if let Some(destination) = &route.destination {
-                let path = http.is_some_and(|http| !http.path_exact.is_empty() || !http.path_prefix.is_empty());
+                let path = http.is_some_and(|http| {
+                    !http.path_exact.is_empty() || !http.path_prefix.is_empty()
+                });
                 destination.validate(&place, path)?;
             }
         }
@@ -218,8 +226,14 @@ impl HttpMatch {
     fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
         let rules = Rules(place);
         let paths = given(&[&self.path_exact, &self.path_prefix, &self.path_regex]);
-        rules.require(paths <= 1, "only one of PathExact, PathPrefix and PathRegex may be given")?;
-        for (field, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
+        rules.require(
+            paths <= 1,
+            "only one of PathExact, PathPrefix and PathRegex may be given",
+        )?;
+        for (field, path) in [
+            ("PathExact", &self.path_exact),
+            ("PathPrefix", &self.path_prefix),
+        ] {
             if !path.is_empty() && !path.starts_with('/') {
                 return rules.broken(format!("{field} doesn't start with '/': {path:?}"));
             }
@@ -233,7 +247,10 @@ impl HttpMatch {
             let rules = Rules(&place);
             rules.require(!query.name.is_empty(), "Name is missing")?;
             let ways = given(&[&query.exact, &query.regex]) + usize::from(query.present);
-            rules.require(ways == 1, "exactly one of Present, Exact and Regex is required")?;
+            rules.require(
+                ways == 1,
+                "exactly one of Present, Exact and Regex is required",
+            )?;
             rules.pattern("Regex", &query.regex)?;
         }
         let mut seen = BTreeSet::new();
@@ -253,9 +270,15 @@ impl HeaderMatch {
         rules.require(!self.name.is_empty(), "Name is missing")?;
         let cased = given(&[&self.exact, &self.prefix, &self.suffix, &self.contains]);
         let ways = cased + given(&[&self.regex]) + usize::from(self.present);
-        rules.require(ways == 1, "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex is required")?;
+        rules.require(
+            ways == 1,
+            "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex is required",
+        )?;
         let ignorable = !self.ignore_case || cased == 1;
-        rules.require(ignorable, "IgnoreCase is for Exact, Prefix, Suffix and Contains only")?;
+        rules.require(
+            ignorable,
+            "IgnoreCase is for Exact, Prefix, Suffix and Contains only",
+        )?;
         rules.pattern("Regex", &self.regex)
     }
 }
@@ -267,22 +290,33 @@ impl RouteDestination {
         rules.only_default("Namespace", &self.namespace)?;
         rules.only_default("Partition", &self.partition)?;
         let rewritable = self.prefix_rewrite.is_empty() || path;
-        rules.require(rewritable, "PrefixRewrite needs a match by PathExact or PathPrefix")?;
+        rules.require(
+            rewritable,
+            "PrefixRewrite needs a match by PathExact or PathPrefix",
+        )?;
         rules.not_negative("RequestTimeout", self.request_timeout)?;
         rules.not_negative("IdleTimeout", self.idle_timeout)?;
         for condition in &self.retry_on {
             if !RETRY_ON.contains(&condition.as_str()) {
-                return rules.broken(format!("RetryOn contains an invalid condition: {condition:?}"));
+                return rules.broken(format!(
+                    "RetryOn contains an invalid condition: {condition:?}"
+                ));
             }
         }
         for status in &self.retry_on_status_codes {
             if !(100..600).contains(status) {
-                return rules.broken(format!("RetryOnStatusCodes contains {status}, which is not a status code"));
+                return rules.broken(format!(
+                    "RetryOnStatusCodes contains {status}, which is not a status code"
+                ));
             }
         }
-        for (field, headers) in [("RequestHeaders", &self.request_headers), ("ResponseHeaders", &self.response_headers)]
-        {
-            headers.as_ref().map_or(Ok(()), |headers| headers.validate(&format!("{place}.{field}")))?;
+        for (field, headers) in [
+            ("RequestHeaders", &self.request_headers),
+            ("ResponseHeaders", &self.response_headers),
+        ] {
+            headers.as_ref().map_or(Ok(()), |headers| {
+                headers.validate(&format!("{place}.{field}"))
+            })?;
         }
         Ok(())
     }

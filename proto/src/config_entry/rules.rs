@@ -22,21 +22,38 @@ pub(super) struct Rules<'a>(pub(super) &'a str);
 
 impl Rules<'_> {
     pub(super) fn broken(&self, text: impl std::fmt::Display) -> Result<(), InvalidEntry> {
-        Err(InvalidEntry(if self.0.is_empty() { text.to_string() } else { format!("{}: {text}", self.0) }))
+        Err(InvalidEntry(if self.0.is_empty() {
+            text.to_string()
+        } else {
+            format!("{}: {text}", self.0)
+        }))
     }
 
     pub(super) fn require(&self, holds: bool, text: &str) -> Result<(), InvalidEntry> {
         if holds { Ok(()) } else { self.broken(text) }
     }
 
-    pub(super) fn not_negative(&self, field: &str, duration: GoDuration) -> Result<(), InvalidEntry> {
-        if duration.0 >= 0 { Ok(()) } else { self.broken(format!("{field} must not be negative, but is {duration}")) }
+    pub(super) fn not_negative(
+        &self,
+        field: &str,
+        duration: GoDuration,
+    ) -> Result<(), InvalidEntry> {
+        if duration.0 >= 0 {
+            Ok(())
+        } else {
+            self.broken(format!("{field} must not be negative, but is {duration}"))
+        }
     }
 
     pub(super) fn pattern(&self, field: &str, pattern: &str) -> Result<(), InvalidEntry> {
-        match RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build() {
+        match RegexBuilder::new(pattern)
+            .size_limit(PATTERN_BYTES_MAX)
+            .build()
+        {
             Ok(_) => Ok(()),
-            Err(error) => self.broken(format!("{field} is not a valid regular expression:  {error}")),
+            Err(error) => self.broken(format!(
+                "{field} is not a valid regular expression:  {error}"
+            )),
         }
     }
 
@@ -44,12 +61,18 @@ impl Rules<'_> {
     pub(super) fn only_default(&self, field: &str, value: &str) -> Result<(), InvalidEntry> {
         match value {
             "" | "default" => Ok(()),
-            other => self.broken(format!("{field} {other:?} does not exist; only \"default\" is supported")),
+            other => self.broken(format!(
+                "{field} {other:?} does not exist; only \"default\" is supported"
+            )),
         }
     }
 
     pub(super) fn absent(&self, field: &str, value: &str) -> Result<(), InvalidEntry> {
-        if value.is_empty() { Ok(()) } else { self.broken(format!("{field} {value:?} does not exist")) }
+        if value.is_empty() {
+            Ok(())
+        } else {
+            self.broken(format!("{field} {value:?} does not exist"))
+        }
     }
 
     /// A subset's name must be a DNS label, because it may be part of a host name.
@@ -60,7 +83,9 @@ impl Rules<'_> {
             return Ok(());
         }
         let name: String = name.chars().take(64).collect();
-        self.broken(format!("Subset name {name:?} must be 1 to 63 lower-case letters, digits and inner hyphens"))
+        self.broken(format!(
+            "Subset name {name:?} must be 1 to 63 lower-case letters, digits and inner hyphens"
+        ))
     }
 }
 
@@ -90,7 +115,8 @@ impl HeaderModifiers {
         let mut seen = BTreeSet::new();
         for name in self.add.keys().chain(self.set.keys()).chain(&self.remove) {
             // RFC 9110, section 5.6.2: the characters of a token.
-            let token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+            let token =
+                |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
             if name.is_empty() || !name.bytes().all(token) {
                 let name: String = name.chars().take(64).collect();
                 return rules.broken(format!("{name:?} is not a header name"));

@@ -68,23 +68,36 @@ impl ServiceSplitter {
             let rules = Rules(&place);
             rules.only_default("Namespace", &split.namespace)?;
             rules.only_default("Partition", &split.partition)?;
-            rules.require((0.0..=100.0).contains(&split.weight), "Weight must be 0 to 100")?;
-            let service = if split.service.is_empty() { &self.name } else { &split.service };
+            rules.require(
+                (0.0..=100.0).contains(&split.weight),
+                "Weight must be 0 to 100",
+            )?;
+            let service = if split.service.is_empty() {
+                &self.name
+            } else {
+                &split.service
+            };
             if !seen.insert((service, &split.service_subset)) {
                 let subset = &split.service_subset;
                 return rules.broken(format!(
-                    "split destination occurs more than once: service={service:?}, subset={subset:?}"
+                    "split destination occurs more than once: service={service:?}, \
+                     subset={subset:?}"
                 ));
             }
-            for (field, headers) in
-                [("RequestHeaders", &split.request_headers), ("ResponseHeaders", &split.response_headers)]
-            {
-                headers.as_ref().map_or(Ok(()), |headers| headers.validate(&format!("{place}.{field}")))?;
+            for (field, headers) in [
+                ("RequestHeaders", &split.request_headers),
+                ("ResponseHeaders", &split.response_headers),
+            ] {
+                headers.as_ref().map_or(Ok(()), |headers| {
+                    headers.validate(&format!("{place}.{field}"))
+                })?;
             }
         }
         let sum: f64 = self.splits.iter().map(|split| split.weight).sum();
         if (sum - 100.0).abs() >= 0.01 {
-            return rules.broken(format!("the sum of all split weights must be 100, not {sum:.6}"));
+            return rules.broken(format!(
+                "the sum of all split weights must be 100, not {sum:.6}"
+            ));
         }
         Ok(())
     }

@@ -12,7 +12,9 @@ fn shown(body: &str) -> Value {
 }
 
 fn refused(body: Value) -> String {
-    ConfigEntry::parse(body.to_string().as_bytes()).unwrap_err().to_string()
+    ConfigEntry::parse(body.to_string().as_bytes())
+        .unwrap_err()
+        .to_string()
 }
 
 #[test]
@@ -34,8 +36,9 @@ fn any_spelling_of_a_key_is_read_and_camel_case_comes_back() {
 
 #[test]
 fn several_spellings_of_a_field_are_one() {
-    let entry =
-        shown(r#"{"KIND":"mesh","kind":"mesh","Name":"x","name":"mesh","CREATEINDEX":1,"CreateIndex":2,"TLS":{}}"#);
+    let entry = shown(
+        r#"{"KIND":"mesh","kind":"mesh","Name":"x","name":"mesh","CREATEINDEX":1,"CreateIndex":2,"TLS":{}}"#,
+    );
     assert_eq!(entry, json!({"Kind": "mesh", "Name": "mesh", "TLS": {}}));
 }
 
@@ -64,11 +67,22 @@ fn routes_splits_and_defaults_come_back_whole() {
 
 #[test]
 fn a_decode_error_names_the_field() {
-    let check = |body: Value, text: &str| assert_eq!(refused(body), format!("Request decoding failed: {text}"));
-    check(json!({"Kind": "odd", "Name": "x"}), "invalid config entry kind: odd");
-    check(json!({"Name": "x"}), "Kind is missing; expected the kind of the entry");
+    let check = |body: Value, text: &str| {
+        assert_eq!(refused(body), format!("Request decoding failed: {text}"))
+    };
+    check(
+        json!({"Kind": "odd", "Name": "x"}),
+        "invalid config entry kind: odd",
+    );
+    check(
+        json!({"Name": "x"}),
+        "Kind is missing; expected the kind of the entry",
+    );
     check(json!([]), "expected a JSON object");
-    check(json!({"Kind": "service-resolver", "Name": "x", "Nope": 1}), "json: unknown field \"Nope\"");
+    check(
+        json!({"Kind": "service-resolver", "Name": "x", "Nope": 1}),
+        "json: unknown field \"Nope\"",
+    );
     check(
         json!({"Kind": "service-router", "Name": "x", "Routes": [{"Match": {"HTTP": {"Path": "/"}}}]}),
         "Routes.0.Match.HTTP: json: unknown field \"Path\"",
@@ -78,7 +92,8 @@ fn a_decode_error_names_the_field() {
         "Splits.0.Weight: invalid type: string \"all\", expected f64",
     );
     assert!(
-        refused(json!({"Kind": "service-resolver", "Name": "x", "ConnectTimeout": "soon"})).contains("ConnectTimeout")
+        refused(json!({"Kind": "service-resolver", "Name": "x", "ConnectTimeout": "soon"}))
+            .contains("ConnectTimeout")
     );
     assert!(ConfigEntry::parse(b"{").is_err());
 }
@@ -87,26 +102,68 @@ fn a_decode_error_names_the_field() {
 fn a_validation_error_names_the_rule() {
     let check = |kind: &str, fields: Value, part: &str| {
         let mut body = json!({"Kind": kind, "Name": "web"});
-        body.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        body.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
         let said = refused(body);
         assert!(said.contains(part), "{said}");
     };
     check("service-resolver", json!({"Name": ""}), "Name is required");
-    check("service-resolver", json!({"DefaultSubset": "v1"}), "DefaultSubset \"v1\" is not a subset");
-    check("service-resolver", json!({"Subsets": {"V1": {}}}), "Subset name \"V1\"");
-    check("service-resolver", json!({"Subsets": {"v1": {"Filter": "Nope == 1"}}}), "Filter of the subset \"v1\"");
-    check("service-resolver", json!({"Redirect": {}}), "Redirect is empty");
-    check("service-resolver", json!({"Redirect": {"Service": "web"}}), "redirected to itself");
-    check("service-resolver", json!({"Failover": {"v1": {"Service": "b"}}}), "Failover \"v1\" is not a subset");
-    check("service-resolver", json!({"Failover": {"*": {}}}), "one of Service");
+    check(
+        "service-resolver",
+        json!({"DefaultSubset": "v1"}),
+        "DefaultSubset \"v1\" is not a subset",
+    );
+    check(
+        "service-resolver",
+        json!({"Subsets": {"V1": {}}}),
+        "Subset name \"V1\"",
+    );
+    check(
+        "service-resolver",
+        json!({"Subsets": {"v1": {"Filter": "Nope == 1"}}}),
+        "Filter of the subset \"v1\"",
+    );
+    check(
+        "service-resolver",
+        json!({"Redirect": {}}),
+        "Redirect is empty",
+    );
+    check(
+        "service-resolver",
+        json!({"Redirect": {"Service": "web"}}),
+        "redirected to itself",
+    );
+    check(
+        "service-resolver",
+        json!({"Failover": {"v1": {"Service": "b"}}}),
+        "Failover \"v1\" is not a subset",
+    );
+    check(
+        "service-resolver",
+        json!({"Failover": {"*": {}}}),
+        "one of Service",
+    );
     check(
         "service-resolver",
         json!({"Failover": {"*": {"Service": "b", "Targets": [{"Service": "c"}]}}}),
         "Targets excludes",
     );
-    check("service-resolver", json!({"ConnectTimeout": "-1s"}), "ConnectTimeout must not be negative, but is -1s");
-    check("service-resolver", json!({"LoadBalancer": {"Policy": "best"}}), "unsupported Policy \"best\"");
-    check("service-resolver", json!({"LoadBalancer": {"RingHashConfig": {}}}), "RingHashConfig is for");
+    check(
+        "service-resolver",
+        json!({"ConnectTimeout": "-1s"}),
+        "ConnectTimeout must not be negative, but is -1s",
+    );
+    check(
+        "service-resolver",
+        json!({"LoadBalancer": {"Policy": "best"}}),
+        "unsupported Policy \"best\"",
+    );
+    check(
+        "service-resolver",
+        json!({"LoadBalancer": {"RingHashConfig": {}}}),
+        "RingHashConfig is for",
+    );
     check(
         "service-resolver",
         json!({"LoadBalancer": {"Policy": "maglev", "HashPolicies": [{"Field": "header"}]}}),
@@ -123,28 +180,68 @@ fn a_validation_error_names_the_rule() {
         json!({"Splits": [{"Weight": 50}, {"Weight": 50, "Service": "web"}]}),
         "split destination occurs more than once",
     );
-    check("service-splitter", json!({"Splits": [{"Weight": -1}, {"Weight": 101, "Service": "b"}]}), "Weight must be");
+    check(
+        "service-splitter",
+        json!({"Splits": [{"Weight": -1}, {"Weight": 101, "Service": "b"}]}),
+        "Weight must be",
+    );
     let route = |route: Value| json!({"Routes": [route]});
     let http = |http: Value| route(json!({"Match": {"HTTP": http}}));
-    check("service-router", http(json!({"PathExact": "/a", "PathPrefix": "/b"})), "only one of PathExact");
-    check("service-router", http(json!({"PathPrefix": "b"})), "PathPrefix doesn't start with '/'");
-    check("service-router", http(json!({"PathRegex": "("})), "PathRegex is not a valid regular expression");
-    check("service-router", http(json!({"Header": [{"Name": "x"}]})), "Routes[0].Header[0]: exactly one of");
+    check(
+        "service-router",
+        http(json!({"PathExact": "/a", "PathPrefix": "/b"})),
+        "only one of PathExact",
+    );
+    check(
+        "service-router",
+        http(json!({"PathPrefix": "b"})),
+        "PathPrefix doesn't start with '/'",
+    );
+    check(
+        "service-router",
+        http(json!({"PathRegex": "("})),
+        "PathRegex is not a valid regular expression",
+    );
+    check(
+        "service-router",
+        http(json!({"Header": [{"Name": "x"}]})),
+        "Routes[0].Header[0]: exactly one of",
+    );
     check(
         "service-router",
         http(json!({"Header": [{"Name": "x", "Exact": "a", "Prefix": "a"}]})),
         "Routes[0].Header[0]: exactly one of",
     );
-    check("service-router", http(json!({"QueryParam": [{"Name": "x"}]})), "QueryParam[0]: exactly one of");
-    check("service-router", http(json!({"Methods": ["get", "GET"]})), "\"GET\" more than once");
-    check("service-router", route(json!({"Destination": {"PrefixRewrite": "/"}})), "PrefixRewrite needs");
-    check("service-router", route(json!({"Destination": {"RetryOn": ["rain"]}})), "\"rain\"");
+    check(
+        "service-router",
+        http(json!({"QueryParam": [{"Name": "x"}]})),
+        "QueryParam[0]: exactly one of",
+    );
+    check(
+        "service-router",
+        http(json!({"Methods": ["get", "GET"]})),
+        "\"GET\" more than once",
+    );
+    check(
+        "service-router",
+        route(json!({"Destination": {"PrefixRewrite": "/"}})),
+        "PrefixRewrite needs",
+    );
+    check(
+        "service-router",
+        route(json!({"Destination": {"RetryOn": ["rain"]}})),
+        "\"rain\"",
+    );
     check(
         "service-router",
         route(json!({"Destination": {"RetryOnStatusCodes": [99]}})),
         "99, which is not a status code",
     );
-    check("service-defaults", json!({"Namespace": "team"}), "Invalid Namespace: only \"default\" is accepted");
+    check(
+        "service-defaults",
+        json!({"Namespace": "team"}),
+        "Invalid Namespace: only \"default\" is accepted",
+    );
     check("proxy-defaults", json!({}), "only \"global\" is supported");
 }
 
@@ -152,33 +249,92 @@ fn a_validation_error_names_the_rule() {
 #[test]
 fn other_namespaces_are_refused_at_every_depth() {
     for (kind, field, value) in [
-        ("service-router", "Routes", json!([{"Destination": {"Service": "a", "Namespace": "team"}}])),
-        ("service-splitter", "Splits", json!([{"Weight": 100, "Namespace": "team"}])),
-        ("service-resolver", "Redirect", json!({"Service": "a", "Namespace": "team"})),
-        ("service-resolver", "Failover", json!({"*": {"Namespace": "team"}})),
-        ("service-resolver", "Failover", json!({"*": {"Targets": [{"Service": "a", "Namespace": "team"}]}})),
-        ("service-defaults", "UpstreamConfig", json!({"Overrides": [{"Name": "a", "Namespace": "team"}]})),
-        ("service-intentions", "Sources", json!([{"Name": "a", "Action": "deny", "Namespace": "team"}])),
-        ("ingress-gateway", "Listeners", json!([{"Port": 1, "Services": [{"Name": "a", "Namespace": "team"}]}])),
-        ("terminating-gateway", "Services", json!([{"Name": "a", "namespace": "team"}])),
+        (
+            "service-router",
+            "Routes",
+            json!([{"Destination": {"Service": "a", "Namespace": "team"}}]),
+        ),
+        (
+            "service-splitter",
+            "Splits",
+            json!([{"Weight": 100, "Namespace": "team"}]),
+        ),
+        (
+            "service-resolver",
+            "Redirect",
+            json!({"Service": "a", "Namespace": "team"}),
+        ),
+        (
+            "service-resolver",
+            "Failover",
+            json!({"*": {"Namespace": "team"}}),
+        ),
+        (
+            "service-resolver",
+            "Failover",
+            json!({"*": {"Targets": [{"Service": "a", "Namespace": "team"}]}}),
+        ),
+        (
+            "service-defaults",
+            "UpstreamConfig",
+            json!({"Overrides": [{"Name": "a", "Namespace": "team"}]}),
+        ),
+        (
+            "service-intentions",
+            "Sources",
+            json!([{"Name": "a", "Action": "deny", "Namespace": "team"}]),
+        ),
+        (
+            "ingress-gateway",
+            "Listeners",
+            json!([{"Port": 1, "Services": [{"Name": "a", "Namespace": "team"}]}]),
+        ),
+        (
+            "terminating-gateway",
+            "Services",
+            json!([{"Name": "a", "namespace": "team"}]),
+        ),
         (
             "api-gateway",
             "Listeners",
             json!([{"Port": 1, "Protocol": "http", "TLS": {"certificates": [{"Name": "a", "Namespace": "team"}]}}]),
         ),
-        ("http-route", "Parents", json!([{"Kind": "api-gateway", "Name": "a", "Namespace": "team"}])),
-        ("http-route", "Rules", json!([{"Services": [{"Name": "a", "Namespace": "team"}]}])),
-        ("tcp-route", "Services", json!([{"Name": "a", "Namespace": "team"}])),
-        ("exported-services", "Services", json!([{"Name": "a", "Consumers": [{"Partition": "team"}]}])),
+        (
+            "http-route",
+            "Parents",
+            json!([{"Kind": "api-gateway", "Name": "a", "Namespace": "team"}]),
+        ),
+        (
+            "http-route",
+            "Rules",
+            json!([{"Services": [{"Name": "a", "Namespace": "team"}]}]),
+        ),
+        (
+            "tcp-route",
+            "Services",
+            json!([{"Name": "a", "Namespace": "team"}]),
+        ),
+        (
+            "exported-services",
+            "Services",
+            json!([{"Name": "a", "Consumers": [{"Partition": "team"}]}]),
+        ),
     ] {
-        let name = if kind == "exported-services" { "default" } else { "web" };
+        let name = if kind == "exported-services" {
+            "default"
+        } else {
+            "web"
+        };
         let mut body = json!({"Kind": kind, "Name": name});
         body[field] = value;
         let said = refused(body.clone());
         assert!(said.contains("only \"default\" is"), "{body}: {said}");
         let accepted = body.to_string().replace("\"team\"", "\"default\"");
         if let Err(error) = ConfigEntry::parse(accepted.as_bytes()) {
-            assert!(!error.to_string().contains("only \"default\""), "{accepted}: {error}");
+            assert!(
+                !error.to_string().contains("only \"default\""),
+                "{accepted}: {error}"
+            );
         }
     }
 }
@@ -189,7 +345,8 @@ struct Few(BTreeMap<(EntryKind, String), ConfigEntry>);
 impl Few {
     fn with(mut self, body: Value) -> Few {
         let entry = ConfigEntry::parse(body.to_string().as_bytes()).unwrap();
-        self.0.insert((entry.kind(), entry.name().to_owned()), entry);
+        self.0
+            .insert((entry.kind(), entry.name().to_owned()), entry);
         self
     }
 
@@ -211,52 +368,87 @@ fn routes_and_splits_require_http_in_the_whole_chain() {
     let subsets = || json!({"Kind": "service-resolver", "Name": "web", "Subsets": {"v1": {}}});
     let few = || Few::default().with(split()).with(subsets());
     let said = few().check().unwrap_err();
-    assert!(said.contains("\"web\" uses a protocol \"tcp\" that does not permit"), "{said}");
+    assert!(
+        said.contains("\"web\" uses a protocol \"tcp\" that does not permit"),
+        "{said}"
+    );
     let said = few().with(defaults("web", "HTTP")).check().unwrap_err();
     let expected = r#"discovery chain "web" uses inconsistent protocols; service "web2" has "tcp" which is not "http""#;
     assert_eq!(said, expected);
-    let few = few().with(defaults("web", "http")).with(defaults("web2", "http"));
+    let few = few()
+        .with(defaults("web", "http"))
+        .with(defaults("web2", "http"));
     assert_eq!(few.check(), Ok(()));
     let global = Few::default().with(split()).with(subsets());
-    let global = global.with(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "grpc"}}));
+    let global = global
+        .with(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "grpc"}}));
     assert_eq!(global.check(), Ok(()));
-    let said = few.with(json!({"Kind": "service-resolver", "Name": "web"})).check().unwrap_err();
-    assert!(said.contains("does not have a subset named \"v1\""), "{said}");
+    let said = few
+        .with(json!({"Kind": "service-resolver", "Name": "web"}))
+        .check()
+        .unwrap_err();
+    assert!(
+        said.contains("does not have a subset named \"v1\""),
+        "{said}"
+    );
 }
 
 #[test]
 fn the_resolver_of_an_external_service_sends_calls_nowhere_else() {
     let entry = |body: Value| ConfigEntry::parse(body.to_string().as_bytes()).unwrap();
     let check = |sni: &str, field: &str, value: Value| {
-        let defaults = entry(json!({"Kind": "service-defaults", "Name": "web", "ExternalSNI": sni}));
+        let defaults =
+            entry(json!({"Kind": "service-defaults", "Name": "web", "ExternalSNI": sni}));
         let resolver = entry(json!({"Kind": "service-resolver", "Name": "web", field: value}));
-        let (ConfigEntry::Defaults(defaults), ConfigEntry::Resolver(resolver)) = (defaults, resolver) else { panic!() };
+        let (ConfigEntry::Defaults(defaults), ConfigEntry::Resolver(resolver)) =
+            (defaults, resolver)
+        else {
+            panic!()
+        };
         chain::check_external(&defaults, &resolver).map_err(|error| error.to_string())
     };
     let refused = |what: &str| {
-        Err(format!("service \"web\" has an external SNI set; cannot define {what} for external services"))
+        Err(format!(
+            "service \"web\" has an external SNI set; cannot define {what} for external services"
+        ))
     };
-    assert_eq!(check("a.b", "Subsets", json!({"v1": {}})), refused("subsets"));
-    assert_eq!(check("a.b", "Redirect", json!({"Service": "other"})), refused("redirects"));
-    assert_eq!(check("a.b", "Failover", json!({"*": {"Service": "other"}})), refused("failover"));
+    assert_eq!(
+        check("a.b", "Subsets", json!({"v1": {}})),
+        refused("subsets")
+    );
+    assert_eq!(
+        check("a.b", "Redirect", json!({"Service": "other"})),
+        refused("redirects")
+    );
+    assert_eq!(
+        check("a.b", "Failover", json!({"*": {"Service": "other"}})),
+        refused("failover")
+    );
     assert_eq!(check("a.b", "ConnectTimeout", json!("5s")), Ok(()));
     assert_eq!(check("", "Subsets", json!({"v1": {}})), Ok(()));
 }
 
 #[test]
 fn redirect_cycles_are_refused() {
-    let redirect =
-        |from: &str, to: &str| json!({"Kind": "service-resolver", "Name": from, "Redirect": {"Service": to}});
-    let few = Few::default().with(redirect("web", "a")).with(redirect("a", "b"));
+    let redirect = |from: &str, to: &str| json!({"Kind": "service-resolver", "Name": from, "Redirect": {"Service": to}});
+    let few = Few::default()
+        .with(redirect("web", "a"))
+        .with(redirect("a", "b"));
     assert_eq!(few.check(), Ok(()));
-    assert!(few.with(redirect("b", "a")).check().unwrap_err().contains("in a circle"));
+    assert!(
+        few.with(redirect("b", "a"))
+            .check()
+            .unwrap_err()
+            .contains("in a circle")
+    );
 }
 
 #[test]
 fn a_client_ignores_fields_of_a_newer_server() {
-    let entry: ConfigEntry =
-        serde_json::from_value(json!({"Kind": "service-resolver", "Name": "web", "Newer": 1, "Subsets": null}))
-            .unwrap();
+    let entry: ConfigEntry = serde_json::from_value(
+        json!({"Kind": "service-resolver", "Name": "web", "Newer": 1, "Subsets": null}),
+    )
+    .unwrap();
     assert_eq!(entry.name(), "web");
 }
 

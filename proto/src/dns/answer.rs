@@ -1,8 +1,9 @@
 //! Selects the records that answer a question, from the rows that were found.
 //!
-//! The caller has parsed the name and selected the rows: in the requested datacenter, with the requested tag, healthy.
-//! This module orders them, converts them to records of the requested type and applies the limits of `dns_config`. A
-//! response contains only what the caller passed in. Used by the DNS listeners, once for each question.
+//! The caller has parsed the name and selected the rows: in the requested datacenter, with the
+//! requested tag, healthy. This module orders them, converts them to records of the requested type
+//! and applies the limits of `dns_config`. A response contains only what the caller passed in. Used
+//! by the DNS listeners, once for each question.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -84,8 +85,8 @@ pub enum Found<'a> {
     Nothing,
     /// For [`Lookup::Node`].
     Node(NodeRow<'a>),
-    /// For [`Lookup::Service`], [`Lookup::Connect`], [`Lookup::Ingress`] and [`Lookup::Query`]; no rows means no
-    /// such name.
+    /// For [`Lookup::Service`], [`Lookup::Connect`], [`Lookup::Ingress`] and [`Lookup::Query`]; no
+    /// rows means no such name.
     Instances {
         /// The healthy instances.
         rows: Vec<InstanceRow<'a>>,
@@ -98,7 +99,8 @@ pub enum Found<'a> {
     Servers(Vec<NodeRow<'a>>),
     /// For [`Lookup::Virtual`].
     Address(IpAddr),
-    /// For [`Lookup::Reverse`]: the nodes with that address or, if there are none, the names of the services.
+    /// For [`Lookup::Reverse`]: the nodes with that address or, if there are none, the names of the
+    /// services.
     Names {
         /// Node names.
         nodes: Vec<&'a str>,
@@ -109,10 +111,17 @@ pub enum Found<'a> {
 
 /// Builds the response to a question about a name in the zone, or about an address.
 ///
-/// The reply must still be [trimmed](Reply::trim) to the size that the transport allows. A name [outside the
-/// domain](Lookup::OutsideDomain) is refused; the caller asks its recursors first, if it has any.
+/// The reply must still be [trimmed](Reply::trim) to the size that the transport allows. A name
+/// [outside the domain](Lookup::OutsideDomain) is refused; the caller asks its recursors first, if
+/// it has any.
 #[must_use]
-pub fn answer(zone: &Zone, settings: &Settings, query: &Query<'_>, asked: &Asked<'_>, found: Found<'_>) -> Reply {
+pub fn answer(
+    zone: &Zone,
+    settings: &Settings,
+    query: &Query<'_>,
+    asked: &Asked<'_>,
+    found: Found<'_>,
+) -> Reply {
     let mut draft = Draft {
         zone,
         settings,
@@ -148,7 +157,8 @@ fn is_host_name(text: &str) -> bool {
     !text.is_empty() && parse_address(text).is_err() && is_encodable(text)
 }
 
-/// Detects duplicates. Replies are usually short, so a linear search is faster than hashing up to a certain size.
+/// Detects duplicates. Replies are usually short, so a linear search is faster than hashing up to a
+/// certain size.
 struct Seen<T> {
     few: Vec<T>,
     many: HashSet<T>,
@@ -159,7 +169,10 @@ const FEW_MAX: usize = 24;
 
 impl<T> Default for Seen<T> {
     fn default() -> Self {
-        Self { few: Vec::new(), many: HashSet::new() }
+        Self {
+            few: Vec::new(),
+            many: HashSet::new(),
+        }
     }
 }
 
@@ -235,7 +248,9 @@ impl Draft<'_> {
             let record = self.own(ttl, RecordData::Txt(text));
             match asked {
                 RecordType::Txt | RecordType::Any => self.reply.answers.push(record),
-                RecordType::A | RecordType::Aaaa if self.settings.node_meta_txt => self.extra(0, record),
+                RecordType::A | RecordType::Aaaa if self.settings.node_meta_txt => {
+                    self.extra(0, record)
+                }
                 _ => {}
             }
         }
@@ -249,7 +264,9 @@ impl Draft<'_> {
             shuffle(&mut rows, self.query.random, |row| row.weight);
         }
         match self.query.record_type {
-            RecordType::A | RecordType::Aaaa | RecordType::Any | RecordType::Cname => self.addresses(&rows, ttl),
+            RecordType::A | RecordType::Aaaa | RecordType::Any | RecordType::Cname => {
+                self.addresses(&rows, ttl)
+            }
             RecordType::Srv => self.targets(&rows, ttl),
             _ => {}
         }
@@ -264,7 +281,11 @@ impl Draft<'_> {
         let mut seen = Seen::default();
         let mut host = None;
         for row in rows {
-            let place = if row.address.is_empty() { row.node.address } else { row.address };
+            let place = if row.address.is_empty() {
+                row.node.address
+            } else {
+                row.address
+            };
             let Ok(address) = parse_address(place) else {
                 host = host.or(Some(place));
                 continue;
@@ -275,7 +296,8 @@ impl Draft<'_> {
                 self.reply.answers.push(record);
             }
         }
-        // A name with a CNAME can have no other records (RFC 1034 section 3.6.2), not even of another type.
+        // A name with a CNAME can have no other records (RFC 1034 section 3.6.2), not even of
+        // another type.
         if let Some(host) = host.filter(|_| seen.few.is_empty()) {
             self.alias(ttl, host);
         }
@@ -311,18 +333,30 @@ impl Draft<'_> {
             if !is_encodable(&target) || !seen.is_new((target.clone(), row.port)) {
                 continue;
             }
-            let data = RecordData::Srv { priority: 1, weight: row.weight, port: row.port, target: target.clone() };
+            let data = RecordData::Srv {
+                priority: 1,
+                weight: row.weight,
+                port: row.port,
+                target: target.clone(),
+            };
             let record = self.own(ttl, data);
             self.reply.answers.push(record);
             let is_repeated = !addressed.is_new(target.clone());
             self.beside(&target, place, ttl, is_repeated);
-            if !self.settings.node_meta_txt || row.node.meta.is_empty() || !described.is_new(row.node.name) {
+            if !self.settings.node_meta_txt
+                || row.node.meta.is_empty()
+                || !described.is_new(row.node.name)
+            {
                 continue;
             }
             let name = self.node_name(row.node.name);
             if is_encodable(&name) {
                 for text in texts(row.node.meta) {
-                    let record = Record { name: name.clone(), ttl, data: RecordData::Txt(text) };
+                    let record = Record {
+                        name: name.clone(),
+                        ttl,
+                        data: RecordData::Txt(text),
+                    };
                     self.extra(self.reply.answers.len(), record);
                 }
             }
@@ -338,8 +372,18 @@ impl Draft<'_> {
             }
             return;
         }
-        let Ok(data) = parse_address(place).map(RecordData::address) else { return };
-        self.reply.extras.push(Extra { answers_min, is_repeated, record: Record { name: target.clone(), ttl, data } });
+        let Ok(data) = parse_address(place).map(RecordData::address) else {
+            return;
+        };
+        self.reply.extras.push(Extra {
+            answers_min,
+            is_repeated,
+            record: Record {
+                name: target.clone(),
+                ttl,
+                data,
+            },
+        });
     }
 
     fn apex(&mut self, mut servers: Vec<NodeRow<'_>>) {
@@ -350,9 +394,16 @@ impl Draft<'_> {
         let name = qualified(self.domain);
         let server_record = |draft: &Self, server: &NodeRow<'_>| {
             let data = RecordData::Ns(draft.node_name(server.name));
-            Record { name: name.clone(), ttl, data }
+            Record {
+                name: name.clone(),
+                ttl,
+                data,
+            }
         };
-        let servers_at: Vec<Record> = servers.iter().map(|server| server_record(self, server)).collect();
+        let servers_at: Vec<Record> = servers
+            .iter()
+            .map(|server| server_record(self, server))
+            .collect();
         match self.query.record_type {
             RecordType::Soa => {
                 let soa = self.soa();
@@ -371,7 +422,14 @@ impl Draft<'_> {
         for server in &servers {
             if let Ok(address) = parse_address(server.address) {
                 let name = self.node_name(server.name);
-                self.extra(0, Record { name, ttl, data: RecordData::address(address) });
+                self.extra(
+                    0,
+                    Record {
+                        name,
+                        ttl,
+                        data: RecordData::address(address),
+                    },
+                );
             }
         }
     }
@@ -381,8 +439,10 @@ impl Draft<'_> {
             return self.no_such_name();
         }
         let asked = self.query.record_type;
-        let mut addresses: Vec<IpAddr> =
-            servers.iter().filter_map(|server| parse_address(server.address).ok()).collect();
+        let mut addresses: Vec<IpAddr> = servers
+            .iter()
+            .filter_map(|server| parse_address(server.address).ok())
+            .collect();
         addresses.retain(|address| asked.takes(*address));
         shuffle(&mut addresses, self.query.random, |_| 1);
         for address in addresses.into_iter().take(NAME_SERVERS_MAX) {
@@ -391,7 +451,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Answers with the names of an address. The reverse zone belongs to another authority, so there is no SOA record.
+    /// Answers with the names of an address. The reverse zone belongs to another authority, so
+    /// there is no SOA record.
     fn names(mut self, nodes: &[&str], services: &[&str]) -> Reply {
         if nodes.is_empty() && services.is_empty() {
             self.reply.code = ResponseCode::NxDomain;
@@ -400,7 +461,8 @@ impl Draft<'_> {
         if matches!(self.query.record_type, RecordType::Ptr | RecordType::Any) {
             let mut names: Vec<Text> = nodes.iter().map(|node| self.node_name(node)).collect();
             if names.is_empty() {
-                let name = |service: &&str| format!("{service}.service.{}.", self.zone.domain()).into();
+                let name =
+                    |service: &&str| format!("{service}.service.{}.", self.zone.domain()).into();
                 names = services.iter().map(name).collect();
             }
             let mut seen = HashSet::new();
@@ -416,11 +478,19 @@ impl Draft<'_> {
 
     /// Creates a record of the requested name.
     fn own(&self, ttl: u32, data: RecordData) -> Record {
-        Record { name: self.own.clone(), ttl, data }
+        Record {
+            name: self.own.clone(),
+            ttl,
+            data,
+        }
     }
 
     fn extra(&mut self, answers_min: usize, record: Record) {
-        self.reply.extras.push(Extra { answers_min, is_repeated: false, record });
+        self.reply.extras.push(Extra {
+            answers_min,
+            is_repeated: false,
+            record,
+        });
     }
 
     fn node_name(&self, node: &str) -> Text {
@@ -428,7 +498,16 @@ impl Draft<'_> {
     }
 
     fn place_name(&self, thing: &str, kind: &str) -> Text {
-        let parts = [thing, ".", kind, ".", self.zone.datacenter(), ".", self.domain, "."];
+        let parts = [
+            thing,
+            ".",
+            kind,
+            ".",
+            self.zone.datacenter(),
+            ".",
+            self.domain,
+            ".",
+        ];
         parts.concat().into()
     }
 
@@ -443,6 +522,10 @@ impl Draft<'_> {
             expire: soa.expire,
             minimum: soa.min_ttl,
         };
-        Record { name: qualified(self.domain), ttl: soa.min_ttl, data }
+        Record {
+            name: qualified(self.domain),
+            ttl: soa.min_ttl,
+            data,
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Records and replies as values, and the trimming of long replies.
 //!
-//! The DNS listeners encode them; this file decides which records to omit when the encoded reply is too long. Built by
-//! `answer`.
+//! The DNS listeners encode them; this file decides which records to omit when the encoded reply is
+//! too long. Built by `answer`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -85,8 +85,8 @@ impl RecordType {
 /// One resource record of class IN.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Record {
-    /// The owner: fully qualified, each label at most 63 bytes, 253 in all; the labels may hold any characters but
-    /// dots.
+    /// The owner: fully qualified, each label at most 63 bytes, 253 in all; the labels may hold
+    /// any characters but dots.
     pub name: Text,
     /// How long it may be cached, in seconds.
     pub ttl: u32,
@@ -149,7 +149,8 @@ impl RecordData {
         }
     }
 
-    /// Splits the text of a TXT record into strings of at most 255 bytes; an empty text is one empty string.
+    /// Splits the text of a TXT record into strings of at most 255 bytes; an empty text is one
+    /// empty string.
     pub fn txt_strings(text: &str) -> impl Iterator<Item = &[u8]> {
         let empty = text.is_empty().then_some(&[][..]);
         empty.into_iter().chain(text.as_bytes().chunks(255))
@@ -248,7 +249,11 @@ impl<'a> View<'a> {
     /// Returns the records of the additional section, without OPT.
     pub fn additional(&self) -> impl Iterator<Item = &'a Record> + use<'a> {
         let (answers, wanted) = (self.answers, self.extras);
-        self.reply.extras.iter().filter(move |extra| wanted && extra.answers_min <= answers).map(|extra| &extra.record)
+        self.reply
+            .extras
+            .iter()
+            .filter(move |extra| wanted && extra.answers_min <= answers)
+            .map(|extra| &extra.record)
     }
 }
 
@@ -271,35 +276,47 @@ impl Reply {
     /// Returns the whole reply for encoding.
     #[must_use]
     pub fn view(&self) -> View<'_> {
-        View { reply: self, answers: self.answers.len(), extras: true }
+        View {
+            reply: self,
+            answers: self.answers.len(),
+            extras: true,
+        }
     }
 
-    /// Returns the host names in the answers that have no address in the reply. Their records may be added with
-    /// [`Reply::resolve`]; the reply is also valid without them.
+    /// Returns the host names in the answers that have no address in the reply. Their records may
+    /// be added with [`Reply::resolve`]; the reply is also valid without them.
     #[must_use]
     pub fn hosts(&self) -> &[Text] {
         &self.hosts
     }
 
-    /// Adds the records of one of [`Reply::hosts`]: as answers after a CNAME, as additional records for an SRV.
+    /// Adds the records of one of [`Reply::hosts`]: as answers after a CNAME, as additional records
+    /// for an SRV.
     pub fn resolve(&mut self, host: &str, records: Vec<Record>) {
         self.hosts.retain(|known| **known != *host);
         let is_target = |record: &Record| matches!(&record.data, RecordData::Srv { target, .. } if **target == *host);
-        let places: Vec<usize> = (0..self.answers.len()).filter(|nth| is_target(&self.answers[*nth])).collect();
+        let places: Vec<usize> = (0..self.answers.len())
+            .filter(|nth| is_target(&self.answers[*nth]))
+            .collect();
         if places.is_empty() {
             return self.answers.extend(records);
         }
         for (nth, place) in places.into_iter().enumerate() {
-            let extra = |record| Extra { answers_min: place + 1, is_repeated: nth > 0, record };
+            let extra = |record| Extra {
+                answers_min: place + 1,
+                is_repeated: nth > 0,
+                record,
+            };
             self.extras.extend(records.iter().cloned().map(extra));
         }
     }
 
-    /// Removes repeated additional records, then answers from the end with their additional records, until the encoded
-    /// message fits.
+    /// Removes repeated additional records, then answers from the end with their additional
+    /// records, until the encoded message fits.
     ///
-    /// `measure` returns the encoded length in bytes. It is called once when everything fits, otherwise about log2 of
-    /// the number of answers times. A single answer that does not fit with its additional records is sent without them.
+    /// `measure` returns the encoded length in bytes. It is called once when everything fits,
+    /// otherwise about log2 of the number of answers times. A single answer that does not fit
+    /// with its additional records is sent without them.
     pub fn trim(&mut self, size_max: usize, mut measure: impl FnMut(View<'_>) -> usize) {
         if measure(self.view()) <= size_max {
             return;
@@ -309,7 +326,13 @@ impl Reply {
         if self.extras.len() < extras && measure(self.view()) <= size_max {
             return;
         }
-        let mut fits = |answers, extras| measure(View { reply: self, answers, extras }) <= size_max;
+        let mut fits = |answers, extras| {
+            measure(View {
+                reply: self,
+                answers,
+                extras,
+            }) <= size_max
+        };
         // Invariant: `most` answers do not fit; fewer than `least` do, or nothing does.
         let (mut least, mut most) = (0, self.answers.len());
         while most - least > 1 {

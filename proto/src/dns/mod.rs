@@ -1,11 +1,12 @@
 //! The rules of the DNS interface: the meaning of a name, and the records that answer it.
 //!
-//! A question is answered in three steps. [`Zone::lookup`] parses the name; the caller selects the healthy rows and
-//! passes them as [`Found`]; [`answer`] converts them to a [`Reply`]. Before it is sent, [`Reply::trim`] removes
-//! answers from the end until the encoded message fits. Random numbers, time and settings are arguments.
+//! A question is answered in three steps. [`Zone::lookup`] parses the name; the caller selects the
+//! healthy rows and passes them as [`Found`]; [`answer`] converts them to a [`Reply`]. Before it is
+//! sent, [`Reply::trim`] removes answers from the end until the encoded message fits. Random
+//! numbers, time and settings are arguments.
 //!
-//! There is no I/O here; the control node's `dns` directory does that. Names are text with labels separated by dots;
-//! those of records are fully qualified and end with a dot.
+//! There is no I/O here; the control node's `dns` directory does that. Names are text with labels
+//! separated by dots; those of records are fully qualified and end with a dot.
 
 mod answer;
 mod message;

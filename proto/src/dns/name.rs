@@ -13,17 +13,28 @@ pub(super) const NAME_BYTES_MAX: usize = 253;
 /// Returns whether a name, with or without the last dot, can be encoded.
 pub(super) fn is_encodable(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
-    name.len() <= NAME_BYTES_MAX && name.split('.').all(|label| (1..=LABEL_BYTES_MAX).contains(&label.len()))
+    name.len() <= NAME_BYTES_MAX
+        && name
+            .split('.')
+            .all(|label| (1..=LABEL_BYTES_MAX).contains(&label.len()))
 }
 
-/// Returns whether a text is a single label of letters, digits and hyphens, as required for name servers.
+/// Returns whether a text is a single label of letters, digits and hyphens, as required for name
+/// servers.
 pub(super) fn is_host_label(text: &str) -> bool {
-    (1..=LABEL_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    (1..=LABEL_BYTES_MAX).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 /// Appends a dot to a host name, unless it has one.
 pub(super) fn qualified(host: &str) -> Text {
-    if host.ends_with('.') { host.into() } else { format!("{host}.").into() }
+    if host.ends_with('.') {
+        host.into()
+    } else {
+        format!("{host}.").into()
+    }
 }
 
 /// Formats an address as 8 or 32 hexadecimal digits.
@@ -41,13 +52,18 @@ pub(super) fn from_hex(text: &str) -> Option<IpAddr> {
         return None;
     }
     match text.len() {
-        8 => u32::from_str_radix(text, 16).ok().map(|bits| Ipv4Addr::from(bits).into()),
-        32 => u128::from_str_radix(text, 16).ok().map(|bits| Ipv6Addr::from(bits).into()),
+        8 => u32::from_str_radix(text, 16)
+            .ok()
+            .map(|bits| Ipv4Addr::from(bits).into()),
+        32 => u128::from_str_radix(text, 16)
+            .ok()
+            .map(|bits| Ipv6Addr::from(bits).into()),
         _ => None,
     }
 }
 
-/// Parses the labels before `in-addr.arpa` or `ip6.arpa` (RFC 1035 section 3.5, RFC 3596 section 2.5).
+/// Parses the labels before `in-addr.arpa` or `ip6.arpa` (RFC 1035 section 3.5, RFC 3596 section
+/// 2.5).
 pub(super) fn reverse(labels: &[&str]) -> Option<IpAddr> {
     let (arpa, rest) = labels.split_last()?;
     let (family, digits) = rest.split_last()?;
@@ -55,7 +71,15 @@ pub(super) fn reverse(labels: &[&str]) -> Option<IpAddr> {
         ("in-addr", "arpa") => {
             let octets: [&str; 4] = digits.try_into().ok()?;
             // The standard parser refuses signs, leading zeroes and numbers above 255.
-            octets.iter().rev().copied().collect::<Vec<_>>().join(".").parse().ok().map(IpAddr::V4)
+            octets
+                .iter()
+                .rev()
+                .copied()
+                .collect::<Vec<_>>()
+                .join(".")
+                .parse()
+                .ok()
+                .map(IpAddr::V4)
         }
         ("ip6", "arpa") => {
             let nibbles: [&str; 32] = digits.try_into().ok()?;

@@ -1,8 +1,8 @@
 //! The meaning of a name in a question.
 //!
-//! Names are parsed from the right: the domain, an optional datacenter, the kind of object (`node`, `service`, …), and
-//! the object's own name, which may contain dots. Case is ignored. The caller finds out whether the object exists;
-//! `answer` handles the requested record type.
+//! Names are parsed from the right: the domain, an optional datacenter, the kind of object (`node`,
+//! `service`, …), and the object's own name, which may contain dots. Case is ignored. The caller
+//! finds out whether the object exists; `answer` handles the requested record type.
 
 use std::net::IpAddr;
 
@@ -26,8 +26,8 @@ pub struct Zone {
 pub struct Asked<'z> {
     /// Its meaning.
     pub lookup: Lookup,
-    /// The domain used in the question, without leading or trailing dots; answers use it too. The primary domain if the
-    /// name has none.
+    /// The domain used in the question, without leading or trailing dots; answers use it too. The
+    /// primary domain if the name has none.
     pub domain: &'z str,
 }
 
@@ -112,13 +112,19 @@ impl Zone {
     /// Returns the same domains as another datacenter serves them.
     #[must_use]
     pub fn in_datacenter(&self, datacenter: &str) -> Self {
-        Self { datacenter: datacenter.to_ascii_lowercase(), ..self.clone() }
+        Self {
+            datacenter: datacenter.to_ascii_lowercase(),
+            ..self.clone()
+        }
     }
 
     /// Parses a name: labels joined by dots, the last dot optional.
     #[must_use]
     pub fn lookup(&self, name: &str) -> Asked<'_> {
-        let outside = Asked { lookup: Lookup::OutsideDomain, domain: &self.domain };
+        let outside = Asked {
+            lookup: Lookup::OutsideDomain,
+            domain: &self.domain,
+        };
         let name = name.strip_suffix('.').unwrap_or(name);
         if name.len() > name::NAME_BYTES_MAX {
             return outside;
@@ -132,15 +138,24 @@ impl Zone {
             .filter_map(|domain| before(&name, domain).map(|rest| (domain, rest)))
             .max_by_key(|(domain, _)| domain.len());
         match found {
-            Some((domain, _)) if name == domain => Asked { lookup: Lookup::Apex, domain },
+            Some((domain, _)) if name == domain => Asked {
+                lookup: Lookup::Apex,
+                domain,
+            },
             Some((domain, rest)) => {
                 let labels: Vec<&str> = rest.split('.').collect();
-                Asked { lookup: self.within(&labels).unwrap_or(Lookup::Unknown), domain }
+                Asked {
+                    lookup: self.within(&labels).unwrap_or(Lookup::Unknown),
+                    domain,
+                }
             }
             None => {
                 let labels: Vec<&str> = name.split('.').collect();
                 match name::reverse(&labels) {
-                    Some(address) => Asked { lookup: Lookup::Reverse(address), ..outside },
+                    Some(address) => Asked {
+                        lookup: Lookup::Reverse(address),
+                        ..outside
+                    },
                     None => outside,
                 }
             }
@@ -157,14 +172,23 @@ impl Zone {
         }
         let (parts, kind, place) = split(labels)?;
         let (lookup, place) = match (thing(parts, kind)?, place) {
-            (Lookup::Service { service, tag }, [port, "port", place @ ..] | [place @ .., port, "port"]) => {
-                (Lookup::Service { service: crate::ports::at_port(&service, port), tag }, place)
-            }
+            (
+                Lookup::Service { service, tag },
+                [port, "port", place @ ..] | [place @ .., port, "port"],
+            ) => (
+                Lookup::Service {
+                    service: crate::ports::at_port(&service, port),
+                    tag,
+                },
+                place,
+            ),
             other => other,
         };
         let datacenter = datacenter(place)?;
         match datacenter {
-            Some(other) if other != self.datacenter => Some(Lookup::ForeignDatacenter { datacenter: other.to_owned() }),
+            Some(other) if other != self.datacenter => Some(Lookup::ForeignDatacenter {
+                datacenter: other.to_owned(),
+            }),
             _ => Some(lookup),
         }
     }
@@ -176,17 +200,25 @@ fn before<'n>(name: &'n str, domain: &str) -> Option<&'n str> {
         return None;
     }
     let rest = name.strip_suffix(domain)?;
-    if rest.is_empty() { Some(rest) } else { rest.strip_suffix('.') }
+    if rest.is_empty() {
+        Some(rest)
+    } else {
+        rest.strip_suffix('.')
+    }
 }
 
-/// Finds the label with the kind of object, and returns the labels before it, the kind, and the labels after it.
+/// Finds the label with the kind of object, and returns the labels before it, the kind, and the
+/// labels after it.
 fn split<'l, 'n>(labels: &'l [&'n str]) -> Option<(&'l [&'n str], &'n str, &'l [&'n str])> {
     for (place, label) in labels.iter().enumerate().rev() {
         // A port may be named like a kind.
         if labels.get(place + 1) == Some(&"port") && labels[..place].ends_with(&["service"]) {
             continue;
         }
-        if matches!(*label, "service" | "node" | "query" | "addr" | "connect" | "ingress" | "virtual") {
+        if matches!(
+            *label,
+            "service" | "node" | "query" | "addr" | "connect" | "ingress" | "virtual"
+        ) {
             return Some((&labels[..place], label, &labels[place + 1..]));
         }
         // In `_web._tcp.dc1` the kind "service" is implied. `_all` stands for all datacenters.
@@ -197,8 +229,8 @@ fn split<'l, 'n>(labels: &'l [&'n str]) -> Option<(&'l [&'n str], &'n str, &'l [
     None
 }
 
-/// Parses the labels after the kind: none, a datacenter, or pairs of a value and its kind. The outer `None` means that
-/// the name cannot exist.
+/// Parses the labels after the kind: none, a datacenter, or pairs of a value and its kind. The
+/// outer `None` means that the name cannot exist.
 fn datacenter<'n>(labels: &[&'n str]) -> Option<Option<&'n str>> {
     match labels {
         [] => Some(None),
@@ -227,15 +259,25 @@ fn thing(parts: &[&str], kind: &str) -> Option<Lookup> {
         "service" => match underscored(parts) {
             Some((service, protocol)) => Lookup::Service {
                 service: service.to_owned(),
-                // RFC 2782 puts the transport protocol here; like Consul, only `_tcp` is treated as one.
+                // RFC 2782 puts the transport protocol here; like Consul, only `_tcp` is treated as
+                // one.
                 tag: (protocol != "tcp").then(|| protocol.to_owned()),
             },
-            None => Lookup::Service { service, tag: (!front.is_empty()).then(|| front.join(".")) },
+            None => Lookup::Service {
+                service,
+                tag: (!front.is_empty()).then(|| front.join(".")),
+            },
         },
-        "node" => Lookup::Node { name: parts.join(".") },
+        "node" => Lookup::Node {
+            name: parts.join("."),
+        },
         "query" => match underscored(parts) {
-            Some((query, _)) => Lookup::Query { query: query.to_owned() },
-            None => Lookup::Query { query: parts.join(".") },
+            Some((query, _)) => Lookup::Query {
+                query: query.to_owned(),
+            },
+            None => Lookup::Query {
+                query: parts.join("."),
+            },
         },
         "addr" if front.is_empty() => Lookup::Address(name::from_hex(last)?),
         "connect" => Lookup::Connect { service },
@@ -268,7 +310,10 @@ mod tests {
             Lookup::NameServers => "name servers".into(),
             Lookup::Node { name } => format!("node {name}"),
             Lookup::Service { service, tag: None } => format!("service {service}"),
-            Lookup::Service { service, tag: Some(tag) } => format!("service {service} tag {tag}"),
+            Lookup::Service {
+                service,
+                tag: Some(tag),
+            } => format!("service {service} tag {tag}"),
             Lookup::Connect { service } => format!("connect {service}"),
             Lookup::Ingress { service } => format!("ingress {service}"),
             Lookup::Virtual { service } => format!("virtual {service}"),
@@ -284,8 +329,16 @@ mod tests {
     #[track_caller]
     fn check(name: &str, expect: &str) {
         assert_eq!(describe(zone().lookup(name).lookup), expect, "{name}");
-        assert_eq!(describe(zone().lookup(&format!("{name}.")).lookup), expect, "{name}.");
-        assert_eq!(describe(zone().lookup(&name.to_ascii_uppercase()).lookup), expect, "{name} in upper case");
+        assert_eq!(
+            describe(zone().lookup(&format!("{name}.")).lookup),
+            expect,
+            "{name}."
+        );
+        assert_eq!(
+            describe(zone().lookup(&name.to_ascii_uppercase()).lookup),
+            expect,
+            "{name} in upper case"
+        );
     }
 
     #[test]
@@ -293,7 +346,10 @@ mod tests {
         check("web.service.consul", "service web");
         check("web.service.dc1.consul", "service web");
         check("web.service.dc1.dc.consul", "service web");
-        check("web.service.default.ns.default.ap.dc1.dc.consul", "service web");
+        check(
+            "web.service.default.ns.default.ap.dc1.dc.consul",
+            "service web",
+        );
         check("web.service.corp.example", "service web");
         check("v1.web.service.consul", "service web tag v1");
         check("v1.2.3.web.service.dc1.consul", "service web tag v1.2.3");
@@ -302,8 +358,14 @@ mod tests {
         check("_web._udp.service.dc1.consul", "service web tag udp");
         check("_web._tcp.consul", "service web");
         check("_web._v1.dc1.consul", "service web tag v1");
-        check("_grpclb._tcp.web.service.consul", "service web tag _grpclb._tcp");
-        check("_grpc_config.web.service.consul", "service web tag _grpc_config");
+        check(
+            "_grpclb._tcp.web.service.consul",
+            "service web tag _grpclb._tcp",
+        );
+        check(
+            "_grpc_config.web.service.consul",
+            "service web tag _grpc_config",
+        );
         check("a.node.service.consul", "service node tag a");
         check("service.service.consul", "service service");
     }
@@ -324,9 +386,15 @@ mod tests {
         check("web.virtual.consul", "virtual web");
         check("7f000001.addr.consul", "address 127.0.0.1");
         check("0a000001.addr.dc1.consul", "address 10.0.0.1");
-        check("20010db8000000000000000000000001.addr.consul", "address 2001:db8::1");
+        check(
+            "20010db8000000000000000000000001.addr.consul",
+            "address 2001:db8::1",
+        );
         check("1.0.0.127.in-addr.arpa", "reverse 127.0.0.1");
-        check(&format!("1.{}8.b.d.0.1.0.0.2.ip6.arpa", "0.".repeat(23)), "reverse 2001:db8::1");
+        check(
+            &format!("1.{}8.b.d.0.1.0.0.2.ip6.arpa", "0.".repeat(23)),
+            "reverse 2001:db8::1",
+        );
     }
 
     #[test]
@@ -357,18 +425,33 @@ mod tests {
         check("256.0.0.127.in-addr.arpa", "outside");
         check("0.0.127.in-addr.arpa", "outside");
         check("in-addr.arpa", "outside");
-        assert_eq!(zone().lookup(&"x.".repeat(4000)).lookup, Lookup::OutsideDomain);
+        assert_eq!(
+            zone().lookup(&"x.".repeat(4000)).lookup,
+            Lookup::OutsideDomain
+        );
     }
 
     #[test]
     fn answers_use_the_domain_of_the_question() {
-        assert_eq!(zone().lookup("Web.Service.Corp.Example.").domain, "corp.example");
+        assert_eq!(
+            zone().lookup("Web.Service.Corp.Example.").domain,
+            "corp.example"
+        );
         assert_eq!(zone().lookup("web.service.consul").domain, "consul");
         assert_eq!(zone().lookup("1.0.0.127.in-addr.arpa").domain, "consul");
         let nested = Zone::new("consul", Some("east.consul"), "dc1");
-        assert_eq!(nested.lookup("web.service.east.consul").domain, "east.consul");
-        assert_eq!(describe(nested.lookup("web.service.east.consul").lookup), "service web");
-        assert_eq!(Zone::new("", None, "dc1").lookup("web.service").lookup, Lookup::OutsideDomain);
+        assert_eq!(
+            nested.lookup("web.service.east.consul").domain,
+            "east.consul"
+        );
+        assert_eq!(
+            describe(nested.lookup("web.service.east.consul").lookup),
+            "service web"
+        );
+        assert_eq!(
+            Zone::new("", None, "dc1").lookup("web.service").lookup,
+            Lookup::OutsideDomain
+        );
     }
 
     proptest! {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The settings of `dns_config` for responses. `only_passing` is not among them, because the caller selects the rows.
+/// The settings of `dns_config` for responses. `only_passing` is not among them, because the caller
+/// selects the rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// The TTL of answers about nodes, in seconds.
@@ -13,7 +14,8 @@ pub struct Settings {
     pub service_ttl: ServiceTtl,
     /// The fields of the SOA record.
     pub soa: Soa,
-    /// The maximum number of answers in a UDP reply without EDNS; 0 leaves only the fixed limit of 8.
+    /// The maximum number of answers in a UDP reply without EDNS; 0 leaves only the fixed limit of
+    /// 8.
     pub udp_answer_limit: usize,
     /// The maximum number of A and AAAA answers in any reply; 0 for no limit.
     pub a_record_limit: usize,
@@ -52,7 +54,12 @@ pub struct Soa {
 
 impl Default for Soa {
     fn default() -> Self {
-        Self { refresh: 3600, retry: 600, expire: 86_400, min_ttl: 0 }
+        Self {
+            refresh: 3600,
+            retry: 600,
+            expire: 86_400,
+            min_ttl: 0,
+        }
     }
 }
 
@@ -72,7 +79,10 @@ impl ServiceTtl {
         if let Some(ttl) = self.exact.get(&service) {
             return *ttl;
         }
-        self.prefixes.iter().find(|(prefix, _)| service.starts_with(prefix)).map_or(0, |(_, ttl)| *ttl)
+        self.prefixes
+            .iter()
+            .find(|(prefix, _)| service.starts_with(prefix))
+            .map_or(0, |(_, ttl)| *ttl)
     }
 }
 
@@ -89,7 +99,8 @@ impl<S: AsRef<str>> FromIterator<(S, u32)> for ServiceTtl {
                 }
             }
         }
-        ttl.prefixes.sort_by(|(one, _), (two, _)| two.len().cmp(&one.len()).then_with(|| one.cmp(two)));
+        ttl.prefixes
+            .sort_by(|(one, _), (two, _)| two.len().cmp(&one.len()).then_with(|| one.cmp(two)));
         ttl
     }
 }
@@ -100,10 +111,17 @@ mod tests {
 
     #[test]
     fn the_most_exact_rule_wins() {
-        let ttl: ServiceTtl = [("*", 1), ("db*", 2), ("db-m*", 3), ("Db-Master", 4)].into_iter().collect();
-        for (service, expect) in
-            [("web", 1), ("db", 2), ("db-x", 2), ("db-mirror", 3), ("DB-MASTER", 4), ("db-master2", 3)]
-        {
+        let ttl: ServiceTtl = [("*", 1), ("db*", 2), ("db-m*", 3), ("Db-Master", 4)]
+            .into_iter()
+            .collect();
+        for (service, expect) in [
+            ("web", 1),
+            ("db", 2),
+            ("db-x", 2),
+            ("db-mirror", 3),
+            ("DB-MASTER", 4),
+            ("db-master2", 3),
+        ] {
             assert_eq!(ttl.of(service), expect, "{service}");
         }
         assert_eq!(ServiceTtl::default().of("web"), 0);

@@ -1,8 +1,8 @@
 //! The random order of answers, in which larger weights come first more often.
 //!
-//! Resolvers use the first address, so the order distributes the load. Weighted sampling without replacement by
-//! exponential keys (Efraimidis and Spirakis, 2006): each row draws `-ln(u) / weight`, and the smallest value comes
-//! first.
+//! Resolvers use the first address, so the order distributes the load. Weighted sampling without
+//! replacement by exponential keys (Efraimidis and Spirakis, 2006): each row draws `-ln(u) /
+//! weight`, and the smallest value comes first.
 
 /// A small random number generator (SplitMix64, Steele et al., 2014); not suitable for secrets.
 struct Random(u64);
@@ -31,7 +31,11 @@ pub(super) fn shuffle<T>(items: &mut Vec<T>, seed: u64, weight: impl Fn(&T) -> u
         .drain(..)
         .map(|item| {
             let weight = weight(&item);
-            (weight == 0, -random.unit().ln() / f64::from(weight.max(1)), item)
+            (
+                weight == 0,
+                -random.unit().ln() / f64::from(weight.max(1)),
+                item,
+            )
         })
         .collect();
     keyed.sort_by(|one, two| one.0.cmp(&two.0).then_with(|| one.1.total_cmp(&two.1)));

@@ -11,7 +11,8 @@ use crate::intention::{ANY, Intention, sorted};
 pub enum Decision {
     /// The same for all its requests and connections.
     Every(Action),
-    /// The first condition that a request meets decides, otherwise the default. Connections that are not HTTP are denied.
+    /// The first condition that a request meets decides, otherwise the default. Connections that
+    /// are not HTTP are denied.
     ByRequest(Vec<(Action, Condition)>),
 }
 
@@ -26,10 +27,11 @@ pub fn requires_jwt(field: &Value) -> bool {
     }
 }
 
-/// Returns the callers that intentions name, each once, with their decisions. `*` is the last one, if it is named.
+/// Returns the callers that intentions name, each once, with their decisions. `*` is the last one,
+/// if it is named.
 ///
-/// `needs_token` tells whether the entry of an intention requires a JWT. Tokens are not verified, so whatever requires
-/// one is denied.
+/// `needs_token` tells whether the entry of an intention requires a JWT. Tokens are not verified,
+/// so whatever requires one is denied.
 pub fn decisions<'a>(
     intentions: impl IntoIterator<Item = Intention<'a>>,
     needs_token: impl Fn(&Intention<'a>) -> bool,
@@ -37,7 +39,10 @@ pub fn decisions<'a>(
     let mut found: Vec<(&str, Decision)> = Vec::new();
     for intention in sorted(intentions) {
         let source = intention.source;
-        if found.iter().any(|(earlier, _)| *earlier == ANY || earlier.eq_ignore_ascii_case(&source.name)) {
+        if found
+            .iter()
+            .any(|(earlier, _)| *earlier == ANY || earlier.eq_ignore_ascii_case(&source.name))
+        {
             continue;
         }
         let decision = match source.permissions.as_slice() {
@@ -51,14 +56,28 @@ pub fn decisions<'a>(
 }
 
 fn by_request(permissions: &[Permission]) -> Vec<(Action, Condition)> {
-    let names_path = permissions.iter().any(|permission| permission.http.as_ref().and_then(path_of).is_some());
+    let names_path = permissions
+        .iter()
+        .any(|permission| permission.http.as_ref().and_then(path_of).is_some());
     let converted = permissions.iter().filter_map(|permission| {
-        let action = if permission.jwt.as_ref().is_some_and(requires_jwt) { Action::Deny } else { permission.action };
-        match permission.http.as_ref().and_then(|http| condition(http, action)) {
+        let action = if permission.jwt.as_ref().is_some_and(requires_jwt) {
+            Action::Deny
+        } else {
+            permission.action
+        };
+        match permission
+            .http
+            .as_ref()
+            .and_then(|http| condition(http, action))
+        {
             Some(condition) => Some((action, condition)),
             // A permission that cannot be evaluated allows no request, or denies all.
             None => (action == Action::Deny).then_some((action, Condition::All(Vec::new()))),
         }
     });
-    names_path.then(|| (Action::Deny, hidden_dots())).into_iter().chain(converted).collect()
+    names_path
+        .then(|| (Action::Deny, hidden_dots()))
+        .into_iter()
+        .chain(converted)
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! The block `HTTP` of the config entry `mesh`: how a request is prepared before intentions decide about it.
+//! The block `HTTP` of the config entry `mesh`: how a request is prepared before intentions decide
+//! about it.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -84,11 +85,16 @@ impl IncomingHttp {
     /// # Errors
     /// Names the invalid field.
     pub fn read(block: Option<&Value>, unknown: Unknown) -> Result<Self, String> {
-        let Some(block) = block.filter(|block| !block.is_null()) else { return Ok(Self::default()) };
-        let http: Http = from_value(block.clone(), unknown).map_err(|error| format!("HTTP: {}", error.detail()))?;
+        let Some(block) = block.filter(|block| !block.is_null()) else {
+            return Ok(Self::default());
+        };
+        let http: Http = from_value(block.clone(), unknown)
+            .map_err(|error| format!("HTTP: {}", error.detail()))?;
         let given = http.incoming.request_normalization;
         let invalid = |field: &str, value: &str, known: &str| {
-            Err(format!("HTTP.Incoming.RequestNormalization.{field} is {value:?}; expected {known}"))
+            Err(format!(
+                "HTTP.Incoming.RequestNormalization.{field} is {value:?}; expected {known}"
+            ))
         };
         let escaped_slashes = match given.path_with_escaped_slashes_action.as_str() {
             "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" | "KEEP_UNCHANGED" => EscapedSlashes::Keep,
@@ -106,9 +112,21 @@ impl IncomingHttp {
             "" | "ALLOW" => Underscores::Allow,
             "REJECT_REQUEST" => Underscores::Reject,
             "DROP_HEADER" => Underscores::Drop,
-            other => return invalid("HeadersWithUnderscoresAction", other, "ALLOW, REJECT_REQUEST or DROP_HEADER"),
+            other => {
+                return invalid(
+                    "HeadersWithUnderscoresAction",
+                    other,
+                    "ALLOW, REJECT_REQUEST or DROP_HEADER",
+                );
+            }
         };
-        let (hides_caller, merges_slashes) = (http.sanitize_x_forwarded_client_cert, given.merge_slashes);
-        Ok(Self { hides_caller, merges_slashes, escaped_slashes, underscores })
+        let (hides_caller, merges_slashes) =
+            (http.sanitize_x_forwarded_client_cert, given.merge_slashes);
+        Ok(Self {
+            hides_caller,
+            merges_slashes,
+            escaped_slashes,
+            underscores,
+        })
     }
 }

@@ -1,8 +1,9 @@
-//! The one set of rules by which the SDK, the sidecar and Envoy admit the requests of other services.
+//! The one set of rules by which the SDK, the sidecar and Envoy admit the requests of other
+//! services.
 //!
-//! [`decisions`] converts intentions into conditions that are simple enough to mean the same everywhere. The SDK
-//! evaluates them, and the xDS server translates them for Envoy. Both prepare a request first, as [`IncomingHttp`] and
-//! [`normal_path`] describe.
+//! [`decisions`] converts intentions into conditions that are simple enough to mean the same
+//! everywhere. The SDK evaluates them, and the xDS server translates them for Envoy. Both prepare a
+//! request first, as [`IncomingHttp`] and [`normal_path`] describe.
 
 mod condition;
 mod decision;

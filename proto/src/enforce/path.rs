@@ -3,12 +3,18 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// Decodes unreserved characters, escapes those that a path must not contain, turns backslashes into slashes and removes
-/// dot segments. With `merge_slashes`, adjacent slashes become one afterwards.
+/// Decodes unreserved characters, escapes those that a path must not contain, turns backslashes
+/// into slashes and removes dot segments. With `merge_slashes`, adjacent slashes become one
+/// afterwards.
 #[must_use]
 pub fn normal_path(path: &str, merge_slashes: bool) -> Cow<'_, str> {
-    let is_plain = !["%", "//", "/.", "\\"].iter().any(|sign| path.contains(sign)) && !path.bytes().any(needs_escape);
-    let Some(rest) = path.strip_prefix('/').filter(|_| !is_plain) else { return Cow::Borrowed(path) };
+    let is_plain = !["%", "//", "/.", "\\"]
+        .iter()
+        .any(|sign| path.contains(sign))
+        && !path.bytes().any(needs_escape);
+    let Some(rest) = path.strip_prefix('/').filter(|_| !is_plain) else {
+        return Cow::Borrowed(path);
+    };
     let mut segments = Vec::new();
     let mut ends_with_dots = false;
     for segment in rest.split(['/', '\\']).map(normal_segment) {
@@ -19,7 +25,11 @@ pub fn normal_path(path: &str, merge_slashes: bool) -> Cow<'_, str> {
             _ => segments.push(segment),
         }
     }
-    let last = if ends_with_dots { String::new() } else { segments.pop().unwrap_or_default() };
+    let last = if ends_with_dots {
+        String::new()
+    } else {
+        segments.pop().unwrap_or_default()
+    };
     segments.retain(|segment| !(merge_slashes && segment.is_empty()));
     segments.push(last);
     Cow::Owned(format!("/{}", segments.join("/")))
@@ -35,7 +45,9 @@ fn needs_escape(byte: u8) -> bool {
 
 /// Returns the byte of the escape sequence at the start.
 fn escaped(bytes: &[u8]) -> Option<u8> {
-    let [b'%', high, low, ..] = bytes else { return None };
+    let [b'%', high, low, ..] = bytes else {
+        return None;
+    };
     u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?).ok()
 }
 
@@ -44,9 +56,11 @@ fn normal_segment(segment: &str) -> String {
     let mut rest = segment.as_bytes();
     while let Some(&first) = rest.first() {
         let decoded = escaped(rest).filter(|byte| is_unreserved(*byte));
-        // After a stray percent sign, a decoded digit would form a new escape sequence, which the application would decode.
-        let decoded =
-            decoded.filter(|byte| !byte.is_ascii_hexdigit() || !text.bytes().rev().take(2).any(|b| b == b'%'));
+        // After a stray percent sign, a decoded digit would form a new escape sequence, which the
+        // application would decode.
+        let decoded = decoded.filter(|byte| {
+            !byte.is_ascii_hexdigit() || !text.bytes().rev().take(2).any(|b| b == b'%')
+        });
         match decoded {
             Some(byte) => text.push(char::from(byte)),
             // Writing to a String cannot fail.

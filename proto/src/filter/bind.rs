@@ -1,7 +1,8 @@
 //! Checks an expression against the fields of a row type and compiles it to a predicate.
 //!
-//! Every error is found here; the evaluation cannot fail and does not allocate. A negation applies to the whole
-//! comparison: for a list, `Checks.Status != critical` means that no check is critical.
+//! Every error is found here; the evaluation cannot fail and does not allocate. A negation applies
+//! to the whole comparison: for a list, `Checks.Status != critical` means that no check is
+//! critical.
 
 use regex::{Regex, RegexBuilder};
 
@@ -11,7 +12,8 @@ use super::limits::{PATTERN_BYTES_MAX, PATTERNS_MAX};
 use super::predicate::{Check, Predicate, Step};
 use super::schema::{Field, Kind, Leaf, Schema};
 
-/// Longer selectors, in bytes, are not compared with known ones for a suggestion; known ones are shorter.
+/// Longer selectors, in bytes, are not compared with known ones for a suggestion; known ones are
+/// shorter.
 const SUGGEST_BYTES_MAX: usize = 128;
 
 /// The maximum depth of structures that [`known`] lists.
@@ -19,7 +21,11 @@ const KNOWN_DEPTH_MAX: usize = 6;
 
 /// Compiles an expression for rows of this schema.
 pub(super) fn bind(expression: &Expression, schema: &'static Schema) -> Result<Predicate, Error> {
-    Binder { schema, patterns: 0 }.expression(expression)
+    Binder {
+        schema,
+        patterns: 0,
+    }
+    .expression(expression)
 }
 
 struct Binder {
@@ -42,10 +48,14 @@ impl Binder {
     }
 
     fn comparison(&mut self, comparison: &Comparison) -> Result<Predicate, Error> {
-        let (path, kind) =
-            resolve(&comparison.selector, self.schema).ok_or_else(|| unknown(&comparison.selector, self.schema))?;
+        let (path, kind) = resolve(&comparison.selector, self.schema)
+            .ok_or_else(|| unknown(&comparison.selector, self.schema))?;
         let check = self.check(comparison, kind)?;
-        Ok(Predicate::Compare { path, check, negated: comparison.negated })
+        Ok(Predicate::Compare {
+            path,
+            check,
+            negated: comparison.negated,
+        })
     }
 
     fn check(&mut self, comparison: &Comparison, kind: Kind) -> Result<Check, Error> {
@@ -54,18 +64,24 @@ impl Binder {
             (Equal(value), Kind::Leaf(Leaf::Text)) => Check::Text(value.0.clone()),
             (Equal(value), Kind::Leaf(Leaf::Number)) => {
                 let number = value.0.parse().ok();
-                Check::Number(number.ok_or_else(|| wrong_value(comparison, value, "a whole number"))?)
+                Check::Number(
+                    number.ok_or_else(|| wrong_value(comparison, value, "a whole number"))?,
+                )
             }
-            (Equal(value), Kind::Leaf(Leaf::Bool)) => {
-                Check::Bool(flag(&value.0).ok_or_else(|| wrong_value(comparison, value, "true or false"))?)
-            }
+            (Equal(value), Kind::Leaf(Leaf::Bool)) => Check::Bool(
+                flag(&value.0).ok_or_else(|| wrong_value(comparison, value, "true or false"))?,
+            ),
             (In(value), Kind::Leaf(Leaf::Text | Leaf::List) | Kind::Map | Kind::ObjectMap(_)) => {
                 Check::Holds(value.0.clone())
             }
             (Matches(value), Kind::Leaf(Leaf::Text)) => Check::Matches(self.pattern(value)?),
-            (Empty, Kind::Leaf(Leaf::Text | Leaf::List) | Kind::Map | Kind::ObjectMap(_) | Kind::Objects(_)) => {
-                Check::Empty
-            }
+            (
+                Empty,
+                Kind::Leaf(Leaf::Text | Leaf::List)
+                | Kind::Map
+                | Kind::ObjectMap(_)
+                | Kind::Objects(_),
+            ) => Check::Empty,
             _ => {
                 return Err(Error::WrongOperator {
                     selector: comparison.selector.dotted(),
@@ -81,17 +97,32 @@ impl Binder {
         if self.patterns > PATTERNS_MAX {
             return Err(Error::TooManyPatterns);
         }
-        RegexBuilder::new(&value.0).size_limit(PATTERN_BYTES_MAX).build().map_err(|error| {
-            // The engine's errors span several lines; the last one contains the explanation.
-            let text = error.to_string();
-            let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-            Error::BadPattern { pattern: value.0.clone(), reason }
-        })
+        RegexBuilder::new(&value.0)
+            .size_limit(PATTERN_BYTES_MAX)
+            .build()
+            .map_err(|error| {
+                // The engine's errors span several lines; the last one contains the explanation.
+                let text = error.to_string();
+                let reason = text
+                    .lines()
+                    .last()
+                    .unwrap_or_default()
+                    .trim_start_matches("error: ")
+                    .to_owned();
+                Error::BadPattern {
+                    pattern: value.0.clone(),
+                    reason,
+                }
+            })
     }
 }
 
 fn wrong_value(comparison: &Comparison, value: &Literal, kind: &'static str) -> Error {
-    Error::WrongValue { selector: comparison.selector.dotted(), value: value.0.clone(), kind }
+    Error::WrongValue {
+        selector: comparison.selector.dotted(),
+        value: value.0.clone(),
+        kind,
+    }
 }
 
 /// Parses a boolean in the spellings that Go accepts.

@@ -11,7 +11,8 @@ use super::schema::Fields;
 
 /// An expression bound to the row type `R`.
 ///
-/// Cheap to evaluate and safe to share between threads; created once for each request by [`Filter::parse`].
+/// Cheap to evaluate and safe to share between threads; created once for each request by
+/// [`Filter::parse`].
 pub struct Filter<R: ?Sized> {
     predicate: Predicate,
     rows: PhantomData<fn(&R)>,
@@ -22,8 +23,8 @@ impl<R: Fields> Filter<R> {
     ///
     /// # Errors
     ///
-    /// [`Error`] when the text is not an expression, exceeds a limit of this module, names a field that `R` does not
-    /// have, or uses an operator that the field does not support.
+    /// [`Error`] when the text is not an expression, exceeds a limit of this module, names a field
+    /// that `R` does not have, or uses an operator that the field does not support.
     pub fn parse(text: &str) -> Result<Self, Error> {
         if text.is_empty() {
             return Ok(Self::all());
@@ -37,19 +38,28 @@ impl<R: Fields> Filter<R> {
     ///
     /// [`Error`] as for [`Filter::parse`], without the errors of syntax.
     pub fn bind(expression: &Expression) -> Result<Self, Error> {
-        Ok(Self { predicate: bind(expression, R::schema())?, rows: PhantomData })
+        Ok(Self {
+            predicate: bind(expression, R::schema())?,
+            rows: PhantomData,
+        })
     }
 
     /// Returns the filter that keeps every row.
     #[must_use]
     pub fn all() -> Self {
-        Self { predicate: Predicate::All(Vec::new()), rows: PhantomData }
+        Self {
+            predicate: Predicate::All(Vec::new()),
+            rows: PhantomData,
+        }
     }
 
     /// Returns the filter that keeps no row.
     #[must_use]
     pub fn none() -> Self {
-        Self { predicate: Predicate::Any(Vec::new()), rows: PhantomData }
+        Self {
+            predicate: Predicate::Any(Vec::new()),
+            rows: PhantomData,
+        }
     }
 
     /// Returns whether the row satisfies the expression.
@@ -58,8 +68,9 @@ impl<R: Fields> Filter<R> {
         self.predicate.holds(row)
     }
 
-    /// Returns whether a row of any type with the same schema satisfies the expression: for rows that borrow their
-    /// values and so have a different type for each lifetime. With another schema the result is meaningless.
+    /// Returns whether a row of any type with the same schema satisfies the expression: for rows
+    /// that borrow their values and so have a different type for each lifetime. With another
+    /// schema the result is meaningless.
     #[must_use]
     pub fn matches_like(&self, row: &dyn Fields) -> bool {
         self.predicate.holds(row)

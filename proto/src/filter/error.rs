@@ -1,7 +1,7 @@
 //! The errors of filters.
 //!
-//! Every message begins with the prefix that Consul's clients look for. Positions have Consul's form, `line:column
-//! (offset)`. The HTTP status is chosen elsewhere.
+//! Every message begins with the prefix that Consul's clients look for. Positions have Consul's
+//! form, `line:column (offset)`. The HTTP status is chosen elsewhere.
 
 use std::fmt;
 
@@ -76,12 +76,18 @@ impl fmt::Display for Error {
         write!(f, "{PREFIX}: ")?;
         match self {
             Self::TooLong { bytes } => {
-                write!(f, "the expression is {bytes} bytes long, at most {} are accepted", TEXT_BYTES_MAX)
+                write!(
+                    f,
+                    "the expression is {bytes} bytes long, at most {} are accepted",
+                    TEXT_BYTES_MAX
+                )
             }
             Self::TooDeep { at } => {
                 write!(f, "{at}: nested deeper than {} levels", DEPTH_MAX)
             }
-            Self::TooManyPatterns => write!(f, "more than {} \"matches\" comparisons", PATTERNS_MAX),
+            Self::TooManyPatterns => {
+                write!(f, "more than {} \"matches\" comparisons", PATTERNS_MAX)
+            }
             Self::Syntax { at, expected } => write!(f, "{at}: no match found, expected {expected}"),
             Self::UnknownSelector { selector, nearest } => {
                 write!(f, "Selector {:?} is not valid", echo(selector))?;
@@ -90,14 +96,22 @@ impl fmt::Display for Error {
                     None => Ok(()),
                 }
             }
-            Self::WrongOperator { selector, operator, allowed } => {
+            Self::WrongOperator {
+                selector,
+                operator,
+                allowed,
+            } => {
                 write!(
                     f,
                     "Invalid match operator {operator:?} for selector {:?}, which takes {allowed}",
                     echo(selector)
                 )
             }
-            Self::WrongValue { selector, value, kind } => {
+            Self::WrongValue {
+                selector,
+                value,
+                kind,
+            } => {
                 write!(
                     f,
                     "Failed to coerce value {:?} for selector {:?}: it is not {kind}",
@@ -106,7 +120,11 @@ impl fmt::Display for Error {
                 )
             }
             Self::BadPattern { pattern, reason } => {
-                write!(f, "Failed to compile regular expression {:?}: {reason}", echo(pattern))
+                write!(
+                    f,
+                    "Failed to compile regular expression {:?}: {reason}",
+                    echo(pattern)
+                )
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The syntax tree of a filter, and its printed form.
 //!
-//! It is independent of any row type: a selector is a list of names. Printing and parsing a tree gives the same tree,
-//! which the parser's tests use. Built by `parser`, compiled by `bind`.
+//! It is independent of any row type: a selector is a list of names. Printing and parsing a tree
+//! gives the same tree, which the parser's tests use. Built by `parser`, compiled by `bind`.
 
 use std::fmt;
 
@@ -34,7 +34,8 @@ pub struct Comparison {
 pub enum Operator {
     /// `==`
     Equal(Literal),
-    /// `in`, and `contains` with the operands the other way round: element of a list, key of a map, part of a text.
+    /// `in`, and `contains` with the operands the other way round: element of a list, key of a map,
+    /// part of a text.
     In(Literal),
     /// `matches`: a regular expression found anywhere in the text.
     Matches(Literal),
@@ -46,7 +47,8 @@ pub enum Operator {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Literal(pub String);
 
-/// The path to a field: `Service.Meta["a b"]` has three parts, and so has the JSON pointer `"/Service/Meta/a b"`.
+/// The path to a field: `Service.Meta["a b"]` has three parts, and so has the JSON pointer
+/// `"/Service/Meta/a b"`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selector(pub Vec<String>);
 
@@ -85,7 +87,8 @@ pub(super) fn continues_word(byte: u8) -> bool {
 
 fn is_word(text: &str) -> bool {
     let bytes = text.as_bytes();
-    bytes.first().is_some_and(|first| begins_word(*first)) && bytes.iter().all(|byte| continues_word(*byte))
+    bytes.first().is_some_and(|first| begins_word(*first))
+        && bytes.iter().all(|byte| continues_word(*byte))
 }
 
 impl fmt::Display for Expression {
@@ -137,7 +140,11 @@ impl fmt::Display for Comparison {
 impl fmt::Display for Selector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // `not` opens a negation, so a field of that name can only be written as a pointer.
-        let Some((first, rest)) = self.0.split_first().filter(|(first, _)| is_word(first) && *first != "not") else {
+        let Some((first, rest)) = self
+            .0
+            .split_first()
+            .filter(|(first, _)| is_word(first) && *first != "not")
+        else {
             let pointer = self.0.iter().fold(String::new(), |mut pointer, part| {
                 pointer.push('/');
                 pointer.push_str(&part.replace('~', "~0").replace('/', "~1"));

@@ -1,7 +1,8 @@
 //! Splits the text of a filter into tokens.
 //!
-//! A whole selector (`Service.Meta["a b"]`) is one token, because it must not contain spaces. Keywords are not
-//! distinguished here: `Name == in` compares with the word "in". Used by `parser` only.
+//! A whole selector (`Service.Meta["a b"]`) is one token, because it must not contain spaces.
+//! Keywords are not distinguished here: `Name == in` compares with the word "in". Used by `parser`
+//! only.
 
 use super::error::Error;
 use super::expression::{begins_word, continues_word};
@@ -44,12 +45,17 @@ impl<'t> Lexer<'t> {
 
     /// Returns the error that something else was expected.
     pub(super) fn expected(&self, at: usize, expected: &'static str) -> Error {
-        Error::Syntax { at: Position::find(self.text, at), expected }
+        Error::Syntax {
+            at: Position::find(self.text, at),
+            expected,
+        }
     }
 
     /// Returns the error that the nesting is too deep.
     pub(super) fn too_deep(&self, at: usize) -> Error {
-        Error::TooDeep { at: Position::find(self.text, at) }
+        Error::TooDeep {
+            at: Position::find(self.text, at),
+        }
     }
 
     /// Reads the next token; at the end of the text, [`TokenKind::End`] again and again.
@@ -76,7 +82,8 @@ impl<'t> Lexer<'t> {
     }
 
     fn rest(&self) -> &'t str {
-        // The offset only moves past whole characters; an empty rest is the safe result if that were ever wrong.
+        // The offset only moves past whole characters; an empty rest is the safe result if that
+        // were ever wrong.
         self.text.get(self.offset..).unwrap_or("")
     }
 
@@ -91,7 +98,10 @@ impl<'t> Lexer<'t> {
 
     fn word(&mut self) -> &'t str {
         let rest = self.rest();
-        let length = rest.bytes().take_while(|byte| continues_word(*byte)).count();
+        let length = rest
+            .bytes()
+            .take_while(|byte| continues_word(*byte))
+            .count();
         self.offset += length;
         &rest[..length]
     }
@@ -104,7 +114,10 @@ impl<'t> Lexer<'t> {
                 Some(b'.') => {
                     self.offset += 1;
                     if !self.peek().is_some_and(begins_word) {
-                        return Err(self.expected(self.offset, "[a-zA-Z]; other names are written [\"name\"]"));
+                        return Err(self.expected(
+                            self.offset,
+                            "[a-zA-Z]; other names are written [\"name\"]",
+                        ));
                     }
                     parts.push(self.word().to_owned());
                 }
@@ -120,14 +133,21 @@ impl<'t> Lexer<'t> {
                     }
                     self.offset += 1;
                 }
-                // An unquoted word ends at a space, an operator or a parenthesis; `node-1` is three tokens.
+                // An unquoted word ends at a space, an operator or a parenthesis; `node-1` is three
+                // tokens.
                 Some(b' ' | b'\t' | b'\r' | b'\n' | b'(' | b')' | b'=' | b'!') | None => break,
                 Some(_) => {
-                    return Err(self.expected(self.offset, "[a-zA-Z0-9_/]; other text is written in quotes"));
+                    return Err(self.expected(
+                        self.offset,
+                        "[a-zA-Z0-9_/]; other text is written in quotes",
+                    ));
                 }
             }
         }
-        Ok(TokenKind::Path { text: &self.text[begin..self.offset], parts })
+        Ok(TokenKind::Path {
+            text: &self.text[begin..self.offset],
+            parts,
+        })
     }
 
     /// Reads `-`? (`0` | `[1-9][0-9]*`) (`.` `[0-9]+`)?
@@ -141,7 +161,10 @@ impl<'t> Lexer<'t> {
             return Err(self.expected(self.offset, "a digit"));
         }
         if whole.len() > 1 && whole.starts_with('0') {
-            return Err(self.expected(begin, "a number without leading zeroes, or quotes around it"));
+            return Err(self.expected(
+                begin,
+                "a number without leading zeroes, or quotes around it",
+            ));
         }
         if self.peek() == Some(b'.') {
             self.offset += 1;
@@ -149,8 +172,14 @@ impl<'t> Lexer<'t> {
                 return Err(self.expected(self.offset, "a digit"));
             }
         }
-        if self.peek().is_some_and(|byte| continues_word(byte) || matches!(byte, b'.' | b'-' | b':')) {
-            return Err(self.expected(self.offset, "the end of the number, or quotes around the value"));
+        if self
+            .peek()
+            .is_some_and(|byte| continues_word(byte) || matches!(byte, b'.' | b'-' | b':'))
+        {
+            return Err(self.expected(
+                self.offset,
+                "the end of the number, or quotes around the value",
+            ));
         }
         Ok(&self.text[begin..self.offset])
     }
@@ -166,7 +195,9 @@ impl<'t> Lexer<'t> {
         let begin = self.offset;
         self.offset += 1;
         let rest = self.rest();
-        let length = rest.find('`').ok_or_else(|| self.expected(begin, "a closing \"`\""))?;
+        let length = rest
+            .find('`')
+            .ok_or_else(|| self.expected(begin, "a closing \"`\""))?;
         self.offset += length + 1;
         // Go removes carriage returns from raw strings.
         Ok(rest[..length].replace('\r', ""))
@@ -180,7 +211,9 @@ impl<'t> Lexer<'t> {
         let mut bytes = Vec::new();
         loop {
             let at = self.offset;
-            let byte = self.peek().ok_or_else(|| self.expected(begin, "a closing '\"'"))?;
+            let byte = self
+                .peek()
+                .ok_or_else(|| self.expected(begin, "a closing '\"'"))?;
             self.offset += 1;
             match byte {
                 b'"' => break,

@@ -1,7 +1,9 @@
-//! The compiled form of a filter: tests on the fields of a row. They cannot fail and do not allocate.
+//! The compiled form of a filter: tests on the fields of a row. They cannot fail and do not
+//! allocate.
 //!
-//! Parts of a row may be JSON, such as the settings of a mesh proxy. A field that such an object omits has the zero value
-//! of its kind, because Consul omits zero values: `Connect.Native == false` is true for `{}`. Built by `bind`.
+//! Parts of a row may be JSON, such as the settings of a mesh proxy. A field that such an object
+//! omits has the zero value of its kind, because Consul omits zero values: `Connect.Native ==
+//! false` is true for `{}`. Built by `bind`.
 
 use regex::Regex;
 use serde_json::Value as Json;
@@ -14,7 +16,11 @@ pub(super) enum Predicate {
     Any(Vec<Predicate>),
     All(Vec<Predicate>),
     Not(Box<Predicate>),
-    Compare { path: Vec<Step>, check: Check, negated: bool },
+    Compare {
+        path: Vec<Step>,
+        check: Check,
+        negated: bool,
+    },
 }
 
 /// One step on the path from a row to a value.
@@ -42,7 +48,11 @@ impl Predicate {
             Self::Any(tests) => tests.iter().any(|test| test.holds(row)),
             Self::All(tests) => tests.iter().all(|test| test.holds(row)),
             Self::Not(test) => !test.holds(row),
-            Self::Compare { path, check, negated } => follow(Value::Object(row), path, check) != *negated,
+            Self::Compare {
+                path,
+                check,
+                negated,
+            } => follow(Value::Object(row), path, check) != *negated,
         }
     }
 }
@@ -54,11 +64,17 @@ fn follow(value: Value<'_>, path: &[Step], check: &Check) -> bool {
     match (value, step) {
         (Value::Object(object), Step::Field(field, _)) => follow(object.get(*field), rest, check),
         (Value::Keyed(map), Step::Key(key)) => follow(map.at(key), rest, check),
-        (Value::Json(Json::Array(list)), _) => list.iter().any(|item| follow(Value::Json(item), path, check)),
-        (Value::Json(object), Step::Field(_, name)) => follow(Value::Json(member(object, name)), rest, check),
-        (Value::Json(object), Step::Key(key)) => {
-            follow(object.get(key).map_or(Value::Missing, Value::Json), rest, check)
+        (Value::Json(Json::Array(list)), _) => list
+            .iter()
+            .any(|item| follow(Value::Json(item), path, check)),
+        (Value::Json(object), Step::Field(_, name)) => {
+            follow(Value::Json(member(object, name)), rest, check)
         }
+        (Value::Json(object), Step::Key(key)) => follow(
+            object.get(key).map_or(Value::Missing, Value::Json),
+            rest,
+            check,
+        ),
         (Value::Many(list), _) => list.any(&mut |item| follow(item, path, check)),
         // A path that ends early means a missing value, as does a row that contradicts its schema.
         _ => check.holds(Value::Missing),

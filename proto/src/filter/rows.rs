@@ -1,7 +1,7 @@
 //! The row types that can be filtered, and their fields, named as in their JSON form.
 //!
-//! There is one table for each row type of `api`. Name, kind and value of a field are on one line, so that they stay
-//! consistent.
+//! There is one table for each row type of `api`. Name, kind and value of a field are on one line,
+//! so that they stay consistent.
 
 use super::schema::{Field, Fields, Item, Kind, Leaf, Schema, Value};
 use crate::api::agent::AgentService;
@@ -392,13 +392,22 @@ mod tests {
                 ("Service.Port != 8080", false),
                 ("Node.Meta is empty", false),
                 ("Node.Meta.os == linux", true),
-                ("Service.Meta is not empty and not Service.ID == \"web-2\"", true),
+                (
+                    "Service.Meta is not empty and not Service.ID == \"web-2\"",
+                    true,
+                ),
                 ("Service.Weights.Passing == 10", true),
             ],
         );
         let refused = [
-            ("Service.Bogus == 1", "Selector \"Service.Bogus\" is not valid"),
-            ("Service.Port == abc", "Failed to coerce value \"abc\" for selector \"Service.Port\""),
+            (
+                "Service.Bogus == 1",
+                "Selector \"Service.Bogus\" is not valid",
+            ),
+            (
+                "Service.Port == abc",
+                "Failed to coerce value \"abc\" for selector \"Service.Port\"",
+            ),
         ];
         for (text, expect) in refused {
             let error = Filter::<ServiceEntry>::parse(text).unwrap_err().to_string();

@@ -1,7 +1,7 @@
 //! The description of row types for filters: the names, kinds and values of fields.
 //!
-//! A row type implements [`Fields`]; the usual collections implement [`Many`] and [`Keyed`]. Values are borrowed, never
-//! copied.
+//! A row type implements [`Fields`]; the usual collections implement [`Many`] and [`Keyed`]. Values
+//! are borrowed, never copied.
 
 use crate::text::{Map, Tags, Text};
 
@@ -12,7 +12,8 @@ pub trait Fields {
     where
         Self: Sized;
 
-    /// Returns the value of the field with this index in the schema; it must have the kind given there.
+    /// Returns the value of the field with this index in the schema; it must have the kind given
+    /// there.
     fn get(&self, field: usize) -> Value<'_>;
 }
 
@@ -63,7 +64,8 @@ pub enum Leaf {
 /// The value of a field, borrowed from its row.
 #[derive(Clone, Copy)]
 pub enum Value<'a> {
-    /// No value: a missing key of a map, or an optional structure that is not set. Treated as empty.
+    /// No value: a missing key of a map, or an optional structure that is not set. Treated as
+    /// empty.
     Missing,
     /// A text.
     Text(&'a str),
@@ -77,7 +79,8 @@ pub enum Value<'a> {
     Keyed(&'a dyn Keyed),
     /// A structure.
     Object(&'a dyn Fields),
-    /// A structure in JSON form, or a part of one; omitted fields have the zero value of their kind.
+    /// A structure in JSON form, or a part of one; omitted fields have the zero value of their
+    /// kind.
     Json(&'a serde_json::Value),
 }
 

@@ -1,7 +1,9 @@
-//! Row types that are filtered in their JSON form, because their lists are short and rarely filtered.
+//! Row types that are filtered in their JSON form, because their lists are short and rarely
+//! filtered.
 //!
-//! A shape defines the fields of a row type; a [`Document`] is a row of that shape. Omitted fields have the zero value
-//! of their kind. Frequently filtered rows provide their fields directly instead (`rows`).
+//! A shape defines the fields of a row type; a [`Document`] is a row of that shape. Omitted fields
+//! have the zero value of their kind. Frequently filtered rows provide their fields directly
+//! instead (`rows`).
 
 use std::marker::PhantomData;
 
@@ -27,7 +29,10 @@ pub struct Document<S> {
 impl<S> Document<S> {
     /// Converts a row to its JSON form; without one it has no fields.
     pub fn of(row: &impl Serialize) -> Document<S> {
-        Document { json: serde_json::to_value(row).unwrap_or(Json::Null), shape: PhantomData }
+        Document {
+            json: serde_json::to_value(row).unwrap_or(Json::Null),
+            shape: PhantomData,
+        }
     }
 }
 
@@ -37,7 +42,12 @@ impl<S: Shape> Fields for Document<S> {
     }
 
     fn get(&self, field: usize) -> Value<'_> {
-        S::schema().fields.get(field).map_or(Value::Missing, |field| Value::Json(member(&self.json, field.name)))
+        S::schema()
+            .fields
+            .get(field)
+            .map_or(Value::Missing, |field| {
+                Value::Json(member(&self.json, field.name))
+            })
     }
 }
 
@@ -167,7 +177,8 @@ mod tests {
     #[track_caller]
     fn check<S: Shape>(row: &Json, table: &[(&str, bool)]) {
         for (text, expect) in table {
-            let filter = Filter::<Document<S>>::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+            let filter = Filter::<Document<S>>::parse(text)
+                .unwrap_or_else(|error| panic!("{text}: {error}"));
             assert_eq!(filter.matches(&Document::of(row)), *expect, "{text}");
         }
     }
@@ -210,7 +221,10 @@ mod tests {
             &json!({"Name": "n1", "Status": 1, "Tags": {"dc": "dc1"}}),
             &[("Status == 1", true), ("Tags.dc == dc1", true)],
         );
-        assert!(Filter::<Document<Tokens>>::parse("SecretID == x").is_err(), "secrets cannot be found by filtering");
+        assert!(
+            Filter::<Document<Tokens>>::parse("SecretID == x").is_err(),
+            "secrets cannot be found by filtering"
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Limits the number of values in a text. Its length alone does not bound the memory: parsed, an object of eight bytes
-//! takes eighty times as much.
+//! Limits the number of values in a text. Its length alone does not bound the memory: parsed, an
+//! object of eight bytes takes eighty times as much.
 
 use super::error::Error;
 
@@ -20,7 +20,9 @@ impl Count {
         self.values += 1;
         self.containers += usize::from(is_container);
         if self.values > VALUES_MAX || self.containers > CONTAINERS_MAX {
-            let limits = format!("at most {VALUES_MAX} are accepted, of which {CONTAINERS_MAX} lists and objects");
+            let limits = format!(
+                "at most {VALUES_MAX} are accepted, of which {CONTAINERS_MAX} lists and objects"
+            );
             return Err(Error::Json(format!("too many values; {limits}")));
         }
         Ok(())

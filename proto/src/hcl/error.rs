@@ -51,7 +51,11 @@ impl fmt::Display for Error {
             }
             Self::Twice { at, name } => {
                 place(at)?;
-                write!(f, "{:?} is given a second time", name.chars().take(ECHO_CHARS_MAX).collect::<String>())
+                write!(
+                    f,
+                    "{:?} is given a second time",
+                    name.chars().take(ECHO_CHARS_MAX).collect::<String>()
+                )
             }
             Self::Json(reason) => f.write_str(reason),
         }

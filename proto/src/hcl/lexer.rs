@@ -37,7 +37,14 @@ pub(super) struct Lexer<'t> {
 impl<'t> Lexer<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         // Some editors start a file with a byte order mark.
-        Self { text, offset: if text.starts_with('\u{feff}') { '\u{feff}'.len_utf8() } else { 0 } }
+        Self {
+            text,
+            offset: if text.starts_with('\u{feff}') {
+                '\u{feff}'.len_utf8()
+            } else {
+                0
+            },
+        }
     }
 
     /// The line and column of an offset.
@@ -47,7 +54,10 @@ impl<'t> Lexer<'t> {
 
     /// Returns the error that something else was expected.
     pub(super) fn expected(&self, at: usize, expected: &'static str) -> Error {
-        Error::Syntax { at: self.position(at), expected }
+        Error::Syntax {
+            at: self.position(at),
+            expected,
+        }
     }
 
     /// Reads the next token; at the end of the text, [`TokenKind::End`] again and again.
@@ -65,14 +75,17 @@ impl<'t> Lexer<'t> {
             Some('"') => TokenKind::Text(self.quoted()?),
             Some('<') => TokenKind::Text(self.heredoc()?),
             Some('-' | '.' | '0'..='9') => TokenKind::Number(self.number()?),
-            Some(letter) if letter.is_alphabetic() || letter == '_' => TokenKind::Word(self.take_while(continues_word)),
+            Some(letter) if letter.is_alphabetic() || letter == '_' => {
+                TokenKind::Word(self.take_while(continues_word))
+            }
             Some(_) => return Err(self.expected(at, "a name, a value, a brace or a bracket")),
         };
         Ok(Token { at, kind })
     }
 
     fn rest(&self) -> &'t str {
-        // The offset only moves past whole characters; an empty rest is the safe result if that were ever wrong.
+        // The offset only moves past whole characters; an empty rest is the safe result if that
+        // were ever wrong.
         self.text.get(self.offset..).unwrap_or("")
     }
 
@@ -100,7 +113,9 @@ impl<'t> Lexer<'t> {
             if rest.starts_with('#') || rest.starts_with("//") {
                 self.take_while(|letter| letter != '\n');
             } else if rest.starts_with("/*") {
-                let length = rest.find("*/").ok_or_else(|| self.expected(self.offset, "a closing \"*/\""))?;
+                let length = rest
+                    .find("*/")
+                    .ok_or_else(|| self.expected(self.offset, "a closing \"*/\""))?;
                 self.offset += length + 2;
             } else {
                 return Ok(());
@@ -118,11 +133,15 @@ impl<'t> Lexer<'t> {
         self.offset += 1;
         loop {
             let at = self.offset;
-            let byte = *bytes.get(at).ok_or_else(|| self.expected(begin, "a closing '\"'"))?;
+            let byte = *bytes
+                .get(at)
+                .ok_or_else(|| self.expected(begin, "a closing '\"'"))?;
             self.offset += 1;
             match byte {
                 b'"' if braces == 0 => break,
-                b'\n' if braces == 0 => return Err(self.expected(at, "a closing '\"' in this line")),
+                b'\n' if braces == 0 => {
+                    return Err(self.expected(at, "a closing '\"' in this line"));
+                }
                 b'\\' if braces == 0 => {
                     let behind = unescape(self.text, self.offset, &mut out);
                     self.offset = behind.map_err(|expected| self.expected(at, expected))?;
@@ -137,17 +156,30 @@ impl<'t> Lexer<'t> {
         String::from_utf8(out).map_err(|_| self.expected(begin, "a string of valid UTF-8"))
     }
 
-    /// Reads `<<NAME`, lines, and `NAME` on a line of its own. With `<<-NAME`, the indentation of the last line is
-    /// removed from every line, if all of them have it.
+    /// Reads `<<NAME`, lines, and `NAME` on a line of its own. With `<<-NAME`, the indentation of
+    /// the last line is removed from every line, if all of them have it.
     fn heredoc(&mut self) -> Result<String, Error> {
         let begin = self.offset;
         let rest = self.rest();
-        let rest = rest.strip_prefix("<<").ok_or_else(|| self.expected(begin, "\"<<\" and a name"))?;
-        let (rest, indented) = rest.strip_prefix('-').map_or((rest, false), |rest| (rest, true));
-        let (name, body) = rest.split_once('\n').ok_or_else(|| self.expected(begin, "lines behind \"<<\""))?;
+        let rest = rest
+            .strip_prefix("<<")
+            .ok_or_else(|| self.expected(begin, "\"<<\" and a name"))?;
+        let (rest, indented) = rest
+            .strip_prefix('-')
+            .map_or((rest, false), |rest| (rest, true));
+        let (name, body) = rest
+            .split_once('\n')
+            .ok_or_else(|| self.expected(begin, "lines behind \"<<\""))?;
         let name = name.trim_end();
-        if name.is_empty() || !name.chars().all(|letter| letter.is_alphanumeric() || letter == '_') {
-            return Err(self.expected(begin, "\"<<\" and a name of letters, digits and _, alone in its line"));
+        if name.is_empty()
+            || !name
+                .chars()
+                .all(|letter| letter.is_alphanumeric() || letter == '_')
+        {
+            return Err(self.expected(
+                begin,
+                "\"<<\" and a name of letters, digits and _, alone in its line",
+            ));
         }
         let mut lines = Vec::new();
         let mut length = 0;
@@ -158,7 +190,10 @@ impl<'t> Lexer<'t> {
                 self.offset = self.text.len() - body.len() + length + last.len();
                 let indent = &last[..last.len() - name.len()];
                 let strip = indented && lines.iter().all(|line: &&str| line.starts_with(indent));
-                return Ok(lines.iter().map(|line| if strip { &line[indent.len()..] } else { line }).collect());
+                return Ok(lines
+                    .iter()
+                    .map(|line| if strip { &line[indent.len()..] } else { line })
+                    .collect());
             }
             length += line.len();
             lines.push(line);
@@ -166,10 +201,13 @@ impl<'t> Lexer<'t> {
         Err(self.expected(begin, "the name of this heredoc on a line of its own"))
     }
 
-    /// Reads an integer in decimal, `0x` hexadecimal or `0` octal, or a number with a decimal point or an exponent.
+    /// Reads an integer in decimal, `0x` hexadecimal or `0` octal, or a number with a decimal point
+    /// or an exponent.
     fn number(&mut self) -> Result<Number, Error> {
         let at = self.offset;
-        let text = self.take_while(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '+' | '_'));
+        let text = self.take_while(|letter| {
+            letter.is_ascii_alphanumeric() || matches!(letter, '.' | '-' | '+' | '_')
+        });
         read_number(text).ok_or_else(|| self.expected(at, "a number, or quotes around the value"))
     }
 }
@@ -179,14 +217,24 @@ fn continues_word(letter: char) -> bool {
 }
 
 fn read_number(text: &str) -> Option<Number> {
-    let (negative, digits) = text.strip_prefix('-').map_or((false, text), |digits| (true, digits));
+    let (negative, digits) = text
+        .strip_prefix('-')
+        .map_or((false, text), |digits| (true, digits));
     let radix = |digits: &str, radix| {
         let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        plain.then(|| i128::from_str_radix(digits, radix).ok()).flatten()
+        plain
+            .then(|| i128::from_str_radix(digits, radix).ok())
+            .flatten()
     };
-    let whole = if let Some(digits) = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
+    let whole = if let Some(digits) = digits
+        .strip_prefix("0x")
+        .or_else(|| digits.strip_prefix("0X"))
+    {
         Some(radix(digits, 16)?)
-    } else if digits.len() > 1 && digits.starts_with('0') && digits.bytes().all(|byte| byte.is_ascii_digit()) {
+    } else if digits.len() > 1
+        && digits.starts_with('0')
+        && digits.bytes().all(|byte| byte.is_ascii_digit())
+    {
         Some(radix(digits, 8)?)
     } else if digits.bytes().all(|byte| byte.is_ascii_digit()) {
         Some(radix(digits, 10)?)
@@ -198,6 +246,11 @@ fn read_number(text: &str) -> Option<Number> {
     }
     // `parse` alone would accept words like "inf".
     let plain = digits.starts_with(|first: char| first.is_ascii_digit() || first == '.')
-        && digits.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'e' | b'E' | b'-' | b'+'));
-    plain.then(|| text.parse().ok()).flatten().and_then(Number::from_f64)
+        && digits
+            .bytes()
+            .all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'e' | b'E' | b'-' | b'+'));
+    plain
+        .then(|| text.parse().ok())
+        .flatten()
+        .and_then(Number::from_f64)
 }

@@ -10,12 +10,12 @@ use crate::position::Position;
 
 /// Parses HCL, or JSON if the text begins with a brace.
 ///
-/// A block becomes an object under its name, and each label another object inside it. Objects with the same name and
-/// labels become a list, with or without an equal sign.
+/// A block becomes an object under its name, and each label another object inside it. Objects with
+/// the same name and labels become a list, with or without an equal sign.
 ///
 /// # Errors
-/// The reason, with line and column. A setting that is given twice is refused, because it is unclear which value
-/// applies.
+/// The reason, with line and column. A setting that is given twice is refused, because it is
+/// unclear which value applies.
 pub fn parse(text: &str) -> Result<Value, Error> {
     match read(text)? {
         (value, None) => Ok(value),
@@ -23,13 +23,16 @@ pub fn parse(text: &str) -> Result<Value, Error> {
     }
 }
 
-/// As [`parse`], but a setting may be repeated, as in Consul's files. Also returns a warning about the first one.
+/// As [`parse`], but a setting may be repeated, as in Consul's files. Also returns a warning about
+/// the first one.
 ///
 /// # Errors
 /// The reason, with line and column.
 pub fn parse_file(text: &str) -> Result<(Value, Option<String>), Error> {
     let (value, repeated) = read(text)?;
-    let warning = |(at, name)| format!("{at}: {name:?} is repeated; the last value applies, and lists are joined");
+    let warning = |(at, name)| {
+        format!("{at}: {name:?} is repeated; the last value applies, and lists are joined")
+    };
     Ok((value, repeated.map(warning)))
 }
 
@@ -38,7 +41,9 @@ fn read(text: &str) -> Result<(Value, Option<(Position, String)>), Error> {
     let plain = text.strip_prefix('\u{feff}').unwrap_or(text);
     if plain.trim_start().starts_with('{') {
         check_json_size(plain)?;
-        return serde_json::from_str(plain).map(|value| (value, None)).map_err(|error| Error::Json(reason(&error)));
+        return serde_json::from_str(plain)
+            .map(|value| (value, None))
+            .map_err(|error| Error::Json(reason(&error)));
     }
     reader::read(text)
 }

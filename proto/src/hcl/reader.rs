@@ -11,7 +11,12 @@ use crate::position::Position;
 pub(super) fn read(text: &str) -> Result<(Value, Option<(Position, String)>), Error> {
     let mut lexer = Lexer::new(text);
     let token = lexer.next()?;
-    let mut reader = Reader { lexer, token, count: Count::default(), repeated: None };
+    let mut reader = Reader {
+        lexer,
+        token,
+        count: Count::default(),
+        repeated: None,
+    };
     let settings = reader.settings(&TokenKind::End, 0)?;
     Ok((Value::Object(settings), reader.repeated))
 }
@@ -55,7 +60,11 @@ impl<'t> Reader<'t> {
                     self.value(depth)?
                 }
                 TokenKind::OpenBrace => self.value(depth)?,
-                _ if alone => return Err(self.lexer.expected(self.token.at, "\"=\", \"{\" or a label")),
+                _ if alone => {
+                    return Err(self
+                        .lexer
+                        .expected(self.token.at, "\"=\", \"{\" or a label"));
+                }
                 _ => return Err(self.lexer.expected(self.token.at, "\"{\" or another label")),
             };
             self.place(&mut settings, keys, value)?;
@@ -72,15 +81,23 @@ impl<'t> Reader<'t> {
             match &mut self.token.kind {
                 TokenKind::Word(word) => {
                     let name = (*word).to_owned();
-                    keys.push(Key { at: self.token.at, name });
+                    keys.push(Key {
+                        at: self.token.at,
+                        name,
+                    });
                 }
-                TokenKind::Text(text) => keys.push(Key { at: self.token.at, name: std::mem::take(text) }),
+                TokenKind::Text(text) => keys.push(Key {
+                    at: self.token.at,
+                    name: std::mem::take(text),
+                }),
                 _ if keys.is_empty() => return Err(self.lexer.expected(self.token.at, "a name")),
                 _ => return Ok(keys),
             }
             // Each label adds a level of nesting.
             if keys.len() > DEPTH_MAX {
-                return Err(Error::TooDeep { at: self.lexer.position(self.token.at) });
+                return Err(Error::TooDeep {
+                    at: self.lexer.position(self.token.at),
+                });
             }
             self.take()?;
         }
@@ -89,19 +106,27 @@ impl<'t> Reader<'t> {
     fn value(&mut self, depth: usize) -> Result<Value, Error> {
         let token = self.take()?;
         if depth >= DEPTH_MAX {
-            return Err(Error::TooDeep { at: self.lexer.position(token.at) });
+            return Err(Error::TooDeep {
+                at: self.lexer.position(token.at),
+            });
         }
-        self.count.add(matches!(token.kind, TokenKind::OpenBrace | TokenKind::OpenBracket))?;
+        self.count.add(matches!(
+            token.kind,
+            TokenKind::OpenBrace | TokenKind::OpenBracket
+        ))?;
         match token.kind {
             TokenKind::Word("true") => Ok(Value::Bool(true)),
             TokenKind::Word("false") => Ok(Value::Bool(false)),
             TokenKind::Text(text) => Ok(Value::String(text)),
             TokenKind::Number(number) => Ok(Value::Number(number)),
-            TokenKind::OpenBrace => self.settings(&TokenKind::CloseBrace, depth + 1).map(Value::Object),
+            TokenKind::OpenBrace => self
+                .settings(&TokenKind::CloseBrace, depth + 1)
+                .map(Value::Object),
             TokenKind::OpenBracket => self.list(depth + 1),
-            _ => Err(self
-                .lexer
-                .expected(token.at, "a value: text in quotes, a number, true, false, a list or an object")),
+            _ => Err(self.lexer.expected(
+                token.at,
+                "a value: text in quotes, a number, true, false, a list or an object",
+            )),
         }
     }
 
@@ -121,9 +146,16 @@ impl<'t> Reader<'t> {
     }
 
     /// Stores a value under its names. Several objects with the same names become a list.
-    fn place(&mut self, settings: &mut Map<String, Value>, keys: Vec<Key>, value: Value) -> Result<(), Error> {
+    fn place(
+        &mut self,
+        settings: &mut Map<String, Value>,
+        keys: Vec<Key>,
+        value: Value,
+    ) -> Result<(), Error> {
         let mut keys = keys.into_iter();
-        let Some(key) = keys.next() else { return Ok(()) };
+        let Some(key) = keys.next() else {
+            return Ok(());
+        };
         let labels: Vec<Key> = keys.collect();
         let Some(present) = settings.get_mut(&key.name) else {
             settings.insert(key.name, nested(labels, value));
@@ -136,26 +168,35 @@ impl<'t> Reader<'t> {
                 *present = Value::Array(vec![present.take(), value]);
                 Ok(())
             }
-            // Checking the last element suffices, because only blocks follow blocks. Checking all would take quadratic
-            // time.
+            // Checking the last element suffices, because only blocks follow blocks. Checking all
+            // would take quadratic time.
             Value::Array(list) if value.is_object() && list.last().is_none_or(Value::is_object) => {
                 list.push(nested(labels, value));
                 Ok(())
             }
-            _ if !present.is_object() && !value.is_object() && present.is_array() == value.is_array() => {
+            _ if !present.is_object()
+                && !value.is_object()
+                && present.is_array() == value.is_array() =>
+            {
                 match (present, value) {
                     (Value::Array(list), Value::Array(more)) => list.extend(more),
                     (present, value) => *present = value,
                 }
-                self.repeated.get_or_insert_with(|| (self.lexer.position(key.at), key.name));
+                self.repeated
+                    .get_or_insert_with(|| (self.lexer.position(key.at), key.name));
                 Ok(())
             }
-            _ => Err(Error::Twice { at: self.lexer.position(key.at), name: key.name }),
+            _ => Err(Error::Twice {
+                at: self.lexer.position(key.at),
+                name: key.name,
+            }),
         }
     }
 }
 
 /// The value inside one object for each label.
 fn nested(labels: Vec<Key>, value: Value) -> Value {
-    labels.into_iter().rev().fold(value, |inner, label| Value::Object(Map::from_iter([(label.name, inner)])))
+    labels.into_iter().rev().fold(value, |inner, label| {
+        Value::Object(Map::from_iter([(label.name, inner)]))
+    })
 }

@@ -21,9 +21,15 @@ fn blocks_become_objects() {
     assert_eq!(parse(rules), Ok(expect.clone()));
     assert_eq!(parse(&expect.to_string()), Ok(expect));
     let services = json!({"service": [{"name": "a"}, {"name": "b"}, {"name": "c"}]});
-    assert_eq!(parse("service { name = \"a\" }\nservice { name = \"b\" }\nservice = { name = \"c\" }"), Ok(services));
+    assert_eq!(
+        parse("service { name = \"a\" }\nservice { name = \"b\" }\nservice = { name = \"c\" }"),
+        Ok(services)
+    );
     let labelled = json!({"a": {"b": {"c": [{}, {"d": 1}]}, "e": {}}});
-    assert_eq!(parse(r#"a b c {} a "b" "c" { d = 1 } a e {}"#), Ok(labelled));
+    assert_eq!(
+        parse(r#"a b c {} a "b" "c" { d = 1 } a e {}"#),
+        Ok(labelled)
+    );
 }
 
 #[test]
@@ -43,11 +49,12 @@ fn nothing_needs_a_line_of_its_own() {
 
 #[test]
 fn values_are_those_of_go() {
-    let numbers = "a = -1, b = 0x1F, c = 010, d = 0, e = 1.5e3, f = -.5, g = 18446744073709551615, h = 2E-1";
-    let expect = json!({"a": -1, "b": 31, "c": 8, "d": 0, "e": 1500.0, "f": -0.5, "g": u64::MAX, "h": 0.2});
+    let numbers =
+        "a = -1, b = 0x1F, c = 010, d = 0, e = 1.5e3, f = -.5, g = 18446744073709551615, h = 2E-1";
+    let expect =
+        json!({"a": -1, "b": 31, "c": 8, "d": 0, "e": 1500.0, "f": -0.5, "g": u64::MAX, "h": 0.2});
     assert_eq!(parse(numbers), Ok(expect));
-    let texts =
-        r##"a = "\t\"\\\u00e9\xc3\xa9\101\n", b = "${var("x\")} } {", c = "$", d = "a{b", "e f" = "#//", g-h.i = """##;
+    let texts = r##"a = "\t\"\\\u00e9\xc3\xa9\101\n", b = "${var("x\")} } {", c = "$", d = "a{b", "e f" = "#//", g-h.i = """##;
     let expect = json!({
         "a": "\t\"\\\u{e9}\u{e9}A\n", "b": "${var(\"x\\\")} } {", "c": "$", "d": "a{b", "e f": "#//", "g-h.i": "",
     });
@@ -57,10 +64,23 @@ fn values_are_those_of_go() {
 #[test]
 fn heredocs_are_lines() {
     let expect = json!({"a": "one\n  two \"\\n\n", "b": 1});
-    assert_eq!(parse("a = <<EOF\none\n  two \"\\n\nEOF\nb = 1"), Ok(expect.clone()));
-    assert_eq!(parse("a = <<-EOF\n  one\n    two \"\\n\n  EOF\nb = 1"), Ok(expect));
-    assert_eq!(parse("a = <<-EOF\n  one\n two\n  EOF"), Ok(json!({"a": "  one\n two\n"})), "not all are indented");
-    assert_eq!(parse("a = [<<X\nX\n, <<Y\ny\nY\n]"), Ok(json!({"a": ["", "y\n"]})));
+    assert_eq!(
+        parse("a = <<EOF\none\n  two \"\\n\nEOF\nb = 1"),
+        Ok(expect.clone())
+    );
+    assert_eq!(
+        parse("a = <<-EOF\n  one\n    two \"\\n\n  EOF\nb = 1"),
+        Ok(expect)
+    );
+    assert_eq!(
+        parse("a = <<-EOF\n  one\n two\n  EOF"),
+        Ok(json!({"a": "  one\n two\n"})),
+        "not all are indented"
+    );
+    assert_eq!(
+        parse("a = [<<X\nX\n, <<Y\ny\nY\n]"),
+        Ok(json!({"a": ["", "y\n"]}))
+    );
 }
 
 #[test]
@@ -68,8 +88,14 @@ fn what_is_wrong_has_a_place() {
     for (text, error) in [
         ("a = [1,", "line 1, column 8: expected a value"),
         ("a = [1 2]", "line 1, column 8: expected \",\""),
-        ("a = 1\na = 2", "line 2, column 1: \"a\" is given a second time"),
-        ("a = 1\na {}", "line 2, column 1: \"a\" is given a second time"),
+        (
+            "a = 1\na = 2",
+            "line 2, column 1: \"a\" is given a second time",
+        ),
+        (
+            "a = 1\na {}",
+            "line 2, column 1: \"a\" is given a second time",
+        ),
         ("a \"b\" = 1", "line 1, column 7: expected \"{\""),
         ("é = 1\n ü 2", "line 2, column 4: expected \"=\""),
         ("a {", "line 1, column 4: expected a name"),
@@ -81,14 +107,21 @@ fn what_is_wrong_has_a_place() {
         ("a = \"\n\"", "line 1, column 6: expected a closing"),
         ("a = \"${", "line 1, column 5: expected a closing"),
         ("a = \"\\q\"", "line 1, column 6: expected a known escape"),
-        ("a = \"\\xff\"", "line 1, column 5: expected a string of valid UTF-8"),
+        (
+            "a = \"\\xff\"",
+            "line 1, column 5: expected a string of valid UTF-8",
+        ),
         ("a = <<EOF\nEO", "line 1, column 5: expected the name"),
         ("a = <EOF", "line 1, column 5: expected \"<<\""),
         ("a = 1; b = 2", "line 1, column 6: expected a name, a value"),
         ("/* a", "line 1, column 1: expected a closing"),
         ("{\"a\": }", "expected value at line 1"),
     ] {
-        assert!(refused(text).starts_with(error), "{text:?}: {}", refused(text));
+        assert!(
+            refused(text).starts_with(error),
+            "{text:?}: {}",
+            refused(text)
+        );
     }
 }
 
@@ -121,12 +154,18 @@ fn value() -> impl Strategy<Value = Value> {
 
 /// Texts with the special characters of the language.
 fn text() -> impl Strategy<Value = String> {
-    prop_oneof!["[a-z_][a-z0-9_.-]{0,6}", "[ -~éß\n\t]{0,12}", r#"["\\{}$#/*=,<\[\]]{0,8}"#]
+    prop_oneof![
+        "[a-z_][a-z0-9_.-]{0,6}",
+        "[ -~éß\n\t]{0,12}",
+        r#"["\\{}$#/*=,<\[\]]{0,8}"#
+    ]
 }
 
 fn quoted(text: &str) -> String {
     // There are no escapes inside `${…}`, so a dollar sign is written as a number.
-    serde_json::to_string(text).expect("text is JSON").replace('$', "\\u0024")
+    serde_json::to_string(text)
+        .expect("text is JSON")
+        .replace('$', "\\u0024")
 }
 
 /// Formats a value; `style` selects the notation.
@@ -136,7 +175,15 @@ fn written(value: &Value, style: u32) -> String {
         Value::String(text) => quoted(text),
         Value::Array(list) => {
             let items: Vec<_> = list.iter().map(|item| written(item, next)).collect();
-            format!("[{}{}]", items.join(", "), if style.is_multiple_of(2) && !items.is_empty() { "," } else { "" })
+            format!(
+                "[{}{}]",
+                items.join(", "),
+                if style.is_multiple_of(2) && !items.is_empty() {
+                    ","
+                } else {
+                    ""
+                }
+            )
         }
         Value::Object(map) => format!("{{{}}}", settings(map, next)),
         other => other.to_string(),
@@ -152,7 +199,11 @@ fn settings(map: &serde_json::Map<String, Value>, style: u32) -> String {
                 out += &format!("{} {}", quoted(name), written(value, style));
             }
             // Several objects with the same name are a list.
-            Value::Array(list) if style.is_multiple_of(2) && list.len() > 1 && list.iter().all(Value::is_object) => {
+            Value::Array(list)
+                if style.is_multiple_of(2)
+                    && list.len() > 1
+                    && list.iter().all(Value::is_object) =>
+            {
                 for item in list {
                     out += &format!("{} {}\n", quoted(name), written(item, style));
                 }

@@ -1,7 +1,8 @@
 //! Templates: one definition that matches every name with a prefix.
 //!
-//! Texts below `Service` may contain `${name.full}`, `${name.prefix}`, `${name.suffix}`, `${match(N)}` and
-//! `${agent.segment}`; `$${` is a literal `${`. The same name always produces the same query.
+//! Texts below `Service` may contain `${name.full}`, `${name.prefix}`, `${name.suffix}`,
+//! `${match(N)}` and `${agent.segment}`; `$${` is a literal `${`. The same name always produces the
+//! same query.
 
 use regex::{Regex, RegexBuilder};
 use serde_json::Value;
@@ -35,15 +36,26 @@ impl Pattern {
         }
         if text.len() > REGEXP_MAX {
             let length = text.len();
-            return Err(InvalidQuery(format!("Bad Regexp: {length} bytes given; at most {REGEXP_MAX} are accepted")));
+            return Err(InvalidQuery(format!(
+                "Bad Regexp: {length} bytes given; at most {REGEXP_MAX} are accepted"
+            )));
         }
-        let compiled = RegexBuilder::new(text).size_limit(COMPILED_MAX).dfa_size_limit(COMPILED_MAX).build();
-        compiled.map(|regex| Pattern(Some(regex))).map_err(|error| InvalidQuery(format!("Bad Regexp: {error}")))
+        let compiled = RegexBuilder::new(text)
+            .size_limit(COMPILED_MAX)
+            .dfa_size_limit(COMPILED_MAX)
+            .build();
+        compiled
+            .map(|regex| Pattern(Some(regex)))
+            .map_err(|error| InvalidQuery(format!("Bad Regexp: {error}")))
     }
 
     /// Checks that every text of a template can be rendered.
     pub(super) fn check(&self, service: &QueryService) -> Result<(), InvalidQuery> {
-        let names = Names { full: "", prefix: "", groups: Vec::new() };
+        let names = Names {
+            full: "",
+            prefix: "",
+            groups: Vec::new(),
+        };
         fill(service, &names).map(|_| ())
     }
 
@@ -51,19 +63,28 @@ impl Pattern {
     ///
     /// # Errors
     /// When a rendered text is too long.
-    pub fn render(&self, template: &QueryDefinition, name: &str) -> Result<QueryDefinition, InvalidQuery> {
+    pub fn render(
+        &self,
+        template: &QueryDefinition,
+        name: &str,
+    ) -> Result<QueryDefinition, InvalidQuery> {
         let captures = self.0.as_ref().and_then(|regex| regex.captures(name));
         let groups = captures.iter().flat_map(|captures| captures.iter());
         let names = Names {
             full: name,
             prefix: &template.name,
-            groups: groups.map(|group| group.map_or("", |group| group.as_str())).collect(),
+            groups: groups
+                .map(|group| group.map_or("", |group| group.as_str()))
+                .collect(),
         };
         let mut service = fill(&template.service, &names)?;
         if template.template.remove_empty_tags {
             service.tags.retain(|tag| !tag.is_empty() && tag != "!");
         }
-        Ok(QueryDefinition { service, ..template.clone() })
+        Ok(QueryDefinition {
+            service,
+            ..template.clone()
+        })
     }
 }
 
@@ -78,8 +99,12 @@ fn fill(service: &QueryService, names: &Names<'_>) -> Result<QueryService, Inval
 fn fill_value(value: &mut Value, names: &Names<'_>) -> Result<(), InvalidQuery> {
     match value {
         Value::String(text) => *text = fill_text(text, names)?,
-        Value::Array(items) => items.iter_mut().try_for_each(|item| fill_value(item, names))?,
-        Value::Object(map) => map.values_mut().try_for_each(|item| fill_value(item, names))?,
+        Value::Array(items) => items
+            .iter_mut()
+            .try_for_each(|item| fill_value(item, names))?,
+        Value::Object(map) => map
+            .values_mut()
+            .try_for_each(|item| fill_value(item, names))?,
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
     Ok(())
@@ -97,18 +122,24 @@ fn fill_text(text: &str, names: &Names<'_>) -> Result<String, InvalidQuery> {
             continue;
         }
         let Some(end) = after.find('}') else {
-            return Err(InvalidQuery(format!("Bad template {:?}: ${{ without its }}", clip(text))));
+            return Err(InvalidQuery(format!(
+                "Bad template {:?}: ${{ without its }}",
+                clip(text)
+            )));
         };
         filled.push_str(before);
         filled.push_str(names.of(after[..end].trim()).ok_or_else(|| {
             let word = clip(&after[..end]);
             InvalidQuery(format!(
-                "Bad template: unknown {word:?}; name.full, name.prefix, name.suffix, match(N) and agent.segment are accepted"
+                "Bad template: unknown {word:?}; name.full, name.prefix, name.suffix, match(N) \
+                 and agent.segment are accepted"
             ))
         })?);
         rest = &after[end + 1..];
         if filled.len() > TEXT_MAX {
-            return Err(InvalidQuery(format!("Bad template: a text becomes longer than {TEXT_MAX} bytes")));
+            return Err(InvalidQuery(format!(
+                "Bad template: a text becomes longer than {TEXT_MAX} bytes"
+            )));
         }
     }
     filled.push_str(rest);
@@ -129,7 +160,12 @@ impl<'a> Names<'a> {
             // Only the default network segment exists, which has no name.
             "agent.segment" => Some(""),
             word => {
-                let group = word.strip_prefix("match(")?.strip_suffix(')')?.trim().parse().ok()?;
+                let group = word
+                    .strip_prefix("match(")?
+                    .strip_suffix(')')?
+                    .trim()
+                    .parse()
+                    .ok()?;
                 Some(self.groups.get::<usize>(group).copied().unwrap_or_default())
             }
         }
@@ -161,15 +197,22 @@ mod tests {
 
     fn render(regexp: &str, service: &str, name: &str) -> Result<(String, Vec<String>), String> {
         let template = template(regexp, service);
-        let made = template.pattern().and_then(|pattern| pattern.render(&template, name));
-        made.map(|made| (made.service.service, made.service.tags)).map_err(|error| error.0)
+        let made = template
+            .pattern()
+            .and_then(|pattern| pattern.render(&template, name));
+        made.map(|made| (made.service.service, made.service.tags))
+            .map_err(|error| error.0)
     }
 
     #[test]
     fn texts_are_filled_in() {
         let check = |service: &str, expect: &str| {
             let made = render("^geo-(.*?)-([^-]+)$", service, "geo-db-master").unwrap();
-            assert_eq!(made, (expect.to_owned(), vec!["master".to_owned()]), "{service}");
+            assert_eq!(
+                made,
+                (expect.to_owned(), vec!["master".to_owned()]),
+                "{service}"
+            );
         };
         check("${match(1)}", "db");
         check("${match(0)}", "geo-db-master");
@@ -183,7 +226,10 @@ mod tests {
 
     #[test]
     fn a_name_that_does_not_match_leaves_groups_empty() {
-        assert_eq!(render("^geo-x$", "s${match(0)}", "geo-y"), Ok(("s".to_owned(), Vec::new())));
+        assert_eq!(
+            render("^geo-x$", "s${match(0)}", "geo-y"),
+            Ok(("s".to_owned(), Vec::new()))
+        );
     }
 
     #[test]
@@ -195,7 +241,11 @@ mod tests {
         check("(", "web", "Bad Regexp: ");
         check("(a{100}){1000}", "web", "Bad Regexp: ");
         check("", "${nope}", "Bad template: unknown \"nope\"");
-        check("", "${name.full", "Bad template \"${name.full\": ${ without its }");
+        check(
+            "",
+            "${name.full",
+            "Bad template \"${name.full\": ${ without its }",
+        );
     }
 
     proptest! {

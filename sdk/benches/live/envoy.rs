@@ -18,7 +18,10 @@ pub(crate) struct Envoy {
 }
 
 impl Envoy {
-    pub(crate) fn start(program: &Path, servers: impl Iterator<Item = u16>) -> Result<Self, Box<dyn Error>> {
+    pub(crate) fn start(
+        program: &Path,
+        servers: impl Iterator<Item = u16>,
+    ) -> Result<Self, Box<dyn Error>> {
         let port = callboard_tests::port::free_port();
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("envoy.json");
@@ -30,7 +33,11 @@ impl Envoy {
             "--log-level",
             "off",
         ]));
-        Ok(Self { _process: process, port, _folder: folder })
+        Ok(Self {
+            _process: process,
+            port,
+            _folder: folder,
+        })
     }
 
     /// Waits until Envoy listens.
@@ -46,8 +53,11 @@ impl Envoy {
 }
 
 fn config(port: u16, servers: impl Iterator<Item = u16>) -> Value {
-    let address = |port: u16| json!({"socket_address": {"address": "127.0.0.1", "port_value": port}});
-    let endpoints: Vec<Value> = servers.map(|port| json!({"endpoint": {"address": address(port)}})).collect();
+    let address =
+        |port: u16| json!({"socket_address": {"address": "127.0.0.1", "port_value": port}});
+    let endpoints: Vec<Value> = servers
+        .map(|port| json!({"endpoint": {"address": address(port)}}))
+        .collect();
     let many = json!({"max_connections": 100_000, "max_pending_requests": 100_000, "max_requests": 100_000});
     let manager = json!({
         "@type": "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
@@ -58,7 +68,8 @@ fn config(port: u16, servers: impl Iterator<Item = u16>) -> Value {
         "http_filters": [{"name": "envoy.filters.http.router", "typed_config": {
             "@type": "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router"}}],
     });
-    let filter = json!({"name": "envoy.filters.network.http_connection_manager", "typed_config": manager});
+    let filter =
+        json!({"name": "envoy.filters.network.http_connection_manager", "typed_config": manager});
     json!({"static_resources": {
         "listeners": [{"address": address(port), "filter_chains": [{"filters": [filter]}]}],
         "clusters": [{"name": "web", "type": "STATIC", "connect_timeout": "2s", "lb_policy": "LEAST_REQUEST",

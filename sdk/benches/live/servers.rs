@@ -1,4 +1,5 @@
-//! The servers under load: a child process that sleeps in queues, reports its load, and ends with its parent.
+//! The servers under load: a child process that sleeps in queues, reports its load, and ends with
+//! its parent.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -44,7 +45,11 @@ pub(crate) struct Servers {
 /// Starts this program again as the servers.
 pub(crate) fn start() -> Result<Servers, Box<dyn Error>> {
     let (process, input) = Process::with_input(Command::new(std::env::current_exe()?).arg("serve"));
-    let mut servers = Servers { process, _input: input, ports: Vec::new() };
+    let mut servers = Servers {
+        process,
+        _input: input,
+        ports: Vec::new(),
+    };
     for _ in 0..SERVERS {
         let line = servers.process.line(Duration::from_secs(30));
         let (http, probe) = line.split_once(' ').ok_or("expected two ports in a line")?;
@@ -87,7 +92,9 @@ async fn accept(listener: TcpListener, reporter: LoadReporter, mean: f64) {
         });
         let service = TowerToHyperService::new(ReportLoadLayer::new(reporter.clone()).layer(work));
         tokio::spawn(async move {
-            let _ = auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
+            let _ = auto::Builder::new(TokioExecutor::new())
+                .serve_connection(TokioIo::new(stream), service)
+                .await;
         });
     }
 }

@@ -1,6 +1,7 @@
 //! How soon picks follow a change, by its kind.
 //!
-//! An endpoint that leaves is not picked from the publication on; one that joins is picked as soon as the new picker serves.
+//! An endpoint that leaves is not picked from the publication on; one that joins is picked as soon
+//! as the new picker serves.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -30,28 +31,44 @@ struct Watch {
     over: AtomicBool,
 }
 
-/// Prints for each kind, in microseconds by the wall clock, how long it takes until another thread sees the snapshot, and
-/// until the new picker serves.
+/// Prints for each kind, in microseconds by the wall clock, how long it takes until another thread
+/// sees the snapshot, and until the new picker serves.
 pub(crate) fn print(sizes: &[usize]) {
     println!("one change: us until it is published / us until its picker serves");
     let head: String = KINDS.iter().map(|kind| format!("{kind:>20}")).collect();
     println!("{:<20} {:>8}{head}", "policy", "n");
     for size in sizes {
         let ring = |points| Policy::RingHash { points };
-        let more = [("bounded ring_hash", ring(160).bounded(125)), ("envoy_ring 1024", Policy::ENVOY_RING)];
+        let more = [
+            ("bounded ring_hash", ring(160).bounded(125)),
+            ("envoy_ring 1024", Policy::ENVOY_RING),
+        ];
         for (name, policy) in policies(*size).into_iter().chain(more) {
-            let cells: String =
-                kinds(name, policy, *size).iter().map(|(first, all)| format!("{first:>11.1}/{all:<8.1}")).collect();
+            let cells: String = kinds(name, policy, *size)
+                .iter()
+                .map(|(first, all)| format!("{first:>11.1}/{all:<8.1}"))
+                .collect();
             println!("{name:<20} {size:>8}{cells}");
         }
     }
 }
 
 fn kinds(name: &str, policy: Policy, size: usize) -> Vec<(f64, f64)> {
-    let heavy = if name.contains("weighted") { 0 } else { usize::MAX };
-    let balancer = Balancer::new(policy, Arc::new(Snapshot::empty("web").next(rows(size, heavy), 1)));
-    let watch =
-        Watch { began: Instant::now(), seen: AtomicU64::new(0), at: AtomicU64::new(0), over: AtomicBool::new(false) };
+    let heavy = if name.contains("weighted") {
+        0
+    } else {
+        usize::MAX
+    };
+    let balancer = Balancer::new(
+        policy,
+        Arc::new(Snapshot::empty("web").next(rows(size, heavy), 1)),
+    );
+    let watch = Watch {
+        began: Instant::now(),
+        seen: AtomicU64::new(0),
+        at: AtomicU64::new(0),
+        over: AtomicBool::new(false),
+    };
     let mut times: Vec<(Vec<f64>, Vec<f64>)> = vec![Default::default(); KINDS.len()];
     thread::scope(|scope| {
         scope.spawn(|| watch.run(&balancer));
@@ -86,7 +103,10 @@ fn kinds(name: &str, policy: Policy, size: usize) -> Vec<(f64, f64)> {
         }
         watch.over.store(true, Relaxed);
     });
-    times.iter_mut().map(|(firsts, alls)| (median(firsts), median(alls))).collect()
+    times
+        .iter_mut()
+        .map(|(firsts, alls)| (median(firsts), median(alls)))
+        .collect()
 }
 
 impl Watch {
@@ -94,7 +114,8 @@ impl Watch {
         while !self.over.load(Relaxed) {
             let index = balancer.snapshot().index();
             if index != self.seen.load(Relaxed) {
-                self.at.store(self.began.elapsed().as_nanos() as u64, Relaxed);
+                self.at
+                    .store(self.began.elapsed().as_nanos() as u64, Relaxed);
                 self.seen.store(index, std::sync::atomic::Ordering::Release);
             }
             // A spin would keep a processor from the threads that build the picker.

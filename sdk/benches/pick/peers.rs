@@ -1,7 +1,9 @@
-//! The neighbours: tower's P2C over peak EWMA in this process, pingora's selections by a package of their own.
+//! The neighbours: tower's P2C over peak EWMA in this process, pingora's selections by a package of
+//! their own.
 //!
-//! tower's "p2c + 2 loads" is two random numbers and two `PeakEwma::load`, which is what its choice comes to at least; its
-//! "balance" is the whole of `Balance` with services that are always ready: `poll_ready`, `call`, and the end of the call.
+//! tower's "p2c + 2 loads" is two random numbers and two `PeakEwma::load`, which is what its choice
+//! comes to at least; its "balance" is the whole of `Balance` with services that are always ready:
+//! `poll_ready`, `call`, and the end of the call.
 
 use std::convert::Infallible;
 use std::future::{Future, Ready, ready};
@@ -56,17 +58,32 @@ impl Tower {
     pub(crate) fn new(size: usize) -> Self {
         let services = || -> Vec<Timed> {
             let decay = DECAY.as_nanos() as f64;
-            (0..size).map(|_| PeakEwma::new(Always, RTT, decay, CompleteOnResponse::default())).collect()
+            (0..size)
+                .map(|_| PeakEwma::new(Always, RTT, decay, CompleteOnResponse::default()))
+                .collect()
         };
         let mut balance = Balance::new(ServiceList::new(services()));
         let mut context = Context::from_waker(Waker::noop());
         // The first time it takes all services in.
-        let build_ms = nanos(|| assert!(balance.poll_ready(&mut context).is_ready(), "all are ready")) / 1e6;
-        Self { size, services: services(), balance, build_ms, loads: Vec::new(), calls: Vec::new() }
+        let build_ms =
+            nanos(|| assert!(balance.poll_ready(&mut context).is_ready(), "all are ready")) / 1e6;
+        Self {
+            size,
+            services: services(),
+            balance,
+            build_ms,
+            loads: Vec::new(),
+            calls: Vec::new(),
+        }
     }
 
     pub(crate) fn round(&mut self) {
-        let Self { size, services, balance, .. } = self;
+        let Self {
+            size,
+            services,
+            balance,
+            ..
+        } = self;
         let loads = nanos(|| {
             for _ in 0..PICKS {
                 let (first, second) = (fastrand::usize(..*size), fastrand::usize(..*size));
@@ -80,7 +97,10 @@ impl Tower {
                 let ready = balance.poll_ready(&mut context).is_ready();
                 assert!(ready, "all are ready");
                 let call = pin!(balance.call(number));
-                assert!(black_box(call.poll(&mut context)).is_ready(), "answers are there at once");
+                assert!(
+                    black_box(call.poll(&mut context)).is_ready(),
+                    "answers are there at once"
+                );
             }
         });
         self.calls.push(calls / PICKS as f64);
@@ -88,9 +108,17 @@ impl Tower {
 
     pub(crate) fn print(mut self) {
         let (size, build) = (self.size, self.build_ms);
-        println!("{:<20} {size:>8} {:>9} {:>9.1}", "tower p2c + 2 loads", "", median(&mut self.loads));
+        println!(
+            "{:<20} {size:>8} {:>9} {:>9.1}",
+            "tower p2c + 2 loads",
+            "",
+            median(&mut self.loads)
+        );
         let calls = median(&mut self.calls);
-        println!("{:<20} {size:>8} {:>9} {:>9} {calls:>9.1} {:>7} {build:>10.3}", "tower balance", "", "", "");
+        println!(
+            "{:<20} {size:>8} {:>9} {:>9} {calls:>9.1} {:>7} {build:>10.3}",
+            "tower balance", "", "", ""
+        );
     }
 }
 
@@ -100,7 +128,9 @@ pub(crate) fn pingora(sizes: &[usize]) {
     let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/peers");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut run = Command::new(cargo);
-    run.current_dir(folder).args(["run", "--quiet", "--release", "--locked", "--target-dir"]).arg(target);
+    run.current_dir(folder)
+        .args(["run", "--quiet", "--release", "--locked", "--target-dir"])
+        .arg(target);
     run.arg("--").args(sizes.iter().map(ToString::to_string));
     match run.status() {
         Ok(status) if status.success() => {}

@@ -1,4 +1,5 @@
-//! The table: every policy at every size, with tower's balancers in between, and what each keeps per endpoint.
+//! The table: every policy at every size, with tower's balancers in between, and what each keeps
+//! per endpoint.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -38,7 +39,13 @@ pub(crate) fn policies(size: usize) -> Vec<(&'static str, Policy)> {
         ("peak_ewma", Policy::PeakEwma),
         ("dx_hash", Policy::DX_HASH),
         ("ring_hash", Policy::RING_HASH),
-        ("envoy_ring", Policy::EnvoyRing { points_min: (size as u32 * 160).max(1024), points_max: u32::MAX }),
+        (
+            "envoy_ring",
+            Policy::EnvoyRing {
+                points_min: (size as u32 * 160).max(1024),
+                points_max: u32::MAX,
+            },
+        ),
         ("bounded dx_hash", Policy::DX_HASH.bounded(125)),
     ];
     if size <= 10_000 {
@@ -54,7 +61,9 @@ pub(crate) fn rows(size: usize, heavy: usize) -> impl Iterator<Item = Endpoint> 
 
 pub(crate) fn row(n: usize, weight: u32) -> Endpoint {
     let host = format!("10.{}.{}.{}", n >> 16, (n >> 8) & 255, n & 255);
-    Endpoint::new(&format!("web-{n:06}"), &host, 8080).weighted(weight, 1).in_slot(n as u32)
+    Endpoint::new(&format!("web-{n:06}"), &host, 8080)
+        .weighted(weight, 1)
+        .in_slot(n as u32)
 }
 
 pub(crate) fn print(sizes: &[usize]) {
@@ -68,15 +77,20 @@ pub(crate) fn print(sizes: &[usize]) {
         let mut rounds: Vec<f64> = (0..ROUNDS).map(|_| misses.round(chained)).collect();
         median(&mut rounds)
     });
-    println!("floor: a load anywhere in 128 MB {apart:.1} ns, where the next hangs on it {chained:.1} ns");
+    println!(
+        "floor: a load anywhere in 128 MB {apart:.1} ns, where the next hangs on it {chained:.1} \
+         ns"
+    );
     drop(misses);
     println!(
         "{:<20} {:>8} {:>9} {:>9} {:>7} {:>10} {:>10}",
         "policy", "n", "pick ns", "+guard ns", "allocs", "build ms", "update us"
     );
     for size in sizes {
-        let mut cases: Vec<Case> =
-            policies(*size).into_iter().map(|(name, policy)| case(name, policy, *size)).collect();
+        let mut cases: Vec<Case> = policies(*size)
+            .into_iter()
+            .map(|(name, policy)| case(name, policy, *size))
+            .collect();
         let mut tower = Tower::new(*size);
         for _ in 0..ROUNDS {
             for case in &mut cases {
@@ -101,9 +115,15 @@ pub(crate) fn print(sizes: &[usize]) {
 }
 
 fn case(name: &'static str, policy: Policy, size: usize) -> Case {
-    let keyed = ["ring", "hash", "maglev", "rendezvous"].iter().any(|word| name.contains(word));
+    let keyed = ["ring", "hash", "maglev", "rendezvous"]
+        .iter()
+        .any(|word| name.contains(word));
     // Others are measured with equal weights, their usual case; the weighted have one that differs.
-    let heavy = if name.contains("weighted") { 0 } else { usize::MAX };
+    let heavy = if name.contains("weighted") {
+        0
+    } else {
+        usize::MAX
+    };
     let snapshot = Arc::new(Snapshot::empty("web").next(rows(size, heavy), 1));
     let mut balancer = None;
     let build_ms = nanos(|| balancer = Some(Balancer::new(policy, snapshot))) / 1e6;
@@ -134,7 +154,13 @@ fn case(name: &'static str, policy: Policy, size: usize) -> Case {
 
 impl Case {
     fn round(&mut self, source: &mut Keys) {
-        let Self { balancer, keyed, picks, guards, .. } = self;
+        let Self {
+            balancer,
+            keyed,
+            picks,
+            guards,
+            ..
+        } = self;
         let keys = source.take();
         picks.push(nanos(|| pick(balancer, *keyed, keys)) / PICKS as f64);
         let keys = source.take();
@@ -151,12 +177,15 @@ impl Case {
 
 fn pick(balancer: &Balancer, keyed: bool, keys: &[[u8; 16]]) {
     for key in keys {
-        let place = balancer.choose(&ask(keyed, key), |member| std::ptr::from_ref(member) as usize);
+        let place = balancer.choose(&ask(keyed, key), |member| {
+            std::ptr::from_ref(member) as usize
+        });
         black_box(place.expect("there are endpoints"));
     }
 }
 
-/// Keys as they come from requests: bytes in memory. Each round takes the next ones, so that caches know none of them.
+/// Keys as they come from requests: bytes in memory. Each round takes the next ones, so that caches
+/// know none of them.
 struct Keys {
     keys: Vec<[u8; 16]>,
     next: usize,
@@ -164,8 +193,12 @@ struct Keys {
 
 impl Keys {
     fn new() -> Self {
-        let key = |number: u64| u128::from(number.wrapping_mul(0x9E37_79B9_7F4A_7C15)).to_le_bytes();
-        Self { keys: (0..1 << 20).map(key).collect(), next: 0 }
+        let key =
+            |number: u64| u128::from(number.wrapping_mul(0x9E37_79B9_7F4A_7C15)).to_le_bytes();
+        Self {
+            keys: (0..1 << 20).map(key).collect(),
+            next: 0,
+        }
     }
 
     fn take(&mut self) -> &[[u8; 16]] {
@@ -179,7 +212,11 @@ impl Keys {
 
 #[inline]
 fn ask(keyed: bool, key: &[u8; 16]) -> PickRequest<'static> {
-    if keyed { PickRequest::key(key) } else { PickRequest::any() }
+    if keyed {
+        PickRequest::key(key)
+    } else {
+        PickRequest::any()
+    }
 }
 
 fn floor() -> f64 {
@@ -197,14 +234,20 @@ struct Misses(Vec<u64>);
 impl Misses {
     fn new() -> Self {
         // Numbers, so that every page is there; not in order, so that nothing is fetched ahead.
-        Self((0..16u64 << 20).map(|n| n.wrapping_mul(0x9E37_79B9_7F4A_7C15)).collect())
+        Self(
+            (0..16u64 << 20)
+                .map(|n| n.wrapping_mul(0x9E37_79B9_7F4A_7C15))
+                .collect(),
+        )
     }
 
     fn round(&self, chained: bool) -> f64 {
         let (mut place, mut sum) = (1u64, 0u64);
         nanos(|| {
             for _ in 0..PICKS {
-                place = place.wrapping_mul(0xD134_2543_DE82_EF95).wrapping_add(if chained { sum } else { 1 });
+                place = place
+                    .wrapping_mul(0xD134_2543_DE82_EF95)
+                    .wrapping_add(if chained { sum } else { 1 });
                 sum = sum.wrapping_add(self.0[(place >> 40) as usize % self.0.len()]);
             }
             black_box(sum);
@@ -222,7 +265,10 @@ fn hashes(keys: &[[u8; 16]]) -> f64 {
 
 /// Prints what is allocated and kept per endpoint, in bytes as they were asked for.
 pub(crate) fn bytes(sizes: &[usize]) {
-    println!("bytes per endpoint: what choosing keeps, without the rows themselves (address, tags, meta)");
+    println!(
+        "bytes per endpoint: what choosing keeps, without the rows themselves (address, tags, \
+         meta)"
+    );
     let row = size_of::<Endpoint>() + 2 * size_of::<usize>();
     for size in sizes {
         let rows: Vec<Endpoint> = rows(*size, usize::MAX).collect();
@@ -236,15 +282,20 @@ pub(crate) fn bytes(sizes: &[usize]) {
         let given = (size * size_of::<Endpoint>()) as i64;
         let of_set = (held.bytes_current + given) as f64 / *size as f64 - row as f64;
         println!(
-            "{:<20} {size:>8} {of_set:>9.1} (positions, weights, slots, order, statistics; {:.1} ms from rows)",
+            "{:<20} {size:>8} {of_set:>9.1} (positions, weights, slots, order, statistics; {:.1} \
+             ms from rows)",
             "snapshot",
             build / 1e6
         );
         for (name, policy) in policies(*size) {
             let mut picker = None;
-            let held =
-                allocation_counter::measure(|| picker = policy.build(&EndpointSet::whole(Arc::clone(&snapshot)), 1));
-            println!("{name:<20} {size:>8} {:>9.1}", held.bytes_current as f64 / *size as f64);
+            let held = allocation_counter::measure(|| {
+                picker = policy.build(&EndpointSet::whole(Arc::clone(&snapshot)), 1)
+            });
+            println!(
+                "{name:<20} {size:>8} {:>9.1}",
+                held.bytes_current as f64 / *size as f64
+            );
             drop(picker);
         }
     }

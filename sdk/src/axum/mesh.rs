@@ -1,4 +1,5 @@
-//! The server side of the mesh, for axum and tonic alike: authenticates connections and admits their requests.
+//! The server side of the mesh, for axum and tonic alike: authenticates connections and admits
+//! their requests.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,7 +25,8 @@ use crate::call::is_grpc;
 use crate::error::{Cause, chain};
 use crate::mesh::{Admission, Caller, Mesh, MeshStream, Plaintext, Refusal};
 
-/// Yields authenticated connections, and plain ones where they are allowed. A slow handshake delays no other.
+/// Yields authenticated connections, and plain ones where they are allowed. A slow handshake delays
+/// no other.
 pub(crate) struct MeshListener {
     plain: PlainListener,
     mesh: Mesh,
@@ -56,16 +58,32 @@ impl Peer {
 
 impl MeshListener {
     pub(super) fn new(plain: PlainListener, mesh: Mesh, plaintext: Plaintext) -> Self {
-        Self { plain, mesh, plaintext, handshakes: JoinSet::new() }
+        Self {
+            plain,
+            mesh,
+            plaintext,
+            handshakes: JoinSet::new(),
+        }
     }
 }
 
-async fn open(stream: TcpStream, address: SocketAddr, mesh: Mesh, plaintext: Plaintext) -> Result<Accepted, Cause> {
+async fn open(
+    stream: TcpStream,
+    address: SocketAddr,
+    mesh: Mesh,
+    plaintext: Plaintext,
+) -> Result<Accepted, Cause> {
     if plaintext.accepts(&stream, true).await? {
-        return Ok(Accepted { peer: Peer::Anonymous(address, plaintext), stream: Either::Right(stream) });
+        return Ok(Accepted {
+            peer: Peer::Anonymous(address, plaintext),
+            stream: Either::Right(stream),
+        });
     }
     let stream = mesh.authenticate(stream).await?;
-    Ok(Accepted { peer: Peer::Authenticated(stream.peer().clone()), stream: Either::Left(stream) })
+    Ok(Accepted {
+        peer: Peer::Authenticated(stream.peer().clone()),
+        stream: Either::Left(stream),
+    })
 }
 
 impl Listener for MeshListener {
@@ -95,13 +113,21 @@ impl Listener for MeshListener {
 }
 
 impl AsyncRead for Accepted {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Accepted {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
@@ -120,13 +146,23 @@ impl Connected<IncomingStream<'_, MeshListener>> for Peer {
     }
 }
 
-/// Serves a request while the intentions allow it. It has to run before the router, because it normalizes the path.
-pub(crate) async fn enforce(ConnectInfo(peer): ConnectInfo<Peer>, mut request: Request, next: Next) -> Response {
-    let (is_grpc, is_connect) = (is_grpc(request.headers()), request.method() == Method::CONNECT);
+/// Serves a request while the intentions allow it. It has to run before the router, because it
+/// normalizes the path.
+pub(crate) async fn enforce(
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let (is_grpc, is_connect) = (
+        is_grpc(request.headers()),
+        request.method() == Method::CONNECT,
+    );
     request.extensions_mut().insert(ConnectInfo(peer.address()));
     let caller = match peer {
         Peer::Authenticated(caller) => caller,
-        Peer::Anonymous(_, plaintext) if plaintext.admit(&mut request) => return next.run(request).await,
+        Peer::Anonymous(_, plaintext) if plaintext.admit(&mut request) => {
+            return next.run(request).await;
+        }
         Peer::Anonymous(..) => return deny(Plaintext::REFUSAL.to_owned(), is_grpc),
     };
     let mut admission = match caller.admit(&mut request) {
@@ -139,7 +175,9 @@ pub(crate) async fn enforce(ConnectInfo(peer): ConnectInfo<Peer>, mut request: R
         response = next.run(request) => response,
         refusal = &mut admission => return refuse(refusal, is_grpc),
     };
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS || (is_connect && response.status().is_success()) {
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS
+        || (is_connect && response.status().is_success())
+    {
         admission.keep_with_connection();
         return response;
     }
@@ -157,8 +195,13 @@ fn deny(text: String, is_grpc: bool) -> Response {
     let denied = ("x-callboard-error", "denied");
     match is_grpc {
         // The status is PERMISSION_DENIED.
-        true => [("content-type", "application/grpc"), ("grpc-status", "7"), ("grpc-message", &text), denied]
-            .into_response(),
+        true => [
+            ("content-type", "application/grpc"),
+            ("grpc-status", "7"),
+            ("grpc-message", &text),
+            denied,
+        ]
+        .into_response(),
         false => (StatusCode::FORBIDDEN, [denied], text).into_response(),
     }
 }
@@ -173,7 +216,10 @@ impl http_body::Body for WhileAdmitted {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         match Pin::new(&mut self.admission).poll(cx) {
             Poll::Ready(refusal) => Poll::Ready(Some(Err(axum::Error::new(refusal)))),
             Poll::Pending => Pin::new(&mut self.body).poll_frame(cx),

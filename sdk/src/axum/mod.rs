@@ -1,8 +1,9 @@
 //! An axum server that registers where it listens, and leaves without losing a call.
 //!
-//! [`serve`] starts to serve, registers the bound address, serves `/live` and `/ready`, and counts requests in flight.
-//! At the end the instance becomes critical while it still serves, callers are asked to close their connections, the
-//! server stops accepting, requests in flight finish, and the instance is deregistered. `tonic::serve` shares all of this.
+//! [`serve`] starts to serve, registers the bound address, serves `/live` and `/ready`, and counts
+//! requests in flight. At the end the instance becomes critical while it still serves, callers are
+//! asked to close their connections, the server stops accepting, requests in flight finish, and the
+//! instance is deregistered. `tonic::serve` shares all of this.
 
 mod accept;
 #[cfg(feature = "tls")]

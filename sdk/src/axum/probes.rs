@@ -1,8 +1,9 @@
-//! The probes of an orchestrator: whether the process is alive, and whether it should receive traffic.
+//! The probes of an orchestrator: whether the process is alive, and whether it should receive
+//! traffic.
 //!
-//! A process that responds is alive. It is ready while the registry knows it as not critical and it is not leaving.
-//! During an outage of the registry the last confirmed status counts, because otherwise the outage would empty every
-//! load balancer.
+//! A process that responds is alive. It is ready while the registry knows it as not critical and it
+//! is not leaving. During an outage of the registry the last confirmed status counts, because
+//! otherwise the outage would empty every load balancer.
 
 use std::sync::{Arc, OnceLock};
 
@@ -33,7 +34,9 @@ impl Probes {
         };
         let standing = standing.borrow();
         match standing.status {
-            _ if standing.registrations == 0 => (StatusCode::SERVICE_UNAVAILABLE, "not registered yet\n"),
+            _ if standing.registrations == 0 => {
+                (StatusCode::SERVICE_UNAVAILABLE, "not registered yet\n")
+            }
             Some(CheckStatus::Critical) => (StatusCode::SERVICE_UNAVAILABLE, "critical\n"),
             _ => (StatusCode::OK, "ready\n"),
         }
@@ -42,6 +45,8 @@ impl Probes {
     /// Adds the routes. They do not count as in flight and do not pass the router's layers.
     pub(super) fn add(self, router: Router, live: &str, ready: &str) -> Router {
         let ready_status = move || async move { self.ready() };
-        router.route(live, get(|| async { "live\n" })).route(ready, get(ready_status))
+        router
+            .route(live, get(|| async { "live\n" }))
+            .route(ready, get(ready_status))
     }
 }

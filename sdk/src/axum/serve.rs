@@ -26,12 +26,13 @@ use crate::tower::FlightLayer;
 /// How long a drain waits for connections without a request.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Describes a server. Nothing runs before it is registered and started. Besides the router it responds to the load
-/// probes of callers, on a free UDP port of the same address, and reports its load with each response: see
-/// [`crate::load`]. It enforces the [rate limits](crate::rate_limit) of its service.
+/// Describes a server. Nothing runs before it is registered and started. Besides the router it
+/// responds to the load probes of callers, on a free UDP port of the same address, and reports its
+/// load with each response: see [`crate::load`]. It enforces the [rate limits](crate::rate_limit)
+/// of its service.
 ///
-/// Handlers can extract `ConnectInfo<SocketAddr>`. Their calls inherit the deadline and the trace context of the
-/// request: see [`InboundLayer`].
+/// Handlers can extract `ConnectInfo<SocketAddr>`. Their calls inherit the deadline and the trace
+/// context of the request: see [`InboundLayer`].
 ///
 /// ```no_run
 /// use axum::Router;
@@ -56,15 +57,28 @@ pub fn serve(listener: TcpListener, router: Router) -> Serve {
     let serve = Serve::new(listener, router, |acceptor, router, stop| async move {
         match acceptor {
             Acceptor::Plain(listener) => {
-                let server = axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>());
-                Ok(server.with_graceful_shutdown(stop.cancelled_owned()).await?)
+                let server = axum::serve(
+                    listener,
+                    router.into_make_service_with_connect_info::<SocketAddr>(),
+                );
+                Ok(server
+                    .with_graceful_shutdown(stop.cancelled_owned())
+                    .await?)
             }
             #[cfg(feature = "tls")]
             Acceptor::Mesh(listener) => {
                 use axum::ServiceExt as _;
-                let service = tower_layer::Layer::layer(&axum::middleware::from_fn(enforce), router.with_state(()));
-                let server = axum::serve(listener, service.into_make_service_with_connect_info::<Peer>());
-                Ok(server.with_graceful_shutdown(stop.cancelled_owned()).await?)
+                let service = tower_layer::Layer::layer(
+                    &axum::middleware::from_fn(enforce),
+                    router.with_state(()),
+                );
+                let server = axum::serve(
+                    listener,
+                    service.into_make_service_with_connect_info::<Peer>(),
+                );
+                Ok(server
+                    .with_graceful_shutdown(stop.cancelled_owned())
+                    .await?)
             }
         }
     });
@@ -79,7 +93,9 @@ pub(crate) enum Acceptor {
 }
 
 /// Starts the task of axum's or tonic's server.
-type Spawn = Box<dyn FnOnce(Acceptor, Router, CancellationToken) -> JoinHandle<Result<(), Cause>> + Send + Sync>;
+type Spawn = Box<
+    dyn FnOnce(Acceptor, Router, CancellationToken) -> JoinHandle<Result<(), Cause>> + Send + Sync,
+>;
 
 /// A listener, a router and the drain settings.
 #[must_use = "nothing is served before it is registered and started"]
@@ -98,12 +114,16 @@ pub struct Serve {
 
 impl std::fmt::Debug for Serve {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Serve").field("listener", &self.listener).field("drain", &self.drain).finish_non_exhaustive()
+        f.debug_struct("Serve")
+            .field("listener", &self.listener)
+            .field("drain", &self.drain)
+            .finish_non_exhaustive()
     }
 }
 
 impl Serve {
-    /// `run` accepts connections until the token is cancelled, and returns when the last one has ended.
+    /// `run` accepts connections until the token is cancelled, and returns when the last one has
+    /// ended.
     pub(crate) fn new<F: Future<Output = Result<(), Cause>> + Send + 'static>(
         listener: TcpListener,
         router: Router,
@@ -127,21 +147,27 @@ impl Serve {
     /// Tells callers the protocol, by the metadata of the instance.
     #[cfg(feature = "tonic")]
     pub(crate) fn declaring(self, protocol: &'static str) -> Self {
-        Self { protocol: Some(protocol), ..self }
+        Self {
+            protocol: Some(protocol),
+            ..self
+        }
     }
 
-    /// Serves only other services of the [mesh](crate::mesh), with mutual TLS and as far as intentions allow them. Handlers
-    /// find the [`Caller`](crate::mesh::Caller) in the extensions of a request.
+    /// Serves only other services of the [mesh](crate::mesh), with mutual TLS and as far as
+    /// intentions allow them. Handlers find the [`Caller`](crate::mesh::Caller) in the
+    /// extensions of a request.
     ///
-    /// Requests without a certificate have no `Caller`. They are served for [exposed](Self::expose) paths, and while
-    /// the `service-defaults` of the service have `MutualTLSMode = "permissive"`.
+    /// Requests without a certificate have no `Caller`. They are served for [exposed](Self::expose)
+    /// paths, and while the `service-defaults` of the service have `MutualTLSMode =
+    /// "permissive"`.
     #[cfg(feature = "tls")]
     pub fn mesh(mut self) -> Self {
         self.is_mesh = true;
         self
     }
 
-    /// With [`Self::mesh`]: also serves GET and HEAD of exactly this path in plaintext, for probes and metrics.
+    /// With [`Self::mesh`]: also serves GET and HEAD of exactly this path in plaintext, for probes
+    /// and metrics.
     #[cfg(feature = "tls")]
     pub fn expose(mut self, path: impl Into<String>) -> Self {
         self.exposed.push(path.into());
@@ -154,8 +180,9 @@ impl Serve {
         self
     }
 
-    /// Sets the paths of the liveness and readiness probes: by default `/live` and `/ready` with axum, and none with
-    /// tonic. The router must not have them already, or the start panics as axum does.
+    /// Sets the paths of the liveness and readiness probes: by default `/live` and `/ready` with
+    /// axum, and none with tonic. The router must not have them already, or the start panics as
+    /// axum does.
     pub fn probes(mut self, live: &str, ready: &str) -> Self {
         self.probes = Some((live.to_owned(), ready.to_owned()));
         self
@@ -167,10 +194,14 @@ impl Serve {
         self
     }
 
-    /// Sets the service to register. Port and address are those of the listener, and the ID is `NAME-PORT`, unless the
-    /// service sets them: see [`Service::bound`].
+    /// Sets the service to register. Port and address are those of the listener, and the ID is
+    /// `NAME-PORT`, unless the service sets them: see [`Service::bound`].
     pub fn register(self, client: &Client, service: Service) -> Registering {
-        Registering { serve: self, client: client.clone(), service }
+        Registering {
+            serve: self,
+            client: client.clone(),
+            service,
+        }
     }
 }
 
@@ -184,10 +215,12 @@ pub struct Registering {
 }
 
 impl Registering {
-    /// Starts to serve and then registers, so that callers reach the instance as soon as they find it.
+    /// Starts to serve and then registers, so that callers reach the instance as soon as they find
+    /// it.
     ///
     /// # Errors
-    /// As [`Client::register`], and [`Error::Config`] when the listener has no address. The server is stopped then.
+    /// As [`Client::register`], and [`Error::Config`] when the listener has no address. The server
+    /// is stopped then.
     pub async fn start(self) -> Result<Serving, Error> {
         let (server, client, service) = self.launch().await?;
         let registered = client.register(service).await?;
@@ -197,8 +230,8 @@ impl Registering {
     /// Serves and registers, waits for `signal`, and leaves without losing a call.
     ///
     /// # Errors
-    /// As [`Self::start`]. A signal before the registration is confirmed is not an error: the server finishes its
-    /// requests, and the instance is deregistered.
+    /// As [`Self::start`]. A signal before the registration is confirmed is not an error: the
+    /// server finishes its requests, and the instance is deregistered.
     pub async fn run_until_drained<S: Future>(self, signal: S) -> Result<Drained, Error> {
         let (server, client, service) = self.launch().await?;
         let mut signal = std::pin::pin!(signal);
@@ -217,17 +250,34 @@ impl Registering {
     }
 
     async fn launch(self) -> Result<(Server, Client, Service), Error> {
-        let Self { serve: Serve { listener, router, probes: paths, drain, spawn, .. }, client, mut service } = self;
-        let address = listener
-            .local_addr()
-            .map_err(|error| Error::Config { setting: "listener", reason: format!("no local address: {error}") })?;
+        let Self {
+            serve:
+                Serve {
+                    listener,
+                    router,
+                    probes: paths,
+                    drain,
+                    spawn,
+                    ..
+                },
+            client,
+            mut service,
+        } = self;
+        let address = listener.local_addr().map_err(|error| Error::Config {
+            setting: "listener",
+            reason: format!("no local address: {error}"),
+        })?;
         let acceptor = match plain(listener) {
             #[cfg(feature = "tls")]
             listener if self.serve.is_mesh => {
                 let mesh = client.mesh(service.name()).await?;
                 mesh.intentions().await?;
                 service = service.connect_native();
-                let plaintext = crate::mesh::Plaintext::new(client.declarations(), service.name(), &self.serve.exposed);
+                let plaintext = crate::mesh::Plaintext::new(
+                    client.declarations(),
+                    service.name(),
+                    &self.serve.exposed,
+                );
                 Acceptor::Mesh(MeshListener::new(listener, mesh, plaintext.await))
             }
             listener => Acceptor::Plain(listener),
@@ -236,7 +286,10 @@ impl Registering {
             service = service.default_meta("protocol", protocol);
         }
         let (in_flight, unsent) = (InFlight::default(), Unsent::default());
-        let probes = Probes { flight: FlightLayer::new(in_flight.clone()), standing: Arc::default() };
+        let probes = Probes {
+            flight: FlightLayer::new(in_flight.clone()),
+            standing: Arc::default(),
+        };
         let reporter = LoadReporter::new();
         let mut responder = None;
         // An application that advertises a port responds to the load probes itself.
@@ -244,11 +297,19 @@ impl Registering {
             match Responder::bind(reporter.clone(), (address.ip(), 0)).await {
                 Ok(bound) => (service, responder) = (service.probed_on(bound.port()), Some(bound)),
                 // Callers then know the load from the responses alone.
-                Err(error) => tracing::warn!(%error, "could not open a port for load probes; serving without them"),
+                Err(error) => {
+                    tracing::warn!(
+                        %error,
+                        "could not open a port for load probes; serving without them"
+                    )
+                }
             }
         }
         let mut router = router
-            .layer(axum::middleware::map_response_with_state(unsent.clone(), Unsent::count))
+            .layer(axum::middleware::map_response_with_state(
+                unsent.clone(),
+                Unsent::count,
+            ))
             .layer(probes.flight.clone())
             .layer(InboundLayer::new())
             .layer(ReportLoadLayer::new(reporter))
@@ -260,7 +321,16 @@ impl Registering {
         let task = spawn(acceptor, router, stop.clone());
         let stop = stop.drop_guard();
         Ok((
-            Server { address, in_flight: in_flight.clone(), unsent, probes, drain, stop, task, _responder: responder },
+            Server {
+                address,
+                in_flight: in_flight.clone(),
+                unsent,
+                probes,
+                drain,
+                stop,
+                task,
+                _responder: responder,
+            },
             client,
             service.bound(address).in_flight(in_flight),
         ))
@@ -283,10 +353,14 @@ impl Server {
     fn with_registration(self, registered: Registered) -> Serving {
         let standing: &OnceLock<_> = &self.probes.standing;
         standing.get_or_init(|| registered.subscribe());
-        Serving { server: self, registered }
+        Serving {
+            server: self,
+            registered,
+        }
     }
 
-    /// Stops accepting, and returns when the last response has been sent. A silent connection does not delay that.
+    /// Stops accepting, and returns when the last response has been sent. A silent connection does
+    /// not delay that.
     async fn finish(self) {
         drop(self.stop);
         let is_idle = || self.in_flight.count() == 0 && self.unsent.is_empty();
@@ -301,7 +375,10 @@ impl Server {
         };
         tokio::select! {
             ended = self.task => if let Ok(Err(error)) = ended {
-                tracing::warn!(error = &*error as &dyn std::error::Error, "server ended with an error");
+                tracing::warn!(
+                    error = &*error as &dyn std::error::Error,
+                    "server ended with an error"
+                );
             },
             () = stays_idle => {}
         }
@@ -309,8 +386,8 @@ impl Server {
     }
 }
 
-/// A running and registered server. If it is dropped instead of drained, it stops accepting and deregisters in the
-/// background.
+/// A running and registered server. If it is dropped instead of drained, it stops accepting and
+/// deregisters in the background.
 #[must_use = "dropping it ends the server"]
 pub struct Serving {
     server: Server,
@@ -329,14 +406,16 @@ impl Serving {
         &self.registered
     }
 
-    /// Returns the counter of requests in flight. Other work for which a drain should wait can be counted with it.
+    /// Returns the counter of requests in flight. Other work for which a drain should wait can be
+    /// counted with it.
     #[must_use]
     pub fn in_flight(&self) -> InFlight {
         self.server.in_flight.clone()
     }
 
-    /// Drains the server: makes the instance critical while it still serves, stops accepting, finishes and deregisters.
-    /// Connections that last longer than the grace time continue in the background until the process ends.
+    /// Drains the server: makes the instance critical while it still serves, stops accepting,
+    /// finishes and deregisters. Connections that last longer than the grace time continue in
+    /// the background until the process ends.
     pub async fn drain(self) -> Drained {
         let Self { server, registered } = self;
         server.probes.flight.leave();

@@ -1,5 +1,5 @@
-//! Counts the chunks of responses that connections have not written yet, so that a drain can tell a client that still
-//! receives from one that only keeps its connection open.
+//! Counts the chunks of responses that connections have not written yet, so that a drain can tell a
+//! client that still receives from one that only keeps its connection open.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -51,7 +51,10 @@ impl http_body::Body for CountedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         Pin::new(&mut self.body).poll_frame(cx).map_ok(|frame| {
             frame.map_data(|bytes| {
                 self.unsent.0.fetch_add(1, Relaxed);

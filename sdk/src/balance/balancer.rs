@@ -1,7 +1,7 @@
 //! The handle that callers pick from.
 //!
-//! Holds the newest snapshot and the current picker behind one pointer, the counters from which threads take their
-//! turns, and the settings. How both are replaced is in `update`.
+//! Holds the newest snapshot and the current picker behind one pointer, the counters from which
+//! threads take their turns, and the settings. How both are replaced is in `update`.
 
 use std::any::Any;
 use std::fmt;
@@ -27,7 +27,8 @@ use super::thread_index::thread_index;
 use crate::catalog::{Member, Snapshot};
 use crate::endpoint::Clock;
 
-/// The number of counters: one for each of the first threads, and a last one shared by all other threads.
+/// The number of counters: one for each of the first threads, and a last one shared by all other
+/// threads.
 const COUNTERS: RangeInclusive<usize> = 16..=128;
 
 /// Picks endpoints of one service by one policy. Clones share everything.
@@ -48,7 +49,8 @@ const COUNTERS: RangeInclusive<usize> = 16..=128;
 #[derive(Clone)]
 pub struct Balancer {
     pub(super) shared: Arc<Shared>,
-    /// Keeps the updates coming. None in the clones that the source holds, which would form a cycle.
+    /// Keeps the updates coming. None in the clones that the source holds, which would form a
+    /// cycle.
     owner: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -74,7 +76,8 @@ pub(super) struct Shared {
 /// The state that a pick reads. Replaced as a whole.
 pub(super) struct Current {
     pub(super) snapshot: Arc<Snapshot>,
-    /// None when there is no endpoint to call. Built for `snapshot`, or for an earlier one until its successor is built.
+    /// None when there is no endpoint to call. Built for `snapshot`, or for an earlier one until
+    /// its successor is built.
     pub(super) localities: Option<Arc<Localities>>,
 }
 
@@ -101,7 +104,11 @@ impl Balancer {
 
     /// Builds a balancer whose picks follow from `seed`, the requests and the threads alone.
     #[must_use]
-    pub fn with_seed(settings: impl Into<BalancerSettings>, snapshot: Arc<Snapshot>, seed: u64) -> Self {
+    pub fn with_seed(
+        settings: impl Into<BalancerSettings>,
+        snapshot: Arc<Snapshot>,
+        seed: u64,
+    ) -> Self {
         let settings = settings.into();
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let counters = (processors * 4).clamp(*COUNTERS.start(), *COUNTERS.end());
@@ -111,10 +118,17 @@ impl Balancer {
         let balancer = Self {
             owner: None,
             shared: Arc::new(Shared {
-                current: ArcSwap::from_pointee(Current { snapshot: Arc::clone(&snapshot), localities: None }),
+                current: ArcSwap::from_pointee(Current {
+                    snapshot: Arc::clone(&snapshot),
+                    localities: None,
+                }),
                 settings,
                 seed,
-                newest: Mutex::new(Newest { snapshot, client: Ordinal::random(seed), is_built: false }),
+                newest: Mutex::new(Newest {
+                    snapshot,
+                    client: Ordinal::random(seed),
+                    is_built: false,
+                }),
                 building: Mutex::default(),
                 counters,
                 counters_started: AtomicU64::new(0),
@@ -136,7 +150,9 @@ impl Balancer {
 
     /// Notes that the registry confirmed the published snapshot; [`Self::age`] starts again.
     pub fn confirm(&self) {
-        self.shared.confirmed.store(Clock::process().exact(), Relaxed);
+        self.shared
+            .confirmed
+            .store(Clock::process().exact(), Relaxed);
     }
 
     /// Returns the time since the registry last confirmed the snapshot.
@@ -154,7 +170,10 @@ impl Balancer {
 
     /// Returns a handle that keeps alive what updates the balancer.
     pub(crate) fn keeping(self, owner: Arc<dyn Any + Send + Sync>) -> Self {
-        Self { shared: self.shared, owner: Some(owner) }
+        Self {
+            shared: self.shared,
+            owner: Some(owner),
+        }
     }
 
     /// Returns what this handle keeps alive, if it has that type.
@@ -183,7 +202,8 @@ impl Balancer {
     ///
     /// # Errors
     ///
-    /// [`NoEndpoint`] when the registry lists no endpoint that may be called, or the call has tried them all.
+    /// [`NoEndpoint`] when the registry lists no endpoint that may be called, or the call has tried
+    /// them all.
     #[inline]
     pub fn pick(&self, request: &PickRequest<'_>) -> Result<PickGuard, NoEndpoint> {
         let mut picked = self.choose(request, |member| self.hold(Arc::clone(member)))?;
@@ -197,25 +217,38 @@ impl Balancer {
     ///
     /// As [`Self::pick`].
     #[inline]
-    pub fn choose<R>(&self, request: &PickRequest<'_>, read: impl FnOnce(&Arc<Member>) -> R) -> Result<R, NoEndpoint> {
+    pub fn choose<R>(
+        &self,
+        request: &PickRequest<'_>,
+        read: impl FnOnce(&Arc<Member>) -> R,
+    ) -> Result<R, NoEndpoint> {
         let current = self.shared.current.load();
         let localities = current.localities.as_deref();
-        match localities.and_then(|localities| localities.pick(&current.snapshot, request, self.shared.counter())) {
+        match localities.and_then(|localities| {
+            localities.pick(&current.snapshot, request, self.shared.counter())
+        }) {
             Some(member) => Ok(read(member)),
             None => Err(self.no_endpoint(&current.snapshot, request.tried().len())),
         }
     }
 
-    /// Returns the endpoints that calls may go to, each with its share by zone and weight. The shares add up to 1.
-    /// Latency and ejection are ignored.
+    /// Returns the endpoints that calls may go to, each with its share by zone and weight. The
+    /// shares add up to 1. Latency and ejection are ignored.
     #[doc(hidden)]
     #[must_use]
     pub fn shares(&self) -> Vec<(Arc<Member>, f64)> {
-        self.shared.current.load().localities.as_ref().map(|localities| localities.shares()).unwrap_or_default()
+        self.shared
+            .current
+            .load()
+            .localities
+            .as_ref()
+            .map(|localities| localities.shares())
+            .unwrap_or_default()
     }
 
-    /// Returns how many requests of all clients the picked server may have in flight, this one included. The call passes
-    /// it to the server, which knows its exact number. `None` without a bound, and while too few servers report their load.
+    /// Returns how many requests of all clients the picked server may have in flight, this one
+    /// included. The call passes it to the server, which knows its exact number. `None` without
+    /// a bound, and while too few servers report their load.
     #[inline]
     #[must_use]
     pub fn bound_of(&self, picked: &PickGuard) -> Option<u32> {
@@ -263,11 +296,22 @@ impl Shared {
         let own = own.get(thread_index());
         let Counter(counter) = own.unwrap_or(&others[0]);
         if counter.load(Relaxed) == 0 {
-            // A random start, or every client would begin with the same endpoint. The start depends on the order of
-            // first use, so that the picks of a single thread follow from the seed alone.
-            counter.store(hash::mix(self.seed.wrapping_add(self.counters_started.fetch_add(1, Relaxed))), Relaxed);
+            // A random start, or every client would begin with the same endpoint. The start depends
+            // on the order of first use, so that the picks of a single thread follow
+            // from the seed alone.
+            counter.store(
+                hash::mix(
+                    self.seed
+                        .wrapping_add(self.counters_started.fetch_add(1, Relaxed)),
+                ),
+                Relaxed,
+            );
         }
-        if own.is_some() { PickCounter::exclusive(counter) } else { PickCounter::shared(counter) }
+        if own.is_some() {
+            PickCounter::exclusive(counter)
+        } else {
+            PickCounter::shared(counter)
+        }
     }
 }
 

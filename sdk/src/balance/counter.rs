@@ -1,7 +1,7 @@
 //! The counter from which a pick takes its turn and its random bits.
 //!
-//! A counter that one thread or worker owns is advanced by a load and a store. A shared one needs an atomic
-//! read-modify-write, which costs more than the rest of a pick.
+//! A counter that one thread or worker owns is advanced by a load and a store. A shared one needs
+//! an atomic read-modify-write, which costs more than the rest of a pick.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -15,18 +15,26 @@ pub struct PickCounter<'a> {
 }
 
 impl<'a> PickCounter<'a> {
-    /// Counts on a counter that other threads may advance at the same time. Start it at a random value.
+    /// Counts on a counter that other threads may advance at the same time. Start it at a random
+    /// value.
     #[inline]
     #[must_use]
     pub const fn shared(counter: &'a AtomicU64) -> Self {
-        Self { counter, exclusive: false }
+        Self {
+            counter,
+            exclusive: false,
+        }
     }
 
-    /// Counts on a counter that no other thread advances at the same time; if one does, two picks may get the same turn.
+    /// Counts on a counter that no other thread advances at the same time; if one does, two picks
+    /// may get the same turn.
     #[inline]
     #[must_use]
     pub const fn exclusive(counter: &'a AtomicU64) -> Self {
-        Self { counter, exclusive: true }
+        Self {
+            counter,
+            exclusive: true,
+        }
     }
 
     /// Takes a turn: one more than the last turn taken on this counter.

@@ -1,7 +1,7 @@
 //! The endpoints that a picker chooses among: positions in a snapshot, and their effective weights.
 //!
-//! Usually all endpoints that the registry calls healthy; fewer where a zone, a subset or a filter restricts them, more in
-//! panic mode. Built with its picker and never changed.
+//! Usually all endpoints that the registry calls healthy; fewer where a zone, a subset or a filter
+//! restricts them, more in panic mode. Built with its picker and never changed.
 
 use std::sync::Arc;
 
@@ -27,11 +27,14 @@ impl EndpointSet {
     /// Creates the set of all endpoints that are eligible according to the registry.
     #[must_use]
     pub fn whole(snapshot: Arc<Snapshot>) -> Self {
-        Self { snapshot, part: None }
+        Self {
+            snapshot,
+            part: None,
+        }
     }
 
-    /// Creates the set of the endpoints at the given positions, with the given weights. Those of weight 0, and
-    /// positions without an endpoint, are left out.
+    /// Creates the set of the endpoints at the given positions, with the given weights. Those of
+    /// weight 0, and positions without an endpoint, are left out.
     #[must_use]
     pub fn part(snapshot: Arc<Snapshot>, chosen: impl IntoIterator<Item = (u32, u32)>) -> Self {
         let mut weights = vec![0; snapshot.weights().len()];
@@ -42,7 +45,13 @@ impl EndpointSet {
                 positions.push(position);
             }
         }
-        Self { snapshot, part: Some(Part { positions: positions.into(), weights: weights.into() }) }
+        Self {
+            snapshot,
+            part: Some(Part {
+                positions: positions.into(),
+                weights: weights.into(),
+            }),
+        }
     }
 
     /// Reports whether it holds all eligible endpoints.
@@ -85,10 +94,13 @@ impl EndpointSet {
 
     /// Returns all positions, starting at the `start`-th and wrapping around.
     pub(super) fn around(&self, start: u32) -> impl Iterator<Item = usize> {
-        (start..self.len()).chain(0..start.min(self.len())).map(|nth| self.at(nth))
+        (start..self.len())
+            .chain(0..start.min(self.len()))
+            .map(|nth| self.at(nth))
     }
 
-    /// Returns the weight of the `nth` endpoint, which is above 0; `nth` must be below [`Self::len`].
+    /// Returns the weight of the `nth` endpoint, which is above 0; `nth` must be below
+    /// [`Self::len`].
     #[inline]
     #[must_use]
     pub fn weight(&self, nth: u32) -> u32 {
@@ -105,7 +117,9 @@ impl EndpointSet {
     /// Returns the weights by position; 0 outside of the set.
     #[inline]
     pub(super) fn weights(&self) -> &[u32] {
-        self.part.as_ref().map_or(self.snapshot.weights(), |part| &part.weights)
+        self.part
+            .as_ref()
+            .map_or(self.snapshot.weights(), |part| &part.weights)
     }
 
     /// Returns the load of the endpoint at `position`, if there is one.
@@ -115,7 +129,8 @@ impl EndpointSet {
         self.snapshot.load(position)
     }
 
-    /// Returns the statistics of the endpoint at `position`, if there is one. Slower to reach than [`Self::load`].
+    /// Returns the statistics of the endpoint at `position`, if there is one. Slower to reach than
+    /// [`Self::load`].
     #[must_use]
     pub fn stats(&self, position: usize) -> Option<&EndpointStats> {
         self.snapshot.stats(position)
@@ -127,19 +142,31 @@ impl EndpointSet {
             None => (self.snapshot.weights(), &[][..]),
             Some(part) => (&[][..], &*part.positions),
         };
-        let whole = (0u32..).zip(whole.iter().copied()).filter(|(_, weight)| *weight > 0);
-        whole.chain(part.iter().map(|position| (*position, self.weight_at(*position as usize))))
+        let whole = (0u32..)
+            .zip(whole.iter().copied())
+            .filter(|(_, weight)| *weight > 0);
+        whole.chain(
+            part.iter()
+                .map(|position| (*position, self.weight_at(*position as usize))),
+        )
     }
 
     /// Reports whether all endpoints have the same weight.
     #[must_use]
     pub fn is_equal(&self) -> bool {
         let weights = self.weights();
-        let first = weights.iter().copied().find(|weight| *weight > 0).unwrap_or(0);
-        weights.iter().all(|weight| *weight == first || *weight == 0)
+        let first = weights
+            .iter()
+            .copied()
+            .find(|weight| *weight > 0)
+            .unwrap_or(0);
+        weights
+            .iter()
+            .all(|weight| *weight == first || *weight == 0)
     }
 
-    /// Returns positions, weights and endpoints in the order of identities, which is the same for all clients.
+    /// Returns positions, weights and endpoints in the order of identities, which is the same for
+    /// all clients.
     pub fn ordered(&self) -> impl Iterator<Item = (u32, u32, &Arc<Member>)> {
         self.snapshot.order().iter().filter_map(move |position| {
             let weight = self.weight_at(*position as usize);
@@ -156,14 +183,22 @@ mod tests {
 
     #[test]
     fn a_part_has_weights_of_its_own() {
-        let rows = ["a", "b", "c", "d"].map(|id| Endpoint::new(id, "h", 1).weighted(u32::from(id != "b"), 1));
+        let rows = ["a", "b", "c", "d"]
+            .map(|id| Endpoint::new(id, "h", 1).weighted(u32::from(id != "b"), 1));
         let snapshot = Arc::new(Snapshot::empty("web").next(rows, 1));
         let whole = EndpointSet::whole(Arc::clone(&snapshot));
-        assert_eq!((whole.len(), whole.at(1), whole.weight(1), whole.is_equal()), (3, 2, 1, true));
+        assert_eq!(
+            (whole.len(), whole.at(1), whole.weight(1), whole.is_equal()),
+            (3, 2, 1, true)
+        );
         let part = EndpointSet::part(snapshot, [(3, 5), (1, 2), (0, 0), (9, 1)]);
         assert_eq!(part.weighted().collect::<Vec<_>>(), [(3, 5), (1, 2)]);
         let ordered: Vec<(u32, u32)> = part.ordered().map(|(at, weight, _)| (at, weight)).collect();
-        assert_eq!(ordered, [(1, 2), (3, 5)], "the drained endpoint may be in the set where the caller says so");
+        assert_eq!(
+            ordered,
+            [(1, 2), (3, 5)],
+            "the drained endpoint may be in the set where the caller says so"
+        );
         assert!(!part.is_equal());
     }
 }

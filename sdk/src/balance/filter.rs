@@ -1,8 +1,8 @@
 //! Which endpoints a pick may return, where not all of a picker's set are allowed.
 //!
-//! A pick is filtered while an endpoint is ejected, has a lowered weight or is in slow start, for a retry, and while the
-//! current picker was built for an earlier snapshot than the newest one. Used by `locality`; policies ask it through
-//! `PickContext`.
+//! A pick is filtered while an endpoint is ejected, has a lowered weight or is in slow start, for a
+//! retry, and while the current picker was built for an earlier snapshot than the newest one. Used
+//! by `locality`; policies ask it through `PickContext`.
 
 use std::sync::Arc;
 
@@ -41,7 +41,8 @@ pub(super) struct Filter<'a> {
     /// The newest snapshot, where the set belongs to an earlier one.
     newest: Option<&'a Snapshot>,
     slow_start: Option<&'a SlowStartState>,
-    /// Decides about endpoints in slow start or with a lowered weight: the call's hash, or a random word.
+    /// Decides about endpoints in slow start or with a lowered weight: the call's hash, or a
+    /// random word.
     salt: u64,
 }
 
@@ -54,28 +55,55 @@ impl<'a> Filter<'a> {
         counter: PickCounter<'_>,
     ) -> Self {
         // Without a key, peek at the next turn: taking it would make round robin skip an endpoint.
-        let salt = request.hashed().unwrap_or_else(|| hash::mix(counter.peek().wrapping_add(SLOW_START_SALT)));
-        Self { rule, now, newest, slow_start: None, salt }
+        let salt = request
+            .hashed()
+            .unwrap_or_else(|| hash::mix(counter.peek().wrapping_add(SLOW_START_SALT)));
+        Self {
+            rule,
+            now,
+            newest,
+            slow_start: None,
+            salt,
+        }
     }
 
     /// Accepts endpoints in slow start by chance only.
     pub(super) fn with_slow_start(self, state: &'a SlowStartState) -> Self {
-        Self { slow_start: Some(state), ..self }
+        Self {
+            slow_start: Some(state),
+            ..self
+        }
     }
 
     #[cold]
-    pub(super) fn allows(&self, set: &EndpointSet, request: &PickRequest<'_>, position: usize) -> bool {
-        let Some(load) = set.load(position) else { return false };
+    pub(super) fn allows(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        position: usize,
+    ) -> bool {
+        let Some(load) = set.load(position) else {
+            return false;
+        };
         let is_ejected = load.is_ejected(self.now) && !self.ignores_ejection(set, position);
-        let is_held_back = self.slow_start.is_some_and(|state| !state.accepts(position, self.salt, self.now));
+        let is_held_back = self
+            .slow_start
+            .is_some_and(|state| !state.accepts(position, self.salt, self.now));
         let is_light = self.rule == EjectionRule::Respect
-            && set
-                .stats(position)
-                .is_some_and(|stats| stats.weight(self.now) <= hash::fraction(self.salt ^ WEIGHT_SALT));
+            && set.stats(position).is_some_and(|stats| {
+                stats.weight(self.now) <= hash::fraction(self.salt ^ WEIGHT_SALT)
+            });
         let tried = request.tried();
-        let is_tried = || set.stats(position).is_some_and(|stats| tried.contains(&stats.key()));
+        let is_tried = || {
+            set.stats(position)
+                .is_some_and(|stats| tried.contains(&stats.key()))
+        };
         let is_listed = || self.newest.is_none() || self.find(set, position).is_some();
-        !is_ejected && !is_light && !is_held_back && (tried.is_empty() || !is_tried()) && is_listed()
+        !is_ejected
+            && !is_light
+            && !is_held_back
+            && (tried.is_empty() || !is_tried())
+            && is_listed()
     }
 
     /// Returns the endpoint at a position of the set, as the newest snapshot lists it.
@@ -84,28 +112,43 @@ impl<'a> Filter<'a> {
         'a: 's,
     {
         let member = set.snapshot().member(position)?;
-        self.newest.map_or(Some(member), |newest| callable_in(newest, member))
+        self.newest
+            .map_or(Some(member), |newest| callable_in(newest, member))
     }
 
     /// Reports whether an endpoint may be called in spite of its ejection.
     pub(super) fn ignores_ejection(&self, set: &EndpointSet, position: usize) -> bool {
-        let is_healthy = || set.snapshot().weights().get(position).is_some_and(|weight| *weight > 0);
+        let is_healthy = || {
+            set.snapshot()
+                .weights()
+                .get(position)
+                .is_some_and(|weight| *weight > 0)
+        };
         match self.rule {
             EjectionRule::Respect | EjectionRule::IgnoreWeights => false,
-            EjectionRule::IgnoreSoft => is_healthy() && set.load(position).is_some_and(EndpointLoad::is_soft_ejection),
+            EjectionRule::IgnoreSoft => {
+                is_healthy()
+                    && set
+                        .load(position)
+                        .is_some_and(EndpointLoad::is_soft_ejection)
+            }
             EjectionRule::IgnoreAll => true,
         }
     }
 }
 
-/// Returns the row of an endpoint in a newer snapshot; `None` when it left, moved to another address, or turned critical or
-/// drained since.
+/// Returns the row of an endpoint in a newer snapshot; `None` when it left, moved to another
+/// address, or turned critical or drained since.
 pub(super) fn callable_in<'a>(newer: &'a Snapshot, member: &Member) -> Option<&'a Arc<Member>> {
     let endpoint = member.endpoint();
     let is_same = |row: &&Arc<Member>| row.stats().key() == member.stats().key();
     let row = newer.find(endpoint.id(), endpoint.node()).filter(is_same)?;
     // In panic mode a picker's set holds critical endpoints on purpose.
     let was_critical = endpoint.weight_effective() == 0;
-    let weight = if was_critical { row.endpoint().weight() } else { row.endpoint().weight_effective() };
+    let weight = if was_critical {
+        row.endpoint().weight()
+    } else {
+        row.endpoint().weight_effective()
+    };
     (weight > 0).then_some(row)
 }

@@ -1,8 +1,9 @@
 //! The two results of a pick: a guard on the endpoint to call, or the reason why there is none.
 //!
-//! The guard counts its call as in flight from the pick until it is dropped, and classifies the call's outcome. A call
-//! is a success, a failure, or unanswered: it timed out, or its guard was dropped before the response. Only a success
-//! measures the endpoint's latency; the time of any other call is a lower bound.
+//! The guard counts its call as in flight from the pick until it is dropped, and classifies the
+//! call's outcome. A call is a success, a failure, or unanswered: it timed out, or its guard was
+//! dropped before the response. Only a success measures the endpoint's latency; the time of any
+//! other call is a lower bound.
 
 use std::fmt;
 use std::sync::Arc;
@@ -42,7 +43,12 @@ impl PickGuard {
         let begun = member.stats().clock().micros();
         member.stats().load().begin();
         member.stats().response_times().begin(begun);
-        Self { member, progress: Progress::Waiting(begun), label: CallLabel::default(), is_superseded: None }
+        Self {
+            member,
+            progress: Progress::Waiting(begun),
+            label: CallLabel::default(),
+            is_superseded: None,
+        }
     }
 
     /// Returns the endpoint to call.
@@ -69,8 +75,9 @@ impl PickGuard {
         self.member.stats().key()
     }
 
-    /// Notes that the response begins: this is the duration of the call, however long its body lasts. For calls whose outcome
-    /// is known only at their end, as with gRPC; not needed where [`Self::record`] is called with the response.
+    /// Notes that the response begins: this is the duration of the call, however long its body
+    /// lasts. For calls whose outcome is known only at their end, as with gRPC; not needed
+    /// where [`Self::record`] is called with the response.
     pub fn answered(&mut self) {
         self.answered_ago(std::time::Duration::ZERO);
     }
@@ -86,8 +93,9 @@ impl PickGuard {
         }
     }
 
-    /// Records the outcome of the call at once, and its duration. A streaming call may record its response head, and later
-    /// a failure of its body. A failure never makes the endpoint look faster.
+    /// Records the outcome of the call at once, and its duration. A streaming call may record its
+    /// response head, and later a failure of its body. A failure never makes the endpoint look
+    /// faster.
     pub fn record(&mut self, outcome: Outcome) {
         self.end(outcome.failure());
     }
@@ -95,7 +103,10 @@ impl PickGuard {
     /// As [`Self::record`], with the cause of a failure.
     #[inline]
     pub(crate) fn end(&mut self, failure: Option<Failure>) {
-        self.time(failure.is_none_or(|failure| failure.class().is_some_and(|class| class < Class::Silent)));
+        self.time(
+            failure
+                .is_none_or(|failure| failure.class().is_some_and(|class| class < Class::Silent)),
+        );
         self.stats().record_end(failure, &self.label);
     }
 
@@ -105,20 +116,23 @@ impl PickGuard {
         self.end(Some(Failure::Broken));
     }
 
-    /// Records that the client spoke and got nothing, which is a failure where other endpoints respond.
+    /// Records that the client spoke and got nothing, which is a failure where other endpoints
+    /// respond.
     #[doc(hidden)]
     pub fn record_silence(&mut self) {
         self.end(Some(Failure::Silent));
     }
 
-    /// Records that the call got no response in the time allowed. It counts as unanswered, and towards an ejection as a
-    /// failure does. A guard that is dropped before the response counts as unanswered too, but counts against the
-    /// endpoint only if calls to the service usually have their response by then.
+    /// Records that the call got no response in the time allowed. It counts as unanswered, and
+    /// towards an ejection as a failure does. A guard that is dropped before the response
+    /// counts as unanswered too, but counts against the endpoint only if calls to the service
+    /// usually have their response by then.
     pub fn timed_out(&mut self) {
         self.end(Some(Failure::Timeout));
     }
 
-    /// Notes that the caller does not need the response, so that the call will not count as unanswered.
+    /// Notes that the caller does not need the response, so that the call will not count as
+    /// unanswered.
     pub(crate) fn expect_no_response(&mut self) {
         if let Progress::Waiting(begun) = self.progress {
             self.stats().response_times().stop_waiting(begun);
@@ -126,7 +140,8 @@ impl PickGuard {
         }
     }
 
-    /// Makes this one of the attempts of a hedged call. If it is cancelled after the flag is set, it is not unanswered.
+    /// Makes this one of the attempts of a hedged call. If it is cancelled after the flag is set,
+    /// it is not unanswered.
     pub(crate) fn race(&mut self, is_superseded: &Arc<AtomicBool>) {
         self.is_superseded = Some(Arc::clone(is_superseded));
     }
@@ -152,14 +167,23 @@ impl PickGuard {
     #[inline]
     fn since(&self, begun: u64) -> (u32, u64) {
         let now = self.stats().clock().micros();
-        (u32::try_from(now.saturating_sub(begun)).unwrap_or(u32::MAX), now)
+        (
+            u32::try_from(now.saturating_sub(begun)).unwrap_or(u32::MAX),
+            now,
+        )
     }
 
     #[cold]
     fn abandon(&mut self) {
         self.stats().abandon();
-        let Progress::Waiting(begun) = self.progress else { return self.time(true) };
-        if !self.is_superseded.as_ref().is_some_and(|flag| flag.load(Relaxed)) {
+        let Progress::Waiting(begun) = self.progress else {
+            return self.time(true);
+        };
+        if !self
+            .is_superseded
+            .as_ref()
+            .is_some_and(|flag| flag.load(Relaxed))
+        {
             self.stats().count_cancelled(&self.label);
         }
         let (took, _) = self.since(begun);
@@ -217,18 +241,28 @@ pub struct NoEndpoint {
 
 impl fmt::Display for NoEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { service, policy, known, healthy, aside, tried, index, age } = self;
+        let Self {
+            service,
+            policy,
+            known,
+            healthy,
+            aside,
+            tried,
+            index,
+            age,
+        } = self;
         if *known == 0 && *index == 0 {
             return write!(
                 f,
-                "no endpoint of {service} to call: no registry has responded yet (policy {policy}); \
-                 `Balancer::ready` waits for the first response"
+                "no endpoint of {service} to call: no registry has responded yet (policy \
+                 {policy}); `Balancer::ready` waits for the first response"
             );
         }
         write!(
             f,
             "no endpoint of {service} to call: {known} known, {healthy} healthy, {aside} ejected, \
-             {tried} tried already (policy {policy}, snapshot at index {index}, confirmed {age:.1?} ago)"
+             {tried} tried already (policy {policy}, snapshot at index {index}, confirmed \
+             {age:.1?} ago)"
         )
     }
 }
@@ -260,13 +294,21 @@ mod tests {
         clock.advance(Duration::from_secs(60));
         picked.answered();
         picked.record(Outcome::Success);
-        assert_eq!(member.stats().latency().average(), 3_000.0, "the response head ends the measurement");
+        assert_eq!(
+            member.stats().latency().average(),
+            3_000.0,
+            "the response head ends the measurement"
+        );
         let (clock, member, mut picked) = timed();
         clock.advance(Duration::from_millis(3));
         picked.record(Outcome::Success);
         clock.advance(Duration::from_secs(60));
         picked.record(Outcome::Failed);
-        assert_eq!(member.stats().latency().average(), 3_000.0, "only the first outcome is timed");
+        assert_eq!(
+            member.stats().latency().average(),
+            3_000.0,
+            "only the first outcome is timed"
+        );
     }
 
     #[test]
@@ -296,14 +338,26 @@ mod tests {
             picked
         };
         drop(after(2));
-        assert_eq!((stats.unanswered(), stats.latency().average()), (1, 10_000.0));
+        assert_eq!(
+            (stats.unanswered(), stats.latency().average()),
+            (1, 10_000.0)
+        );
         drop(after(500));
-        assert_eq!((stats.unanswered(), stats.latency().average()), (2, 500_000.0));
+        assert_eq!(
+            (stats.unanswered(), stats.latency().average()),
+            (2, 500_000.0)
+        );
         after(900).timed_out();
-        assert_eq!((stats.unanswered(), stats.latency().average()), (3, 900_000.0));
+        assert_eq!(
+            (stats.unanswered(), stats.latency().average()),
+            (3, 900_000.0)
+        );
         after(5).answered();
         after(5).release();
-        assert_eq!((stats.unanswered(), stats.errors(), stats.in_flight()), (3, 0, 0));
+        assert_eq!(
+            (stats.unanswered(), stats.errors(), stats.in_flight()),
+            (3, 0, 0)
+        );
     }
 
     #[test]
@@ -320,8 +374,8 @@ mod tests {
         };
         assert_eq!(
             error.to_string(),
-            "no endpoint of web to call: 5 known, 2 healthy, 1 ejected, 2 tried already \
-             (policy round_robin, snapshot at index 41, confirmed 1.5s ago)"
+            "no endpoint of web to call: 5 known, 2 healthy, 1 ejected, 2 tried already (policy \
+             round_robin, snapshot at index 41, confirmed 1.5s ago)"
         );
     }
 }

@@ -1,13 +1,16 @@
-//! The hash functions of the balancing policies, pinned: equal across processes, machines and versions.
+//! The hash functions of the balancing policies, pinned: equal across processes, machines and
+//! versions.
 //!
 //! - A key becomes 64 bits by XXH3-64 with seed 0 over its bytes: [`super::PickRequest::key`].
-//! - The ketama ring is a ring of 32 bits; a key is looked up by the *low* 32 bits of its hash. To agree with nginx's
-//!   `hash … consistent`, hash the key by [`crc32`] instead of XXH3.
+//! - The ketama ring is a ring of 32 bits; a key is looked up by the *low* 32 bits of its hash. To
+//!   agree with nginx's `hash … consistent`, hash the key by [`crc32`] instead of XXH3.
 //! - CRC-32 follows IEEE 802.3: reflected, polynomial 0xEDB88320, all ones before and after.
 //! - Envoy hashes keys, points of its ring and places of its Maglev table by [`xx64`].
-//! - Bits are mixed by the finaliser of SplitMix64 (Steele, Lea, Flood 2014, constants of Stafford's Mix13).
+//! - Bits are mixed by the finaliser of SplitMix64 (Steele, Lea, Flood 2014, constants of
+//!   Stafford's Mix13).
 //!
-//! The tests below and in `policy` hold golden vectors; a change here breaks every cache that clients share.
+//! The tests below and in `policy` hold golden vectors; a change here breaks every cache that
+//! clients share.
 
 /// The odd 64-bit number nearest to 2^64 divided by the golden ratio: SplitMix64's step.
 pub(crate) const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -46,15 +49,16 @@ pub(crate) const fn mix(mut word: u64) -> u64 {
     word ^ (word >> 31)
 }
 
-/// Scales 32 random bits to `0..n` (Lemire 2019, without the rejection: the bias is below n / 2^32).
+/// Scales 32 random bits to `0..n` (Lemire 2019, without the rejection: the bias is below n /
+/// 2^32).
 #[inline]
 #[must_use]
 pub(crate) fn below(random: u32, n: u32) -> u32 {
     ((u64::from(random) * u64::from(n)) >> 32) as u32
 }
 
-/// Says whether a draw with a weight beats another, in rendezvous hashing: lowest `-log2(draw) / weight` wins. Each is 64
-/// random bits, as a fraction of 2^64, and a weight above 0.
+/// Says whether a draw with a weight beats another, in rendezvous hashing: lowest `-log2(draw) /
+/// weight` wins. Each is 64 random bits, as a fraction of 2^64, and a weight above 0.
 #[inline]
 pub(crate) fn outdraws(own: (u64, u32), other: (u64, u32)) -> bool {
     if own.1 == other.1 {
@@ -66,11 +70,13 @@ pub(crate) fn outdraws(own: (u64, u32), other: (u64, u32)) -> bool {
 
 /// The number of fractional bits in the result of [`log2`].
 pub(crate) const LOG2_BITS: u32 = 32;
-/// The number of bits that index the logarithm table; values between two entries are interpolated linearly.
+/// The number of bits that index the logarithm table; values between two entries are interpolated
+/// linearly.
 const LOG2_TABLE_BITS: u32 = 8;
 const LOG2_TABLE: [u64; (1 << LOG2_TABLE_BITS) + 1] = log2_table();
 
-/// Returns the binary logarithm of `x`, which is not 0, in units of 2^-32; monotonic, with an error below 3e-6.
+/// Returns the binary logarithm of `x`, which is not 0, in units of 2^-32; monotonic, with an error
+/// below 3e-6.
 #[inline]
 pub(crate) fn log2(x: u64) -> u64 {
     let whole = 63 - x.leading_zeros();
@@ -122,16 +128,31 @@ mod tests {
         // The first is XXH3's published value for the empty input.
         assert_eq!(key(b""), 0x2D06_8005_38D3_94C2);
         assert_eq!(key(b"user:42"), 0x9FC1_E605_FA71_74AA);
-        assert_eq!((xx64(b""), xx64(b"a")), (0xEF46_DB37_51D8_E999, 0xD24E_C4F1_A98C_6E5B), "XXH64's published values");
-        assert_eq!(crc32(b"123456789"), 0xCBF4_3926, "the check value of CRC-32");
-        assert_eq!(mix(GOLDEN), 0xE220_A839_7B1D_CDAF, "SplitMix64(0), first output");
+        assert_eq!(
+            (xx64(b""), xx64(b"a")),
+            (0xEF46_DB37_51D8_E999, 0xD24E_C4F1_A98C_6E5B),
+            "XXH64's published values"
+        );
+        assert_eq!(
+            crc32(b"123456789"),
+            0xCBF4_3926,
+            "the check value of CRC-32"
+        );
+        assert_eq!(
+            mix(GOLDEN),
+            0xE220_A839_7B1D_CDAF,
+            "SplitMix64(0), first output"
+        );
     }
 
     #[test]
     fn golden_logarithms() {
         // From a second implementation, with arbitrary-precision integers.
         assert_eq!((log2(1), log2(2), log2(1 << 63)), (0, 1 << 32, 63 << 32));
-        assert_eq!((log2(3), log2(u64::MAX), log2(GOLDEN)), (0x1_95C0_1A39, 0x3F_FFFF_FFFF, 0x3F_4E46_0BC8));
+        assert_eq!(
+            (log2(3), log2(u64::MAX), log2(GOLDEN)),
+            (0x1_95C0_1A39, 0x3F_FFFF_FFFF, 0x3F_4E46_0BC8)
+        );
     }
 
     proptest! {

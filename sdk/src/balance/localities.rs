@@ -1,7 +1,8 @@
 //! The pickers of one snapshot, one for each locality, and how calls are shared among localities.
 //!
-//! Usually there is one locality with all endpoints. With a zone in the settings, the caller's own zone comes first. Built
-//! when the service changes; the shares of zones are updated by ticks as well.
+//! Usually there is one locality with all endpoints. With a zone in the settings, the caller's own
+//! zone comes first. Built when the service changes; the shares of zones are updated by ticks as
+//! well.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -41,36 +42,58 @@ struct ZoneShares {
     zones_len: usize,
     /// Where the share of each locality but the last ends, in 1 / 2^32 of the calls.
     ends: Box<[AtomicU32]>,
-    /// The share of calls that stays in the local zone according to load reports, as the bits of an `f64`.
+    /// The share of calls that stays in the local zone according to load reports, as the bits of
+    /// an `f64`.
     relief: AtomicU64,
 }
 
 impl Localities {
-    /// Builds the pickers for the candidates of a snapshot; `None` when there is no endpoint to call. `before` passes on
-    /// slow starts and what was learnt of the zones' load.
+    /// Builds the pickers for the candidates of a snapshot; `None` when there is no endpoint to
+    /// call. `before` passes on slow starts and what was learnt of the zones' load.
     pub(super) fn build(
         settings: &BalancerSettings,
         candidates: EndpointSet,
         seed: u64,
         before: Option<&Self>,
     ) -> Option<Self> {
-        let slow_starts: Vec<_> =
-            before.into_iter().flat_map(Self::all).filter_map(LocalityPicker::slow_start).collect();
+        let slow_starts: Vec<_> = before
+            .into_iter()
+            .flat_map(Self::all)
+            .filter_map(LocalityPicker::slow_start)
+            .collect();
         let locality = |policy: &Policy, set: EndpointSet| {
-            LocalityPicker::build(policy, set, seed, settings.slow_start.as_ref(), &slow_starts)
+            LocalityPicker::build(
+                policy,
+                set,
+                seed,
+                settings.slow_start.as_ref(),
+                &slow_starts,
+            )
         };
         let panic_threshold = settings.panic_threshold.min(100);
         if settings.zone.is_none() && settings.zone_policies.is_empty() {
             let first = locality(&settings.policy, candidates)?;
-            return Some(Self { first, others: Box::default(), zones: None, panic_threshold });
+            return Some(Self {
+                first,
+                others: Box::default(),
+                zones: None,
+                panic_threshold,
+            });
         }
         let snapshot = Arc::clone(candidates.snapshot());
         let parts = split_by_zone(settings, &candidates);
-        let own = parts.first().filter(|part| part.is_own).map(|part| part.set.at(0));
-        let mut built = parts.into_iter().filter_map(|part| locality(part.policy, part.set));
+        let own = parts
+            .first()
+            .filter(|part| part.is_own)
+            .map(|part| part.set.at(0));
+        let mut built = parts
+            .into_iter()
+            .filter_map(|part| locality(part.policy, part.set));
         let (first, others) = (built.next()?, built.collect::<Box<[_]>>());
         let (zone_of, zones_len) = number_zones(&snapshot);
-        let relief = before.and_then(|before| before.zones.as_ref()).map_or(1.0, ZoneShares::relief);
+        let relief = before
+            .and_then(|before| before.zones.as_ref())
+            .map_or(1.0, ZoneShares::relief);
         let zones = (!others.is_empty()).then(|| ZoneShares {
             spillover: settings.spill.clone(),
             own: own.and_then(|position| zone_of.get(position)).copied(),
@@ -79,7 +102,12 @@ impl Localities {
             ends: others.iter().map(|_| AtomicU32::new(u32::MAX)).collect(),
             relief: AtomicU64::new(relief.to_bits()),
         });
-        let localities = Self { first, others, zones, panic_threshold };
+        let localities = Self {
+            first,
+            others,
+            zones,
+            panic_threshold,
+        };
         localities.update_shares(false);
         Some(localities)
     }
@@ -101,11 +129,16 @@ impl Localities {
                 .zones
                 .as_ref()
                 .and_then(|zones| zones.ends.get(nth))
-                .map_or(1.0, |end| f64::from(end.load(Relaxed)) / f64::from(u32::MAX));
+                .map_or(1.0, |end| {
+                    f64::from(end.load(Relaxed)) / f64::from(u32::MAX)
+                });
             let total: f64 = set.weighted().map(|(_, weight)| f64::from(weight)).sum();
             let share = |weight: u32| (end - begin) * f64::from(weight) / total;
             shares.extend(set.weighted().filter_map(|(position, weight)| {
-                Some((Arc::clone(set.snapshot().member(position as usize)?), share(weight)))
+                Some((
+                    Arc::clone(set.snapshot().member(position as usize)?),
+                    share(weight),
+                ))
             }));
             begin = end;
         }
@@ -117,7 +150,9 @@ impl Localities {
     }
 
     fn get(&self, nth: usize) -> &LocalityPicker {
-        nth.checked_sub(1).and_then(|other| self.others.get(other)).unwrap_or(&self.first)
+        nth.checked_sub(1)
+            .and_then(|other| self.others.get(other))
+            .unwrap_or(&self.first)
     }
 
     /// Returns the bound that the policy has for an endpoint.
@@ -134,7 +169,8 @@ impl Localities {
         })
     }
 
-    /// Picks an endpoint. `newest` is the current snapshot, which may be newer than the one the pickers were built for.
+    /// Picks an endpoint. `newest` is the current snapshot, which may be newer than the one the
+    /// pickers were built for.
     #[inline]
     pub(super) fn pick<'a>(
         &'a self,
@@ -142,10 +178,16 @@ impl Localities {
         request: &PickRequest<'_>,
         counter: PickCounter<'_>,
     ) -> Option<&'a Arc<Member>> {
-        let first = self.zones.as_ref().map_or(0, |zones| zones.choose(request, counter));
+        let first = self
+            .zones
+            .as_ref()
+            .map_or(0, |zones| zones.choose(request, counter));
         let locality = self.get(first);
         let is_newest = Arc::ptr_eq(newest, locality.set().snapshot());
-        if is_newest && request.tried().is_empty() && !newest.ejections().any_avoided() && !locality.is_in_slow_start()
+        if is_newest
+            && request.tried().is_empty()
+            && !newest.ejections().any_avoided()
+            && !locality.is_in_slow_start()
         {
             return locality.pick(request, counter);
         }
@@ -166,29 +208,38 @@ impl Localities {
             let now = ejections.clock().coarse();
             let filter = Filter::new(rule, now, newest.map(|newest| &**newest), request, counter);
             let others = (0..=self.others.len()).filter(|nth| *nth != first);
-            let mut order = std::iter::once(first).chain(others).map(|nth| self.get(nth));
+            let mut order = std::iter::once(first)
+                .chain(others)
+                .map(|nth| self.get(nth));
             order.find_map(|locality| locality.pick_filtered(filter, request, counter))
         };
         let eligible = u64::from(snapshot.eligible_len());
         let healthy = eligible.saturating_sub(ejections.marked().into());
         let is_panic = healthy * 100 < eligible * u64::from(self.panic_threshold);
-        let usual =
-            if is_panic || ejections.is_overloaded() { EjectionRule::IgnoreSoft } else { EjectionRule::Respect };
+        let usual = if is_panic || ejections.is_overloaded() {
+            EjectionRule::IgnoreSoft
+        } else {
+            EjectionRule::Respect
+        };
         search(usual, counter).or_else(|| {
             if !ejections.any_avoided() {
                 return None;
             }
-            // The search took the same number of turns as the last one did, so the next turn would meet the same few
-            // endpoints again and again: go on from a random place.
+            // The search took the same number of turns as the last one did, so the next turn would
+            // meet the same few endpoints again and again: go on from a random place.
             let anywhere = AtomicU64::new(hash::mix(counter.peek()));
             let anywhere = PickCounter::exclusive(&anywhere);
-            let rules = [EjectionRule::IgnoreWeights, EjectionRule::IgnoreSoft, EjectionRule::IgnoreAll];
+            let rules = [
+                EjectionRule::IgnoreWeights,
+                EjectionRule::IgnoreSoft,
+                EjectionRule::IgnoreAll,
+            ];
             rules.into_iter().find_map(|rule| search(rule, anywhere))
         })
     }
 
-    /// Updates the shares of the zones by the endpoints that are healthy now and, if `by_load`, by the load that servers
-    /// report. Visits every endpoint.
+    /// Updates the shares of the zones by the endpoints that are healthy now and, if `by_load`, by
+    /// the load that servers report. Visits every endpoint.
     pub(super) fn update_shares(&self, by_load: bool) {
         let Some(zones) = &self.zones else { return };
         let mut zone_weights = vec![0.0; zones.zones_len];
@@ -198,12 +249,18 @@ impl Localities {
             let (mut weight, mut load) = (0.0, ZoneLoad::default());
             for (position, own) in set.weighted() {
                 let position = position as usize;
-                let Some(endpoint) = set.stats(position).filter(|stats| !stats.is_avoided(now)) else { continue };
+                let Some(endpoint) = set.stats(position).filter(|stats| !stats.is_avoided(now))
+                else {
+                    continue;
+                };
                 weight += f64::from(own);
                 if let Some(zone) = zones.zone_of.get(position) {
                     zone_weights[*zone as usize] += f64::from(own);
                 }
-                if let Some(report) = endpoint.report(now).filter(|report| report.age <= REPORT_AGE_MAX) {
+                if let Some(report) = endpoint
+                    .report(now)
+                    .filter(|report| report.age <= REPORT_AGE_MAX)
+                {
                     load.add(report.load.in_flight, own);
                 }
             }
@@ -242,7 +299,8 @@ impl ZoneShares {
 
     /// Chooses the locality that a pick begins with.
     fn choose(&self, request: &PickRequest<'_>, counter: PickCounter<'_>) -> usize {
-        // Peek at the next turn without taking it: the round robin within a zone must not lose turns.
+        // Peek at the next turn without taking it: the round robin within a zone must not lose
+        // turns.
         let word = request.hashed().unwrap_or_else(|| counter.peek());
         let mut place = (hash::mix(word ^ ZONE_SALT) >> 32) as u32;
         if self.own.is_some() && request.prefers_other_zone() {
@@ -250,7 +308,10 @@ impl ZoneShares {
             let own = u64::from(self.ends.first().map_or(0, |end| end.load(Relaxed)));
             place = (own + ((u64::from(place) * ((1 << 32) - own)) >> 32)) as u32;
         }
-        self.ends.iter().position(|end| place < end.load(Relaxed)).unwrap_or(self.ends.len())
+        self.ends
+            .iter()
+            .position(|end| place < end.load(Relaxed))
+            .unwrap_or(self.ends.len())
     }
 
     fn update(&self, weights: &[f64], mut zone_weights: Vec<f64>, loads: Option<&Vec<ZoneLoad>>) {
@@ -258,13 +319,19 @@ impl ZoneShares {
             let own = zone_weights.swap_remove(zone as usize);
             let mut relief = self.relief();
             if let Some(loads) = loads {
-                relief = zone::relief(relief, ZoneLoad::per_weight(&loads[..1]).zip(ZoneLoad::per_weight(&loads[1..])));
+                relief = zone::relief(
+                    relief,
+                    ZoneLoad::per_weight(&loads[..1]).zip(ZoneLoad::per_weight(&loads[1..])),
+                );
                 self.relief.store(relief.to_bits(), Relaxed);
             }
             zone::stays(&self.spillover, own, &zone_weights) * relief
         });
         let mut end = 0.0;
-        for (end_at, share) in self.ends.iter().zip(zone::split(own, &weights[usize::from(self.own.is_some())..])) {
+        for (end_at, share) in self.ends.iter().zip(zone::split(
+            own,
+            &weights[usize::from(self.own.is_some())..],
+        )) {
             end += share;
             end_at.store((end * 4_294_967_296.0) as u32, Relaxed);
         }
@@ -278,19 +345,32 @@ struct ZonePart<'a> {
     set: EndpointSet,
 }
 
-/// Splits a set: the local zone, each zone with a policy of its own, and all others. Empty parts are left out.
+/// Splits a set: the local zone, each zone with a policy of its own, and all others. Empty parts
+/// are left out.
 fn split_by_zone<'a>(settings: &'a BalancerSettings, set: &EndpointSet) -> Vec<ZonePart<'a>> {
     let own = settings.zone.as_deref();
-    let mut zones: Vec<(Option<&str>, &Policy)> =
-        settings.zone_policies.iter().map(|(zone, policy)| (Some(zone.as_str()), policy)).collect();
-    let own_policy = zones.iter().position(|(zone, _)| *zone == own).map(|at| zones.remove(at).1);
+    let mut zones: Vec<(Option<&str>, &Policy)> = settings
+        .zone_policies
+        .iter()
+        .map(|(zone, policy)| (Some(zone.as_str()), policy))
+        .collect();
+    let own_policy = zones
+        .iter()
+        .position(|(zone, _)| *zone == own)
+        .map(|at| zones.remove(at).1);
     if own.is_some() {
         zones.insert(0, (own, own_policy.unwrap_or(&settings.policy)));
     }
     let mut chosen: Vec<Vec<(u32, u32)>> = vec![Vec::new(); zones.len() + 1];
     for (position, weight) in set.weighted() {
-        let zone = set.snapshot().member(position as usize).and_then(|member| member.endpoint().zone());
-        let part = zones.iter().position(|(name, _)| zone.is_some() && *name == zone).unwrap_or(zones.len());
+        let zone = set
+            .snapshot()
+            .member(position as usize)
+            .and_then(|member| member.endpoint().zone());
+        let part = zones
+            .iter()
+            .position(|(name, _)| zone.is_some() && *name == zone)
+            .unwrap_or(zones.len());
         chosen[part].push((position, weight));
     }
     zones
@@ -300,17 +380,25 @@ fn split_by_zone<'a>(settings: &'a BalancerSettings, set: &EndpointSet) -> Vec<Z
         .filter(|(_, chosen)| !chosen.is_empty())
         .map(|((zone, policy), chosen)| {
             let set = EndpointSet::part(Arc::clone(set.snapshot()), chosen);
-            ZonePart { is_own: zone.is_some() && zone == own, policy, set }
+            ZonePart {
+                is_own: zone.is_some() && zone == own,
+                policy,
+                set,
+            }
         })
         .collect()
 }
 
-/// Numbers the zones of a snapshot, by position; endpoints without a zone share the number of the empty name.
+/// Numbers the zones of a snapshot, by position; endpoints without a zone share the number of the
+/// empty name.
 fn number_zones(snapshot: &Snapshot) -> (Box<[u32]>, usize) {
     let mut numbers: HashMap<&str, u32> = HashMap::new();
     let zone_of = (0..snapshot.weights().len())
         .map(|at| {
-            let zone = snapshot.member(at).and_then(|member| member.endpoint().zone()).unwrap_or("");
+            let zone = snapshot
+                .member(at)
+                .and_then(|member| member.endpoint().zone())
+                .unwrap_or("");
             let next = numbers.len() as u32;
             *numbers.entry(zone).or_insert(next)
         })

@@ -1,7 +1,8 @@
-//! The endpoints of one locality, the picker built for them, and the pick where not all of them are allowed.
+//! The endpoints of one locality, the picker built for them, and the pick where not all of them are
+//! allowed.
 //!
-//! An endpoint in slow start is accepted with a reduced probability, unless no other endpoint is left. An endpoint
-//! whose ejection time is over gets one trial request. Used by `localities`.
+//! An endpoint in slow start is accepted with a reduced probability, unless no other endpoint is
+//! left. An endpoint whose ejection time is over gets one trial request. Used by `localities`.
 
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ pub(super) struct LocalityPicker {
 }
 
 impl LocalityPicker {
-    /// Builds the picker of a set; `None` when the set is empty. `before` are the slow starts of the previous localities.
+    /// Builds the picker of a set; `None` when the set is empty. `before` are the slow starts of
+    /// the previous localities.
     pub(super) fn build(
         policy: &Policy,
         set: EndpointSet,
@@ -35,8 +37,13 @@ impl LocalityPicker {
     ) -> Option<Self> {
         let picker = policy.build(&set, seed)?;
         let offers = policy.offers_per_pick(&set);
-        let slow_start = slow_start.and_then(|rule| SlowStartState::build(rule, offers, &set, before));
-        Some(Self { set, picker, slow_start })
+        let slow_start =
+            slow_start.and_then(|rule| SlowStartState::build(rule, offers, &set, before));
+        Some(Self {
+            set,
+            picker,
+            slow_start,
+        })
     }
 
     #[inline]
@@ -51,7 +58,9 @@ impl LocalityPicker {
     /// Reports whether an endpoint of the set is in slow start.
     #[inline]
     pub(super) fn is_in_slow_start(&self) -> bool {
-        self.slow_start.as_ref().is_some_and(|state| state.is_active(self.set.snapshot().ejections().clock()))
+        self.slow_start
+            .as_ref()
+            .is_some_and(|state| state.is_active(self.set.snapshot().ejections().clock()))
     }
 
     /// Returns the bound that the policy has for an endpoint.
@@ -61,8 +70,14 @@ impl LocalityPicker {
 
     /// Picks where every endpoint of the set is allowed.
     #[inline]
-    pub(super) fn pick(&self, request: &PickRequest<'_>, counter: PickCounter<'_>) -> Option<&Arc<Member>> {
-        let position = self.picker.pick(&self.set, request, &mut PickContext::unfiltered(counter))?;
+    pub(super) fn pick(
+        &self,
+        request: &PickRequest<'_>,
+        counter: PickCounter<'_>,
+    ) -> Option<&Arc<Member>> {
+        let position =
+            self.picker
+                .pick(&self.set, request, &mut PickContext::unfiltered(counter))?;
         self.set.snapshot().member(position)
     }
 

@@ -1,21 +1,25 @@
 //! Choosing the endpoint of a call.
 //!
-//! A [`Policy`] builds a [`Picker`] when the service changes; a call asks it once. The [`Balancer`] is the handle that
-//! holds the newest snapshot and the current picker. Zones, subsets, slow start, ejection and panic mode apply to every
-//! policy: `candidates` and `localities` decide what a picker is built for, `filter` which of its endpoints a pick may
-//! return. This module knows no protocol and no registry. How to use it: [`guide`].
+//! A [`Policy`] builds a [`Picker`] when the service changes; a call asks it once. The [`Balancer`]
+//! is the handle that holds the newest snapshot and the current picker. Zones, subsets, slow start,
+//! ejection and panic mode apply to every policy: `candidates` and `localities` decide what a
+//! picker is built for, `filter` which of its endpoints a pick may return. This module knows no
+//! protocol and no registry. How to use it: [`guide`].
 //!
 //! ```
-//! use std::sync::Arc;
 //! use callboard::balance::{Balancer, PickRequest, Policy};
 //! use callboard::catalog::Snapshot;
 //! use callboard::endpoint::{Endpoint, Outcome};
+//! use std::sync::Arc;
 //!
 //! let empty = Snapshot::empty("web");
 //! let balancer = Balancer::new(Policy::RoundRobin, Arc::new(empty));
 //! assert!(balancer.pick(&PickRequest::any()).is_err());
 //!
-//! let rows = [Endpoint::new("web-1", "10.0.0.1", 80), Endpoint::new("web-2", "10.0.0.2", 80)];
+//! let rows = [
+//!     Endpoint::new("web-1", "10.0.0.1", 80),
+//!     Endpoint::new("web-2", "10.0.0.2", 80),
+//! ];
 //! balancer.publish(Arc::new(balancer.snapshot().next(rows, 7)));
 //! let first = balancer.pick(&PickRequest::any()).unwrap();
 //! let tried = [first.key()];

@@ -1,8 +1,9 @@
 //! The interface for custom policies: the trait [`Picker`] and its context.
 //!
-//! A picker is built for one [`EndpointSet`] when the service changes, and asked once per call. Its result is a
-//! function of the set, the request and the context: no lock, no await, no allocation, no clock. Counting calls,
-//! recording outcomes and trial requests to ejected endpoints belong to the `Balancer`.
+//! A picker is built for one [`EndpointSet`] when the service changes, and asked once per call. Its
+//! result is a function of the set, the request and the context: no lock, no await, no allocation,
+//! no clock. Counting calls, recording outcomes and trial requests to ejected endpoints belong to
+//! the `Balancer`.
 
 use std::sync::atomic::AtomicU64;
 
@@ -15,13 +16,20 @@ use super::request::PickRequest;
 ///
 /// Applications may implement it and pass it to [`super::Policy::custom`].
 pub trait Picker: Send + Sync {
-    /// Returns the position of the endpoint to call, or `None` when none is left. An implementation asks
-    /// [`PickContext::allows`] before it returns. A position without an endpoint counts as `None`.
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize>;
+    /// Returns the position of the endpoint to call, or `None` when none is left. An implementation
+    /// asks [`PickContext::allows`] before it returns. A position without an endpoint counts as
+    /// `None`.
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize>;
 
-    /// Returns how many requests of all clients the server at `position` may have in flight, the next one included.
-    /// `None` where the policy has no bound, does not know it at present, or does not choose among these endpoints.
-    /// Asked after a pick, so that the call can tell the server.
+    /// Returns how many requests of all clients the server at `position` may have in flight, the
+    /// next one included. `None` where the policy has no bound, does not know it at present, or
+    /// does not choose among these endpoints. Asked after a pick, so that the call can tell the
+    /// server.
     fn bound(&self, position: usize) -> Option<u32> {
         let _ = position;
         None
@@ -30,7 +38,12 @@ pub trait Picker: Send + Sync {
     /// Not called. [`Self::pick`] handles every request.
     #[doc(hidden)]
     #[deprecated(since = "0.3.1", note = "implement `pick` only")]
-    fn pick_open(&self, set: &EndpointSet, hash: Option<u64>, counter: PickCounter<'_>) -> Option<usize> {
+    fn pick_open(
+        &self,
+        set: &EndpointSet,
+        hash: Option<u64>,
+        counter: PickCounter<'_>,
+    ) -> Option<usize> {
         let request = hash.map_or(PickRequest::any(), PickRequest::hash);
         self.pick(set, &request, &mut PickContext::unfiltered(counter))
     }
@@ -81,18 +94,25 @@ impl<'a> PickContext<'a> {
         let ejections = set.snapshot().ejections();
         let is_filtered = !request.tried().is_empty() || ejections.any_avoided();
         let now = ejections.clock().coarse();
-        let filter = is_filtered.then(|| Filter::new(EjectionRule::Respect, now, None, request, counter));
+        let filter =
+            is_filtered.then(|| Filter::new(EjectionRule::Respect, now, None, request, counter));
         Self { counter, filter }
     }
 
     /// Builds the context of a pick for which every endpoint of the set is allowed.
     #[inline]
     pub(super) fn unfiltered(counter: PickCounter<'a>) -> Self {
-        Self { counter, filter: None }
+        Self {
+            counter,
+            filter: None,
+        }
     }
 
     pub(super) fn filtered(counter: PickCounter<'a>, filter: Filter<'a>) -> Self {
-        Self { counter, filter: Some(filter) }
+        Self {
+            counter,
+            filter: Some(filter),
+        }
     }
 
     /// Reports whether every endpoint of the set is allowed.
@@ -119,8 +139,8 @@ impl<'a> PickContext<'a> {
         super::hash::mix(!self.counter.peek())
     }
 
-    /// Reports whether the endpoint at `position` may be picked: the registry still lists it, the call has not tried
-    /// it, and it is not ejected.
+    /// Reports whether the endpoint at `position` may be picked: the registry still lists it, the
+    /// call has not tried it, and it is not ejected.
     #[inline]
     #[must_use]
     pub fn allows(&self, set: &EndpointSet, request: &PickRequest<'_>, position: usize) -> bool {
@@ -130,11 +150,18 @@ impl<'a> PickContext<'a> {
         }
     }
 
-    /// Returns the first allowed endpoint of the set, starting at the `start`-th and wrapping around. Policies use it
-    /// when a few guesses all met endpoints that are not allowed. Visits all endpoints at worst.
+    /// Returns the first allowed endpoint of the set, starting at the `start`-th and wrapping
+    /// around. Policies use it when a few guesses all met endpoints that are not allowed.
+    /// Visits all endpoints at worst.
     #[cold]
     #[must_use]
-    pub fn first_allowed(&self, set: &EndpointSet, request: &PickRequest<'_>, start: u32) -> Option<usize> {
-        set.around(start).find(|position| self.allows(set, request, *position))
+    pub fn first_allowed(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        start: u32,
+    ) -> Option<usize> {
+        set.around(start)
+            .find(|position| self.allows(set, request, *position))
     }
 }

@@ -1,6 +1,8 @@
-//! The balancing algorithms: an enum whose variants carry their settings, and how the picker of each is built.
+//! The balancing algorithms: an enum whose variants carry their settings, and how the picker of
+//! each is built.
 //!
-//! Nothing here runs when an endpoint is picked. A new policy is a file in `policy/`, a variant and an arm here.
+//! Nothing here runs when an endpoint is picked. A new policy is a file in `policy/`, a variant and
+//! an arm here.
 
 mod adaptive_rotation;
 mod alias_table;
@@ -42,14 +44,15 @@ pub type BuildPicker = dyn Fn(&EndpointSet) -> Box<dyn Picker> + Send + Sync;
 
 /// Names a balancing algorithm and its settings.
 ///
-/// When the registry changes, endpoints that left or turned critical are not picked from that moment on. Endpoints that
-/// joined, and changed weights, count as soon as the new picker is built, off the request path: within milliseconds, for a
-/// ring of ten million points within about a second.
+/// When the registry changes, endpoints that left or turned critical are not picked from that
+/// moment on. Endpoints that joined, and changed weights, count as soon as the new picker is built,
+/// off the request path: within milliseconds, for a ring of ten million points within about a
+/// second.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Policy {
-    /// Each endpoint in turn, from a random start, in an order of this client's own. Weights do not count, except that an
-    /// endpoint of weight 0 is drained.
+    /// Each endpoint in turn, from a random start, in an order of this client's own. Weights do not
+    /// count, except that an endpoint of weight 0 is drained.
     RoundRobin,
     /// Each endpoint in turn by weight, evenly interleaved; shares are exact to 1/4096.
     SmoothWeighted,
@@ -62,46 +65,48 @@ pub enum Policy {
         /// The maximum number of endpoints that are all compared; above it, two random ones are.
         scan_max: u32,
     },
-    /// Each endpoint in turn by weight, unless it is clearly slower or busier than its peers or has overdue calls.
-    /// Where endpoints respond to probes, the load of all their callers counts, and under load the least busy one is
-    /// picked (Prequal).
+    /// Each endpoint in turn by weight, unless it is clearly slower or busier than its peers or has
+    /// overdue calls. Where endpoints respond to probes, the load of all their callers counts,
+    /// and under load the least busy one is picked (Prequal).
     Prequal {
         /// Probes per pick; load reports that come with responses count as probes.
         probes: u32,
     },
-    /// Draws two endpoints by weight and picks the one expected to respond first: latency (peaks count at once, then
-    /// decay) times this process's calls in flight. Picks the first if they are about equal.
+    /// Draws two endpoints by weight and picks the one expected to respond first: latency (peaks
+    /// count at once, then decay) times this process's calls in flight. Picks the first if they
+    /// are about equal.
     PeakEwma,
-    /// The same endpoint for the same key, over the slots that the registry assigns: shares are even, and an endpoint
-    /// that joins or leaves moves no keys but its own. Without slots (Consul, or rows written by hand), or where two
-    /// endpoints have one slot, it hashes id and node instead: by rendezvous hashing up to 32 endpoints, beyond that on
-    /// a ring; there keys move when the service grows or shrinks past 32.
+    /// The same endpoint for the same key, over the slots that the registry assigns: shares are
+    /// even, and an endpoint that joins or leaves moves no keys but its own. Without slots
+    /// (Consul, or rows written by hand), or where two endpoints have one slot, it hashes id
+    /// and node instead: by rendezvous hashing up to 32 endpoints, beyond that on a ring; there
+    /// keys move when the service grows or shrinks past 32.
     DxHash,
     /// The same endpoint for the same key, by the best draw of all endpoints; for small services.
     Rendezvous,
-    /// The same endpoint for the same key, by a table of 65,537 entries filled as Envoy's `maglev` is. To agree with an
-    /// Envoy, hash keys by [`super::hash::xx64`].
+    /// The same endpoint for the same key, by a table of 65,537 entries filled as Envoy's `maglev`
+    /// is. To agree with an Envoy, hash keys by [`super::hash::xx64`].
     Maglev,
-    /// The same endpoint for the same key, on a ring compatible with Envoy's `ring_hash` with XXH64. To agree with an
-    /// Envoy, hash keys by [`super::hash::xx64`].
+    /// The same endpoint for the same key, on a ring compatible with Envoy's `ring_hash` with
+    /// XXH64. To agree with an Envoy, hash keys by [`super::hash::xx64`].
     EnvoyRing {
         /// The minimum number of points on the ring: `minimum_ring_size`.
         points_min: u32,
         /// The maximum number of points on the ring: `maximum_ring_size`.
         points_max: u32,
     },
-    /// A hash policy in which no endpoint has more calls in flight than its share times a factor; further calls go to other
-    /// endpoints, in the same order for the same key. Counts all clients together where servers have
-    /// [`crate::load::ReportLoadLayer`], which reports their load and refuses what exceeds the bound. Built by
-    /// [`Policy::bounded`].
+    /// A hash policy in which no endpoint has more calls in flight than its share times a factor;
+    /// further calls go to other endpoints, in the same order for the same key. Counts all
+    /// clients together where servers have [`crate::load::ReportLoadLayer`], which reports
+    /// their load and refuses what exceeds the bound. Built by [`Policy::bounded`].
     Bounded {
         /// The hash policy that assigns a key while its endpoint is below the bound.
         hash: Box<Policy>,
         /// The maximum number of calls in flight, in percent of the fair share.
         factor: u32,
     },
-    /// The same endpoint for the same key, on nginx's ketama ring. To agree with an nginx, hash keys by
-    /// [`super::hash::crc32`].
+    /// The same endpoint for the same key, on nginx's ketama ring. To agree with an nginx, hash
+    /// keys by [`super::hash::crc32`].
     RingHash {
         /// Points per unit of weight; nginx has 160.
         points: u32,
@@ -123,15 +128,22 @@ impl Policy {
     /// nginx-compatible ring hash.
     pub const RING_HASH: Self = Self::RingHash { points: 160 };
     /// Envoy-compatible ring hash.
-    pub const ENVOY_RING: Self = Self::EnvoyRing { points_min: 1024, points_max: 8 << 20 };
+    pub const ENVOY_RING: Self = Self::EnvoyRing {
+        points_min: 1024,
+        points_max: 8 << 20,
+    };
     /// The hash policy for callers that need not agree with another program.
     pub const DX_HASH: Self = Self::DxHash;
 
-    /// Bounds a hash policy: no endpoint has more calls in flight than `factor` percent of its fair share, 125 for instance.
-    /// Less than 100 counts as 100. Over a policy that does not hash, the bound tries some of its choices.
+    /// Bounds a hash policy: no endpoint has more calls in flight than `factor` percent of its fair
+    /// share, 125 for instance. Less than 100 counts as 100. Over a policy that does not hash,
+    /// the bound tries some of its choices.
     #[must_use]
     pub fn bounded(self, factor: u32) -> Self {
-        Self::Bounded { hash: Box::new(self), factor }
+        Self::Bounded {
+            hash: Box::new(self),
+            factor,
+        }
     }
 
     /// Creates a policy from a custom picker.
@@ -139,7 +151,10 @@ impl Policy {
         name: &'static str,
         build: impl Fn(&EndpointSet) -> P + Send + Sync + 'static,
     ) -> Self {
-        Self::Custom { name, build: Arc::new(move |set| Box::new(build(set))) }
+        Self::Custom {
+            name,
+            build: Arc::new(move |set| Box::new(build(set))),
+        }
     }
 
     /// Names the algorithm, as errors and metrics do.
@@ -167,7 +182,10 @@ impl Policy {
     #[inline]
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        matches!(self, Self::PeakEwma | Self::Prequal { .. } | Self::Bounded { .. } | Self::Custom { .. })
+        matches!(
+            self,
+            Self::PeakEwma | Self::Prequal { .. } | Self::Bounded { .. } | Self::Custom { .. }
+        )
     }
 
     /// Reports whether its pickers may have a bound.
@@ -180,24 +198,31 @@ impl Policy {
         self.may_bound()
             || matches!(
                 self,
-                Self::DxHash | Self::Rendezvous | Self::Maglev | Self::EnvoyRing { .. } | Self::RingHash { .. }
+                Self::DxHash
+                    | Self::Rendezvous
+                    | Self::Maglev
+                    | Self::EnvoyRing { .. }
+                    | Self::RingHash { .. }
             )
     }
 
-    /// Returns how often an idle endpoint is considered, relative to its share: at every call if all are compared,
-    /// twice as often with two choices, and once per result with a probe pool.
+    /// Returns how often an idle endpoint is considered, relative to its share: at every call if
+    /// all are compared, twice as often with two choices, and once per result with a probe
+    /// pool.
     pub(super) fn offers_per_pick(&self, set: &EndpointSet) -> f64 {
         let len = set.len();
         match self {
             Self::LeastRequest { scan_max } if len <= *scan_max => f64::from(len.max(1)),
-            Self::Prequal { .. } if prequal::is_probed(set) => f64::from(len.clamp(1, prequal::PROBE_RESULTS)),
+            Self::Prequal { .. } if prequal::is_probed(set) => {
+                f64::from(len.clamp(1, prequal::PROBE_RESULTS))
+            }
             Self::LeastRequest { .. } | Self::PeakEwma | Self::Prequal { .. } => 2.0,
             _ => 1.0,
         }
     }
 
-    /// Builds the picker of a set; `None` when the set is empty. Clients with different seeds go round in different orders;
-    /// hash policies ignore the seed, since all clients must agree.
+    /// Builds the picker of a set; `None` when the set is empty. Clients with different seeds go
+    /// round in different orders; hash policies ignore the seed, since all clients must agree.
     #[must_use]
     pub fn build(&self, set: &EndpointSet, seed: u64) -> Option<Box<dyn Picker>> {
         fn boxed(picker: impl Picker + 'static) -> Box<dyn Picker> {
@@ -208,24 +233,31 @@ impl Policy {
         }
         match self {
             Self::RoundRobin => round_robin::round_robin(set, seed).map(boxed),
-            Self::SmoothWeighted => weighted_round_robin::weighted_round_robin(set, seed).map(boxed),
+            Self::SmoothWeighted => {
+                weighted_round_robin::weighted_round_robin(set, seed).map(boxed)
+            }
             Self::Random => Some(boxed(Draw::Uniform)),
             Self::WeightedRandom => Some(boxed(Draw::weighted(set))),
-            Self::LeastRequest { scan_max } => Some(boxed(least_request::LeastRequest::new(set, *scan_max))),
+            Self::LeastRequest { scan_max } => {
+                Some(boxed(least_request::LeastRequest::new(set, *scan_max)))
+            }
             Self::PeakEwma => Some(boxed(peak_ewma::PeakEwma::new(set))),
             Self::DxHash => match dx_hash::DxHash::new(set) {
                 Some(slots) => Some(boxed(slots)),
-                None if set.len() <= RENDEZVOUS_MAX => Some(boxed(rendezvous::Rendezvous::new(set))),
+                None if set.len() <= RENDEZVOUS_MAX => {
+                    Some(boxed(rendezvous::Rendezvous::new(set)))
+                }
                 None => envoy_ring::ring_by_id(set).map(boxed),
             },
             Self::Rendezvous => Some(boxed(rendezvous::Rendezvous::new(set))),
             Self::Maglev => Some(boxed(maglev::Maglev::new(set))),
-            Self::EnvoyRing { points_min, points_max } => {
-                envoy_ring::envoy_ring(set, *points_min, *points_max).map(boxed)
-            }
-            Self::Bounded { hash, factor } => {
-                hash.build(set, seed).map(|picker| boxed(bounded::Bounded::new(set, picker, *factor)))
-            }
+            Self::EnvoyRing {
+                points_min,
+                points_max,
+            } => envoy_ring::envoy_ring(set, *points_min, *points_max).map(boxed),
+            Self::Bounded { hash, factor } => hash
+                .build(set, seed)
+                .map(|picker| boxed(bounded::Bounded::new(set, picker, *factor))),
             Self::RingHash { points } => ketama::ketama(set, *points).map(boxed),
             Self::Prequal { .. } => prequal::Prequal::new(set, seed).map(boxed),
             Self::Custom { build, .. } => Some(build(set)),
@@ -246,7 +278,10 @@ impl fmt::Debug for Policy {
             Self::LeastRequest { scan_max } => write!(f, "least_request(scan_max {scan_max})"),
             Self::Prequal { probes } => write!(f, "prequal(probes {probes})"),
             Self::RingHash { points } => write!(f, "ring_hash(points {points})"),
-            Self::EnvoyRing { points_min, points_max } => write!(f, "envoy_ring(points {points_min} to {points_max})"),
+            Self::EnvoyRing {
+                points_min,
+                points_max,
+            } => write!(f, "envoy_ring(points {points_min} to {points_max})"),
             Self::Bounded { hash, factor } => write!(f, "bounded({hash:?}, {factor} %)"),
             other => f.write_str(other.name()),
         }

@@ -1,4 +1,5 @@
-//! Which endpoints a prober may probe, and how load reports that come with responses reach the pool of probe results.
+//! Which endpoints a prober may probe, and how load reports that come with responses reach the pool
+//! of probe results.
 //!
 //! When to probe is decided in `load`.
 
@@ -18,12 +19,17 @@ pub struct ProbeTargets {
 }
 
 impl ProbeTargets {
-    /// Draws a position and the port on which its endpoint responds to probes; `None` when the endpoint drawn has no
-    /// such port.
+    /// Draws a position and the port on which its endpoint responds to probes; `None` when the
+    /// endpoint drawn has no such port.
     #[must_use]
     pub fn draw(&self, random: u64) -> Option<(usize, u16)> {
         let position = self.draw.draw(&self.set, random);
-        self.set.snapshot().probe_ports().get(position).filter(|port| **port != 0).map(|port| (position, *port))
+        self.set
+            .snapshot()
+            .probe_ports()
+            .get(position)
+            .filter(|port| **port != 0)
+            .map(|port| (position, *port))
     }
 
     /// Returns the snapshot whose positions are drawn.
@@ -34,13 +40,19 @@ impl ProbeTargets {
 }
 
 impl Balancer {
-    /// Returns the endpoints to probe; `None` when the policy does not use probes, or no endpoint responds to them.
+    /// Returns the endpoints to probe; `None` when the policy does not use probes, or no endpoint
+    /// responds to them.
     #[doc(hidden)]
     #[must_use]
     pub fn targets(&self) -> Option<ProbeTargets> {
-        let Policy::Prequal { .. } = self.policy() else { return None };
+        let Policy::Prequal { .. } = self.policy() else {
+            return None;
+        };
         let set = self.shared.current.load().localities.as_ref()?.set();
-        is_probed(&set).then(|| ProbeTargets { draw: Draw::weighted(&set), set })
+        is_probed(&set).then(|| ProbeTargets {
+            draw: Draw::weighted(&set),
+            set,
+        })
     }
 
     /// Records the load that a server reported with its response.
@@ -49,7 +61,8 @@ impl Balancer {
         let (endpoint, stats) = (picked.endpoint(), picked.stats());
         let now = stats.clock().exact();
         let snapshot = &self.shared.current.load().snapshot;
-        let is_probed = matches!(self.policy(), Policy::Prequal { .. }) && endpoint.probe_port().is_some();
+        let is_probed =
+            matches!(self.policy(), Policy::Prequal { .. }) && endpoint.probe_port().is_some();
         match snapshot.position_of(endpoint).filter(|_| is_probed) {
             Some(position) => snapshot.probe_pool().note(position, stats, load, now),
             None => stats.note_report(load, now),

@@ -10,8 +10,9 @@ use crate::error::Cause;
 
 impl Balancer {
     /// Waits until the registry has responded for the first time, for at most
-    /// [`crate::ClientBuilder::discover_timeout`]. Returns whether it has; immediately once it has, and for a balancer
-    /// that no registry updates. Every adapter does this before its first call.
+    /// [`crate::ClientBuilder::discover_timeout`]. Returns whether it has; immediately once it has,
+    /// and for a balancer that no registry updates. Every adapter does this before its first
+    /// call.
     pub async fn ready(&self) -> bool {
         if !self.has_snapshot()
             && let Some(source) = self.source()

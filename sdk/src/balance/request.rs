@@ -16,7 +16,11 @@ impl<'a> PickRequest<'a> {
     #[inline]
     #[must_use]
     pub const fn any() -> Self {
-        Self { hash: None, tried: &[], other_zone: false }
+        Self {
+            hash: None,
+            tried: &[],
+            other_zone: false,
+        }
     }
 
     /// Asks for the endpoint of a key, hashed by XXH3-64 with seed 0.
@@ -30,7 +34,11 @@ impl<'a> PickRequest<'a> {
     #[inline]
     #[must_use]
     pub const fn hash(hash: u64) -> Self {
-        Self { hash: Some(hash), tried: &[], other_zone: false }
+        Self {
+            hash: Some(hash),
+            tried: &[],
+            other_zone: false,
+        }
     }
 
     /// Excludes the endpoints that the call has already tried.
@@ -41,8 +49,8 @@ impl<'a> PickRequest<'a> {
         self
     }
 
-    /// Prefers an endpoint outside the caller's zone, so that a hedged request does not share the fate of the first one.
-    /// Has no effect where no zone is set.
+    /// Prefers an endpoint outside the caller's zone, so that a hedged request does not share the
+    /// fate of the first one. Has no effect where no zone is set.
     #[inline]
     #[must_use]
     pub const fn prefer_other_zone(mut self) -> Self {

@@ -1,7 +1,8 @@
 //! The settings of a balancer.
 //!
 //! All but the policy are off by default, and cost a pick nothing while they are off.
-//! [`BalancerSettings::check`] names settings that cannot be used; a balancer built without the check clamps them.
+//! [`BalancerSettings::check`] names settings that cannot be used; a balancer built without the
+//! check clamps them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use super::zone::ZoneSpillover;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 
-/// Holds the settings of a balancer. A [`Policy`] converts into settings with the defaults of everything else.
+/// Holds the settings of a balancer. A [`Policy`] converts into settings with the defaults of
+/// everything else.
 ///
 /// ```
 /// use callboard::balance::{BalancerSettings, Policy, SlowStart};
@@ -38,8 +40,8 @@ pub struct BalancerSettings {
     pub spill: ZoneSpillover,
     /// How new endpoints get their share; `None`: at once.
     pub slow_start: Option<SlowStart>,
-    /// If fewer than this percentage of the endpoints are healthy, ignore health status (panic mode). 0, the
-    /// default, disables it.
+    /// If fewer than this percentage of the endpoints are healthy, ignore health status (panic
+    /// mode). 0, the default, disables it.
     pub panic_threshold: u32,
     /// How many endpoints this client calls; `None`: all.
     pub subset: Option<u32>,
@@ -55,16 +57,24 @@ pub struct EndpointFilter {
 }
 
 impl EndpointFilter {
-    /// Makes a filter. Filters with one name must be equal: the balancers of a service are distinguished by it.
+    /// Makes a filter. Filters with one name must be equal: the balancers of a service are
+    /// distinguished by it.
     pub fn new(name: &str, meets: impl Fn(&Endpoint) -> bool + Send + Sync + 'static) -> Self {
-        Self { name: name.into(), meets: Arc::new(meets) }
+        Self {
+            name: name.into(),
+            meets: Arc::new(meets),
+        }
     }
 
     /// Makes the filter of the endpoints that have a tag, in any case.
     #[must_use]
     pub fn tag(tag: &str) -> Self {
         let tag = tag.to_owned();
-        Self::new(&format!("tag {tag}"), move |it| it.tags().iter().any(|given| given.eq_ignore_ascii_case(&tag)))
+        Self::new(&format!("tag {tag}"), move |it| {
+            it.tags()
+                .iter()
+                .any(|given| given.eq_ignore_ascii_case(&tag))
+        })
     }
 
     /// Returns the name.
@@ -108,13 +118,16 @@ impl BalancerSettings {
             None => other,
             Some(own) => {
                 let name = format!("{} and {}", own.name(), other.name());
-                EndpointFilter::new(&name, move |endpoint| own.meets(endpoint) && other.meets(endpoint))
+                EndpointFilter::new(&name, move |endpoint| {
+                    own.meets(endpoint) && other.meets(endpoint)
+                })
             }
         });
         self
     }
 
-    /// Sets the zone of this process. Endpoints in it are preferred; others are called as far as its capacity does not suffice.
+    /// Sets the zone of this process. Endpoints in it are preferred; others are called as far as
+    /// its capacity does not suffice.
     #[must_use]
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         self.zone = Some(name.into()).filter(|name| !name.is_empty());
@@ -137,28 +150,30 @@ impl BalancerSettings {
         self
     }
 
-    /// Increases the share of new endpoints slowly. Off unless set, as with Envoy and HAProxy: the right window depends on the
-    /// application, and slow start delays the relief that a new server is meant to bring.
+    /// Increases the share of new endpoints slowly. Off unless set, as with Envoy and HAProxy: the
+    /// right window depends on the application, and slow start delays the relief that a new
+    /// server is meant to bring.
     #[must_use]
     pub fn slow_start(mut self, slow_start: SlowStart) -> Self {
         self.slow_start = Some(slow_start);
         self
     }
 
-    /// Sets the panic threshold in percent: 0, the default, disables panic mode. If fewer of the known endpoints are passing
-    /// or warning, critical ones are called as well: for services whose checks may all fail at once without cause, and whose
-    /// critical instances do no harm. If fewer of these are not ejected, endpoints that were ejected for failed calls are
-    /// called again. Endpoints that refuse connections stay out, and so does a critical one whose calls fail. Drained endpoints
-    /// (weight 0) and those in maintenance are never called.
+    /// Sets the panic threshold in percent: 0, the default, disables panic mode. If fewer of the
+    /// known endpoints are passing or warning, critical ones are called as well: for services
+    /// whose checks may all fail at once without cause, and whose critical instances do no
+    /// harm. If fewer of these are not ejected, endpoints that were ejected for failed calls are
+    /// called again. Endpoints that refuse connections stay out, and so does a critical one whose
+    /// calls fail. Drained endpoints (weight 0) and those in maintenance are never called.
     #[must_use]
     pub fn panic_threshold(mut self, percent: u32) -> Self {
         self.panic_threshold = percent;
         self
     }
 
-    /// Restricts this client to the given number of endpoints, chosen so that all clients together load the endpoints
-    /// evenly. [`crate::Client::balancer`] learns this client's ordinal from the registry; for other balancers, call
-    /// [`super::Balancer::set_ordinal`].
+    /// Restricts this client to the given number of endpoints, chosen so that all clients together
+    /// load the endpoints evenly. [`crate::Client::balancer`] learns this client's ordinal from
+    /// the registry; for other balancers, call [`super::Balancer::set_ordinal`].
     #[must_use]
     pub fn subset(mut self, size: u32) -> Self {
         self.subset = Some(size);
@@ -167,7 +182,11 @@ impl BalancerSettings {
 
     /// Considers only endpoints that meet a condition. Conditions with one name must be equal.
     #[must_use]
-    pub fn only(mut self, name: &str, meets: impl Fn(&Endpoint) -> bool + Send + Sync + 'static) -> Self {
+    pub fn only(
+        mut self,
+        name: &str,
+        meets: impl Fn(&Endpoint) -> bool + Send + Sync + 'static,
+    ) -> Self {
         self.only = Some(EndpointFilter::new(name, meets));
         self
     }
@@ -175,9 +194,15 @@ impl BalancerSettings {
     /// Checks the settings.
     ///
     /// # Errors
-    /// [`Error::Config`], which names the first field that cannot be used, and what would be accepted.
+    /// [`Error::Config`], which names the first field that cannot be used, and what would be
+    /// accepted.
     pub fn check(&self) -> Result<(), Error> {
-        let wrong = |setting, reason: &str| Err(Error::Config { setting, reason: reason.to_owned() });
+        let wrong = |setting, reason: &str| {
+            Err(Error::Config {
+                setting,
+                reason: reason.to_owned(),
+            })
+        };
         if self.panic_threshold > 100 {
             return wrong("panic_threshold", "is a percentage: at most 100");
         }
@@ -187,10 +212,21 @@ impl BalancerSettings {
         if !(1.0..=100.0).contains(&self.spill.overprovision) {
             return wrong("spill.overprovision", "must be in 1..=100");
         }
-        if self.spill.demand.is_some_and(|share| !(share > 0.0 && share <= 1.0)) {
+        if self
+            .spill
+            .demand
+            .is_some_and(|share| !(share > 0.0 && share <= 1.0))
+        {
             return wrong("spill.demand", "must be above 0 and at most 1");
         }
-        let Some(SlowStart { window, aggression, share_min }) = &self.slow_start else { return Ok(()) };
+        let Some(SlowStart {
+            window,
+            aggression,
+            share_min,
+        }) = &self.slow_start
+        else {
+            return Ok(());
+        };
         if window.is_zero() || *window > Duration::from_secs(86_400) {
             return wrong("slow_start.window", "must be more than 0 and at most a day");
         }
@@ -229,19 +265,51 @@ mod tests {
         let new = || BalancerSettings::new(Policy::Random);
         check(new().subset(0), "subset");
         check(new().panic_threshold(101), "panic_threshold");
-        check(new().spill(ZoneSpillover { overprovision: 0.5, demand: None }), "spill.overprovision");
-        check(new().spill(ZoneSpillover { demand: Some(0.0), ..ZoneSpillover::default() }), "spill.demand");
+        check(
+            new().spill(ZoneSpillover {
+                overprovision: 0.5,
+                demand: None,
+            }),
+            "spill.overprovision",
+        );
+        check(
+            new().spill(ZoneSpillover {
+                demand: Some(0.0),
+                ..ZoneSpillover::default()
+            }),
+            "spill.demand",
+        );
         let slow_start = SlowStart::default;
-        check(new().slow_start(SlowStart { window: Duration::ZERO, ..slow_start() }), "slow_start.window");
-        check(new().slow_start(SlowStart { aggression: f64::NAN, ..slow_start() }), "slow_start.aggression");
-        check(new().slow_start(SlowStart { share_min: 0, ..slow_start() }), "slow_start.share_min");
+        check(
+            new().slow_start(SlowStart {
+                window: Duration::ZERO,
+                ..slow_start()
+            }),
+            "slow_start.window",
+        );
+        check(
+            new().slow_start(SlowStart {
+                aggression: f64::NAN,
+                ..slow_start()
+            }),
+            "slow_start.aggression",
+        );
+        check(
+            new().slow_start(SlowStart {
+                share_min: 0,
+                ..slow_start()
+            }),
+            "slow_start.share_min",
+        );
         assert!(new().check().is_ok());
     }
 
     #[test]
     fn filters_are_distinguished_by_name() {
-        let one = BalancerSettings::default().only("v1", |endpoint| endpoint.meta().contains_key("v1"));
-        let two = BalancerSettings::default().only("v2", |endpoint| endpoint.meta().contains_key("v2"));
+        let one =
+            BalancerSettings::default().only("v1", |endpoint| endpoint.meta().contains_key("v1"));
+        let two =
+            BalancerSettings::default().only("v2", |endpoint| endpoint.meta().contains_key("v2"));
         assert_ne!(format!("{one:?}"), format!("{two:?}"));
     }
 }

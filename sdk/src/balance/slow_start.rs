@@ -1,12 +1,14 @@
 //! Slow start: how likely a new endpoint is accepted, by the time since it started.
 //!
-//! The curve is Envoy's (`slow_start_config`): `max(min, (t / window) ^ (1 / aggression))`, applied not to a weight but
-//! as the chance that a pick accepts the endpoint, so that it holds for every policy. For a call with a key the chance
-//! is drawn from the hash of key and endpoint: all clients agree, and keys only ever move to the new endpoint. Where
-//! all endpoints are new, chances are relative to that of the oldest.
+//! The curve is Envoy's (`slow_start_config`): `max(min, (t / window) ^ (1 / aggression))`, applied
+//! not to a weight but as the chance that a pick accepts the endpoint, so that it holds for every
+//! policy. For a call with a key the chance is drawn from the hash of key and endpoint: all clients
+//! agree, and keys only ever move to the new endpoint. Where all endpoints are new, chances are
+//! relative to that of the oldest.
 //!
-//! Start times come from the servers' clocks. A start time in the future counts from when this client first saw the
-//! endpoint; one too far in the past shortens the slow start. Pure; built with a picker, asked by `filter`.
+//! Start times come from the servers' clocks. A start time in the future counts from when this
+//! client first saw the endpoint; one too far in the past shortens the slow start. Pure; built with
+//! a picker, asked by `filter`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,7 +22,8 @@ use crate::endpoint::{Clock, EndpointKey};
 pub struct SlowStart {
     /// How long after its start an endpoint gets its full share.
     pub window: Duration,
-    /// The shape of the curve: 1 is linear, higher values rise faster at first, lower ones more slowly.
+    /// The shape of the curve: 1 is linear, higher values rise faster at first, lower ones more
+    /// slowly.
     pub aggression: f64,
     /// The share at the beginning, in percent.
     pub share_min: u32,
@@ -28,12 +31,17 @@ pub struct SlowStart {
 
 impl Default for SlowStart {
     fn default() -> Self {
-        Self { window: Duration::from_secs(30), aggression: 1.0, share_min: 10 }
+        Self {
+            window: Duration::from_secs(30),
+            aggression: 1.0,
+            share_min: 10,
+        }
     }
 }
 
 impl SlowStart {
-    /// Returns the share of its usual calls, in 0..=1, that an endpoint gets `age` milliseconds after its start.
+    /// Returns the share of its usual calls, in 0..=1, that an endpoint gets `age` milliseconds
+    /// after its start.
     #[must_use]
     pub fn share(&self, age: u64) -> f64 {
         let window = self.window.as_millis() as f64;
@@ -43,7 +51,11 @@ impl SlowStart {
         }
         let passed = age as f64 / window;
         // A straight line needs no power.
-        let risen = if self.aggression == 1.0 { passed } else { passed.powf(1.0 / self.aggression.max(0.01)) };
+        let risen = if self.aggression == 1.0 {
+            passed
+        } else {
+            passed.powf(1.0 / self.aggression.max(0.01))
+        };
         risen.clamp(least, 1.0)
     }
 }
@@ -56,7 +68,8 @@ struct NewEndpoint {
     /// A hash of the identity, equal for all clients.
     name: u64,
     started: u64,
-    /// When its slow start began, in milliseconds of the service's clock; may precede the start of that clock.
+    /// When its slow start began, in milliseconds of the service's clock; may precede the start of
+    /// that clock.
     began: i64,
 }
 
@@ -75,18 +88,31 @@ pub(super) struct SlowStartState {
 }
 
 impl SlowStartState {
-    /// Finds the endpoints in slow start; `None` when there is none. `offers` is how often the policy considers an idle
-    /// endpoint, relative to its share, and `before` are the states of the previous pickers.
-    pub(super) fn build(rule: &SlowStart, offers: f64, set: &EndpointSet, before: &[&Self]) -> Option<Self> {
+    /// Finds the endpoints in slow start; `None` when there is none. `offers` is how often the
+    /// policy considers an idle endpoint, relative to its share, and `before` are the states of
+    /// the previous pickers.
+    pub(super) fn build(
+        rule: &SlowStart,
+        offers: f64,
+        set: &EndpointSet,
+        before: &[&Self],
+    ) -> Option<Self> {
         let clock = set.snapshot().ejections().clock();
         let (now, wall) = (clock.exact() as i64, clock.wall() as i64);
         let window = rule.window.as_millis() as i64;
-        let seen: HashMap<EndpointKey, (u64, i64)> =
-            before.iter().flat_map(|state| &state.new).map(|one| (one.key, (one.started, one.began))).collect();
+        let seen: HashMap<EndpointKey, (u64, i64)> = before
+            .iter()
+            .flat_map(|state| &state.new)
+            .map(|one| (one.key, (one.started, one.began)))
+            .collect();
         let mut new = Vec::new();
         for (position, _) in set.weighted() {
-            let Some(member) = set.snapshot().member(position as usize) else { continue };
-            let Some(started) = member.endpoint().started() else { continue };
+            let Some(member) = set.snapshot().member(position as usize) else {
+                continue;
+            };
+            let Some(started) = member.endpoint().started() else {
+                continue;
+            };
             let key = member.stats().key();
             let began = match seen.get(&key) {
                 // Keep the start computed earlier, so that steps of the wall clock have no effect.
@@ -95,16 +121,33 @@ impl SlowStartState {
             };
             if now - began < window {
                 let (id, node) = member.endpoint().identity();
-                let name = hash::mix(hash::key(id.as_bytes()) ^ hash::mix(hash::key(node.as_bytes())));
-                new.push(NewEndpoint { position, key, name, started, began });
+                let name =
+                    hash::mix(hash::key(id.as_bytes()) ^ hash::mix(hash::key(node.as_bytes())));
+                new.push(NewEndpoint {
+                    position,
+                    key,
+                    name,
+                    started,
+                    began,
+                });
             }
         }
         let youngest = new.iter().map(|one| one.began).max()?;
-        let oldest = new.iter().map(|one| one.began).min().filter(|_| new.len() == set.len() as usize);
+        let oldest = new
+            .iter()
+            .map(|one| one.began)
+            .min()
+            .filter(|_| new.len() == set.len() as usize);
         new.sort_unstable_by_key(|one| one.position);
         let ends = (youngest + window).max(0) as u64;
         clock.keep_until(ends);
-        Some(Self { rule: rule.clone(), new: new.into(), oldest, ends, offers })
+        Some(Self {
+            rule: rule.clone(),
+            new: new.into(),
+            oldest,
+            ends,
+            offers,
+        })
     }
 
     /// Reports whether an endpoint is still in slow start.
@@ -115,12 +158,18 @@ impl SlowStartState {
 
     /// Reports whether a call may go to a position; `salt` is the call's hash or a random word.
     pub(super) fn accepts(&self, position: usize, salt: u64, now: u64) -> bool {
-        let Ok(at) = self.new.binary_search_by_key(&position, |one| one.position as usize) else { return true };
+        let Ok(at) = self
+            .new
+            .binary_search_by_key(&position, |one| one.position as usize)
+        else {
+            return true;
+        };
         let endpoint = &self.new[at];
         let share = |began: i64| self.rule.share((now as i64 - began).max(0) as u64);
         let (own, full) = (share(endpoint.began), self.oldest.map_or(1.0, share));
         let chance = own / full / self.offers;
-        own >= full || f64::from((hash::mix(salt ^ endpoint.name) >> 32) as u32) < chance * 4_294_967_296.0
+        own >= full
+            || f64::from((hash::mix(salt ^ endpoint.name) >> 32) as u32) < chance * 4_294_967_296.0
     }
 }
 
@@ -137,22 +186,32 @@ mod tests {
     const EPOCH: u64 = Clock::MANUAL_EPOCH;
 
     fn set(clock: &Clock, started: &[u64]) -> EndpointSet {
-        let rows = started
-            .iter()
-            .enumerate()
-            .map(|(n, started)| Endpoint::new(&format!("web-{n}"), &format!("10.0.0.{n}"), 80).started_at(*started));
-        EndpointSet::whole(Arc::new(Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1)))
+        let rows = started.iter().enumerate().map(|(n, started)| {
+            Endpoint::new(&format!("web-{n}"), &format!("10.0.0.{n}"), 80).started_at(*started)
+        });
+        EndpointSet::whole(Arc::new(
+            Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1),
+        ))
     }
 
     fn accepted(state: &SlowStartState, position: usize, now: u64) -> f64 {
-        (0..10_000u64).filter(|n| state.accepts(position, hash::mix(*n), now)).count() as f64 / 10_000.0
+        (0..10_000u64)
+            .filter(|n| state.accepts(position, hash::mix(*n), now))
+            .count() as f64
+            / 10_000.0
     }
 
     #[test]
     fn the_share_rises_from_its_least_to_all() {
         let line = SlowStart::default();
-        assert_eq!([0, 1500, 15_000, 30_000].map(|age| line.share(age)), [0.1, 0.1, 0.5, 1.0]);
-        let steep = SlowStart { aggression: 2.0, ..line };
+        assert_eq!(
+            [0, 1500, 15_000, 30_000].map(|age| line.share(age)),
+            [0.1, 0.1, 0.5, 1.0]
+        );
+        let steep = SlowStart {
+            aggression: 2.0,
+            ..line
+        };
         assert!((steep.share(7500) - 0.5).abs() < 1e-9);
     }
 
@@ -178,7 +237,10 @@ mod tests {
         assert!((0..3).all(|position| accepted(&state, position, clock.coarse()) == 1.0));
         let one_older = set(&clock, &[EPOCH - 15, EPOCH - 6]);
         let state = SlowStartState::build(&SlowStart::default(), 1.0, &one_older, &[]).unwrap();
-        assert!((accepted(&state, 1, clock.coarse()) - 0.4).abs() < 0.02, "0.2 beside 0.5");
+        assert!(
+            (accepted(&state, 1, clock.coarse()) - 0.4).abs() < 0.02,
+            "0.2 beside 0.5"
+        );
     }
 
     #[test]
@@ -188,7 +250,10 @@ mod tests {
         let first = SlowStartState::build(&SlowStart::default(), 1.0, &set, &[]).unwrap();
         clock.advance(Duration::from_secs(15));
         let again = SlowStartState::build(&SlowStart::default(), 1.0, &set, &[&first]).unwrap();
-        assert!((accepted(&again, 1, clock.coarse()) - 0.5).abs() < 0.02, "an update does not start it again");
+        assert!(
+            (accepted(&again, 1, clock.coarse()) - 0.5).abs() < 0.02,
+            "an update does not start it again"
+        );
         clock.advance(Duration::from_secs(15));
         assert!(SlowStartState::build(&SlowStart::default(), 1.0, &set, &[&again]).is_none());
     }

@@ -1,17 +1,19 @@
 //! Deterministic subsetting: which servers one of many clients connects to, from its ordinal alone.
 //!
-//! Servers are placed on a circle, ordered by the slot that the registry assigned, with its bits reversed, else by a
-//! hash of the identity. Client c of C takes k servers in a row, from rank `c·N/C + F` on: evenly spaced starts cover
-//! every server equally often, to one connection, whatever C, N and k are (numbers are fixed point; see the tests).
+//! Servers are placed on a circle, ordered by the slot that the registry assigned, with its bits
+//! reversed, else by a hash of the identity. Client c of C takes k servers in a row, from rank
+//! `c·N/C + F` on: evenly spaced starts cover every server equally often, to one connection,
+//! whatever C, N and k are (numbers are fixed point; see the tests).
 //!
-//! When the server of rank r leaves, N becomes N−1 and every start moves by less than one rank, some forward and some
-//! backward. A client loses one connection and no second one as long as those whose servers include the lost one never
-//! move their start forward. With `E = F' − F + F/N` that holds for all clients at once exactly when
-//! `(r+1−N)/N ≤ E ≤ (r+1−k)/N`; a server that joins is the same step in reverse. The canonical rotation
-//! `F = −Σh − k/2`, h being the places of the servers on the circle in 0..1, stays inside that range when servers are
-//! well spread. Where it would not, a [`Subset`] goes as far as it may and catches up later: the bound of one moved
-//! connection per step holds always, and clients agree on F, hence balance, whenever it is canonical. Pure; called by
-//! `candidates`.
+//! When the server of rank r leaves, N becomes N−1 and every start moves by less than one rank,
+//! some forward and some backward. A client loses one connection and no second one as long as those
+//! whose servers include the lost one never move their start forward. With `E = F' − F + F/N` that
+//! holds for all clients at once exactly when `(r+1−N)/N ≤ E ≤ (r+1−k)/N`; a server that joins is
+//! the same step in reverse. The canonical rotation `F = −Σh − k/2`, h being the places of the
+//! servers on the circle in 0..1, stays inside that range when servers are well spread. Where it
+//! would not, a [`Subset`] goes as far as it may and catches up later: the bound of one moved
+//! connection per step holds always, and clients agree on F, hence balance, whenever it is
+//! canonical. Pure; called by `candidates`.
 
 use super::hash;
 
@@ -32,7 +34,10 @@ pub struct Ordinal {
 impl Ordinal {
     /// Returns a random ordinal among very many clients, for use until the real one is known.
     pub(super) fn random(seed: u64) -> Self {
-        Self { ordinal: hash::mix(seed) as u32 >> 1, clients: 1 << 31 }
+        Self {
+            ordinal: hash::mix(seed) as u32 >> 1,
+            clients: 1 << 31,
+        }
     }
 }
 
@@ -62,20 +67,33 @@ pub(super) struct Subset {
 }
 
 impl Subset {
-    /// Moves on to another set of servers, one step at a time: first those that left, then those that joined.
+    /// Moves on to another set of servers, one step at a time: first those that left, then those
+    /// that joined.
     pub(super) fn follow(&self, mut places: Vec<ServerPlace>, size: usize) -> Self {
         places.sort_unstable();
         places.dedup();
         let size = size.max(1);
-        let fresh = Self { turn: canonical(&places, size), places, size };
+        let fresh = Self {
+            turn: canonical(&places, size),
+            places,
+            size,
+        };
         if self.places.is_empty() || self.size != size {
             return fresh;
         }
         let mut own = self.clone();
-        let gone: Vec<ServerPlace> =
-            own.places.iter().filter(|place| fresh.places.binary_search(place).is_err()).copied().collect();
-        let come: Vec<ServerPlace> =
-            fresh.places.iter().filter(|place| own.places.binary_search(place).is_err()).copied().collect();
+        let gone: Vec<ServerPlace> = own
+            .places
+            .iter()
+            .filter(|place| fresh.places.binary_search(place).is_err())
+            .copied()
+            .collect();
+        let come: Vec<ServerPlace> = fresh
+            .places
+            .iter()
+            .filter(|place| own.places.binary_search(place).is_err())
+            .copied()
+            .collect();
         if gone.len() + come.len() > own.places.len() {
             // Almost no server stayed, so there are no connections to keep.
             return fresh;
@@ -107,7 +125,10 @@ impl Subset {
         let most = (r + 1 - k) * ONE / n - MARGIN;
         self.turn = if comes {
             // Solved for the turn of the larger set: F = (F' − E)·N/(N−1).
-            wanted.clamp((self.turn - most) * n / (n - 1) + MARGIN, (self.turn - least) * n / (n - 1) - MARGIN)
+            wanted.clamp(
+                (self.turn - most) * n / (n - 1) + MARGIN,
+                (self.turn - least) * n / (n - 1) - MARGIN,
+            )
         } else {
             let kept = self.turn - self.turn.div_euclid(n);
             wanted.clamp(kept + least, kept + most)
@@ -118,7 +139,8 @@ impl Subset {
     pub(super) fn chosen(&self, client: Ordinal) -> impl Iterator<Item = ServerPlace> {
         let len = self.places.len();
         let clients = client.clients.max(client.ordinal.saturating_add(1)).max(1);
-        let start = i128::from(client.ordinal) * len as i128 * ONE / i128::from(clients) + self.turn;
+        let start =
+            i128::from(client.ordinal) * len as i128 * ONE / i128::from(clients) + self.turn;
         let start = start.div_euclid(ONE).rem_euclid(len.max(1) as i128) as usize;
         (0..self.size.min(len)).map(move |nth| self.places[(start + nth) % len])
     }
@@ -149,26 +171,43 @@ mod tests {
     }
 
     fn connections(subset: &Subset, clients: u32) -> Connections {
-        (0..clients).map(|ordinal| subset.chosen(Ordinal { ordinal, clients }).collect()).collect()
+        (0..clients)
+            .map(|ordinal| subset.chosen(Ordinal { ordinal, clients }).collect())
+            .collect()
     }
 
     fn most(connections: &Connections) -> usize {
         let mut counts: BTreeMap<ServerPlace, usize> = BTreeMap::new();
-        connections.iter().flatten().for_each(|place| *counts.entry(*place).or_default() += 1);
+        connections
+            .iter()
+            .flatten()
+            .for_each(|place| *counts.entry(*place).or_default() += 1);
         counts.values().copied().max().unwrap_or(0)
     }
 
     /// The mean rounded up is the optimum; from C·k ≥ 20·N on it is within 5 % of the mean.
     fn assert_even(connections: &Connections, servers: usize, size: usize) {
         let total = connections.len() * size.min(servers);
-        assert!(connections.iter().all(|own| own.len() == size.min(servers)), "all different");
-        assert!(most(connections) <= total.div_ceil(servers), "{} of {total} over {servers}", most(connections));
+        assert!(
+            connections.iter().all(|own| own.len() == size.min(servers)),
+            "all different"
+        );
+        assert!(
+            most(connections) <= total.div_ceil(servers),
+            "{} of {total} over {servers}",
+            most(connections)
+        );
     }
 
     #[test]
     fn the_table_of_the_notes_is_even() {
-        for (clients, servers, size) in [(100, 100, 5), (100, 100, 25), (500, 100, 20), (1000, 1000, 20), (333, 97, 31)]
-        {
+        for (clients, servers, size) in [
+            (100, 100, 5),
+            (100, 100, 25),
+            (500, 100, 20),
+            (1000, 1000, 20),
+            (333, 97, 31),
+        ] {
             let subset = Subset::default().follow((0..servers).map(hashed).collect(), size);
             let connections = connections(&subset, clients);
             assert_even(&connections, servers as usize, size);
@@ -200,7 +239,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// Whatever C, N and k are: every server has the mean number of connections, rounded up at most.
+        /// Whatever C, N and k are: every server has the mean number of connections, rounded up at
+        /// most.
         #[test]
         fn connections_are_even(clients in 1u32..300, servers in 1u32..150, size in 1usize..60, slots: bool) {
             let place = if slots { slotted } else { hashed };
@@ -208,8 +248,8 @@ mod tests {
             assert_even(&connections(&subset, clients), servers as usize, size);
         }
 
-        /// For any sequence of single joins and leaves, however unevenly the servers are placed, no client ever moves
-        /// more than one connection, and connections stay even.
+        /// For any sequence of single joins and leaves, however unevenly the servers are placed, no
+        /// client ever moves more than one connection, and connections stay even.
         #[test]
         fn one_change_moves_at_most_one_connection(
             clients in 1u32..80, size in 1usize..25, slots: bool, first in proptest::collection::btree_set(0u32..64, 1..64),
@@ -241,8 +281,8 @@ mod tests {
             }
         }
 
-        /// With dense slots of which some are vacant, the rotation is canonical regardless of history, so a new client
-        /// agrees with older ones.
+        /// With dense slots of which some are vacant, the rotation is canonical regardless of
+        /// history, so a new client agrees with older ones.
         #[test]
         fn clients_of_any_age_agree_on_slots(seed: u64, size in 1usize..12) {
             let all: Vec<ServerPlace> = (0..64).map(slotted).collect();

@@ -1,4 +1,5 @@
-//! The properties of all policies behind a balancer, and the guarantees of each. Time is a manual clock.
+//! The properties of all policies behind a balancer, and the guarantees of each. Time is a manual
+//! clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +49,11 @@ pub(super) fn rows(len: usize) -> Vec<Endpoint> {
 pub(super) fn counts(balancer: &Balancer, picks: usize) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for number in 0..picks as u64 {
-        let id = balancer.choose(&PickRequest::hash(hash::mix(number)), |m| m.endpoint().id().to_owned()).unwrap();
+        let id = balancer
+            .choose(&PickRequest::hash(hash::mix(number)), |m| {
+                m.endpoint().id().to_owned()
+            })
+            .unwrap();
         *counts.entry(id).or_default() += 1;
     }
     counts
@@ -66,8 +71,9 @@ fn any_row() -> impl Strategy<Value = (u8, u32, Health)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Every pick is an eligible member of the snapshot that was published last, was not tried by the
-    /// call, and is not ejected unless all that are left are; and a pick fails only when none is left.
+    /// Every pick is an eligible member of the snapshot that was published last, was not tried by
+    /// the call, and is not ejected unless all that are left are; and a pick fails only when none
+    /// is left.
     #[test]
     fn pick_is_a_member(
         sets in proptest::collection::vec(proptest::collection::vec(any_row(), 0..25), 1..4),
@@ -116,7 +122,8 @@ proptest! {
         }
     }
 
-    /// Over one round of its schedule smooth weighted gives each endpoint its share, exact to 1/4096.
+    /// Over one round of its schedule smooth weighted gives each endpoint its share, exact to
+    /// 1/4096.
     #[test]
     fn smooth_weighted_spread_is_exact(
         weights in proptest::collection::vec(1u32..2000, 1..12), seed: u64,
@@ -170,7 +177,10 @@ fn round_robin_visits_every_endpoint_and_continues_after_an_update() {
 fn round_robin_does_not_double_the_load_of_a_dead_endpoints_neighbour() {
     let (_clock, snapshot) = snapshot(rows(4));
     let balancer = Balancer::with_seed(Policy::RoundRobin, snapshot, 1);
-    balancer.pick(&PickRequest::any()).unwrap().finish(Outcome::ConnectFailed);
+    balancer
+        .pick(&PickRequest::any())
+        .unwrap()
+        .finish(Outcome::ConnectFailed);
     let counts = counts(&balancer, 300);
     assert_eq!(counts.len(), 3);
     assert!(counts.values().all(|count| *count == 100), "{counts:?}");
@@ -182,7 +192,9 @@ fn clients_walk_in_different_orders() {
     let walks: BTreeSet<Vec<EndpointPlace>> = (0..50)
         .map(|seed| {
             let balancer = Balancer::with_seed(Policy::RoundRobin, Arc::clone(&snapshot), seed);
-            (0..10).map(|_| balancer.pick(&PickRequest::any()).unwrap().key()).collect()
+            (0..10)
+                .map(|_| balancer.pick(&PickRequest::any()).unwrap().key())
+                .collect()
         })
         .collect();
     assert_eq!(walks.len(), 50);
@@ -195,8 +207,14 @@ fn random_and_weighted_random_meet_their_shares() {
     let weighted = (0..10).map(|n| row(n).weighted(1 + n as u32, 1));
     let (_clock, snapshot) = snapshot(weighted);
     let picks = 100_000;
-    let uniform = counts(&Balancer::with_seed(Policy::Random, Arc::clone(&snapshot), 1), picks);
-    let alias = counts(&Balancer::with_seed(Policy::WeightedRandom, snapshot, 1), picks);
+    let uniform = counts(
+        &Balancer::with_seed(Policy::Random, Arc::clone(&snapshot), 1),
+        picks,
+    );
+    let alias = counts(
+        &Balancer::with_seed(Policy::WeightedRandom, snapshot, 1),
+        picks,
+    );
     for n in 0..10 {
         // Six standard deviations; the seed is fixed, so this passes always or never.
         let near = |got: usize, share: f64| {
@@ -213,9 +231,16 @@ fn least_request_goes_where_the_fewest_are() {
     for scan_max in [0, 12] {
         let (_clock, snapshot) = snapshot(rows(8));
         let balancer = Balancer::with_seed(Policy::LeastRequest { scan_max }, snapshot, 1);
-        let held: Vec<PickGuard> = (0..800).map(|_| balancer.pick(&PickRequest::any()).unwrap()).collect();
+        let held: Vec<PickGuard> = (0..800)
+            .map(|_| balancer.pick(&PickRequest::any()).unwrap())
+            .collect();
         let most = |b: &Balancer| {
-            let loads = b.snapshot().members().iter().map(|m| m.stats().in_flight()).max();
+            let loads = b
+                .snapshot()
+                .members()
+                .iter()
+                .map(|m| m.stats().in_flight())
+                .max();
             loads.unwrap()
         };
         let bound = if scan_max == 0 { 106 } else { 100 };
@@ -230,34 +255,64 @@ fn least_request_counts_by_weight() {
     for scan_max in [0, 12] {
         let rows = [row(1).weighted(1, 1), row(2).weighted(3, 1)];
         let (_clock, snapshot) = snapshot(rows);
-        let balancer = Balancer::with_seed(Policy::LeastRequest { scan_max }, Arc::clone(&snapshot), 1);
-        let _held: Vec<PickGuard> = (0..400).map(|_| balancer.pick(&PickRequest::any()).unwrap()).collect();
-        let loads: Vec<u64> = snapshot.members().iter().map(|m| m.stats().in_flight()).collect();
-        assert!(loads[0].abs_diff(100) <= 2 && loads[1].abs_diff(300) <= 2, "{loads:?}");
+        let balancer =
+            Balancer::with_seed(Policy::LeastRequest { scan_max }, Arc::clone(&snapshot), 1);
+        let _held: Vec<PickGuard> = (0..400)
+            .map(|_| balancer.pick(&PickRequest::any()).unwrap())
+            .collect();
+        let loads: Vec<u64> = snapshot
+            .members()
+            .iter()
+            .map(|m| m.stats().in_flight())
+            .collect();
+        assert!(
+            loads[0].abs_diff(100) <= 2 && loads[1].abs_diff(300) <= 2,
+            "{loads:?}"
+        );
     }
 }
 
 /// Makes calls one after the other, and returns the percentage of each endpoint.
 fn sequential_shares(policy: &Policy, weights: &[u32], calls: u32) -> Vec<f64> {
-    let (clock, snapshot) = snapshot(weights.iter().enumerate().map(|(n, weight)| row(n).weighted(*weight, 1)));
-    let (balancer, mut random) =
-        (Balancer::with_seed(policy.clone(), Arc::clone(&snapshot), 1), fastrand::Rng::with_seed(1));
+    let (clock, snapshot) = snapshot(
+        weights
+            .iter()
+            .enumerate()
+            .map(|(n, weight)| row(n).weighted(*weight, 1)),
+    );
+    let (balancer, mut random) = (
+        Balancer::with_seed(policy.clone(), Arc::clone(&snapshot), 1),
+        fastrand::Rng::with_seed(1),
+    );
     for _ in 0..calls {
         let picked = balancer.pick(&PickRequest::any()).unwrap();
         clock.advance(Duration::from_micros(random.u64(1..200)));
         picked.finish(Outcome::Success);
     }
-    snapshot.members().iter().map(|member| 100.0 * member.stats().calls() as f64 / f64::from(calls)).collect()
+    snapshot
+        .members()
+        .iter()
+        .map(|member| 100.0 * member.stats().calls() as f64 / f64::from(calls))
+        .collect()
 }
 
 #[test]
 fn one_sequential_caller_keeps_to_the_weights() {
     let least_of_two = Policy::LeastRequest { scan_max: 0 };
-    for policy in [Policy::PREQUAL, Policy::PeakEwma, Policy::LEAST_REQUEST, least_of_two, Policy::WeightedRandom] {
+    for policy in [
+        Policy::PREQUAL,
+        Policy::PeakEwma,
+        Policy::LEAST_REQUEST,
+        least_of_two,
+        Policy::WeightedRandom,
+    ] {
         let shares = sequential_shares(&policy, &[3, 1], 2_000);
         assert!((shares[0] - 75.0).abs() < 3.0, "{policy:?}: {shares:?}");
         let shares = sequential_shares(&policy, &[1; 5], 200);
-        assert!(shares.iter().all(|share| *share > 10.0), "{policy:?}: {shares:?}");
+        assert!(
+            shares.iter().all(|share| *share > 10.0),
+            "{policy:?}: {shares:?}"
+        );
     }
 }
 
@@ -270,7 +325,12 @@ fn a_slow_first_call_costs_an_endpoint_no_turn() {
         clock.advance(Duration::from_millis(if call == 0 { 80 } else { 1 }));
         picked.finish(Outcome::Success);
     }
-    assert!(snapshot.members().iter().all(|member| member.stats().calls().abs_diff(230) <= 1));
+    assert!(
+        snapshot
+            .members()
+            .iter()
+            .all(|member| member.stats().calls().abs_diff(230) <= 1)
+    );
 }
 
 #[test]
@@ -289,7 +349,10 @@ fn every_policy_ejects_an_endpoint_whose_calls_are_cancelled_when_they_are_overd
                 picked.finish(Outcome::Success);
             }
         }
-        assert!((3..=6).contains(&cancelled) && snapshot.ejected_len() == 1, "{policy:?}: {cancelled}");
+        assert!(
+            (3..=6).contains(&cancelled) && snapshot.ejected_len() == 1,
+            "{policy:?}: {cancelled}"
+        );
     }
 }
 
@@ -298,7 +361,10 @@ fn ties_do_not_all_go_to_the_first() {
     let (_clock, snapshot) = snapshot(rows(5));
     let balancer = Balancer::with_seed(Policy::LEAST_REQUEST, snapshot, 3);
     let counts = counts(&balancer, 5000);
-    assert!(counts.values().all(|count| (850..1150).contains(count)), "{counts:?}");
+    assert!(
+        counts.values().all(|count| (850..1150).contains(count)),
+        "{counts:?}"
+    );
 }
 
 #[test]
@@ -308,7 +374,12 @@ fn a_refused_connection_ejects_and_a_trial_request_restores() {
         let balancer = Balancer::with_seed(policy, Arc::clone(&snapshot), 1);
         let bad = snapshot.members().get(1).unwrap();
         bad.stats().record(Outcome::ConnectFailed);
-        let calls = |picks| counts(&balancer, picks).get(row(1).id()).copied().unwrap_or(0);
+        let calls = |picks| {
+            counts(&balancer, picks)
+                .get(row(1).id())
+                .copied()
+                .unwrap_or(0)
+        };
         assert_eq!(calls(300), 0, "{:?}", balancer.policy());
         clock.advance(Duration::from_secs(1));
         assert_eq!(calls(300), 1, "one trial: {:?}", balancer.policy());
@@ -327,8 +398,13 @@ fn ejections_do_not_count_when_all_endpoints_are_ejected() {
         }
         assert_eq!(counts(&balancer, 300).len(), 3, "{:?}", balancer.policy());
         let tried: Vec<_> = snapshot.members().iter().map(|m| m.stats().key()).collect();
-        let error = balancer.pick(&PickRequest::any().without(&tried)).unwrap_err();
-        assert_eq!((error.known, error.healthy, error.aside, error.tried), (3, 3, 3, 3));
+        let error = balancer
+            .pick(&PickRequest::any().without(&tried))
+            .unwrap_err();
+        assert_eq!(
+            (error.known, error.healthy, error.aside, error.tried),
+            (3, 3, 3, 3)
+        );
     }
 }
 
@@ -343,7 +419,10 @@ fn a_guard_dropped_in_a_panic_does_not_count_against_the_endpoint() {
     }));
     assert!(outcome.is_err());
     let stats = snapshot.members().first().unwrap().stats();
-    assert_eq!((stats.in_flight(), stats.calls(), stats.abandoned()), (0, 1, 1));
+    assert_eq!(
+        (stats.in_flight(), stats.calls(), stats.abandoned()),
+        (0, 1, 1)
+    );
     assert_eq!(stats.failures(), 0);
 }
 
@@ -360,7 +439,8 @@ fn an_older_snapshot_is_not_taken() {
 fn every_thread_walks_whole_rounds() {
     let (_clock, snapshot) = snapshot(rows(7));
     let balancer = Balancer::with_seed(Policy::RoundRobin, Arc::clone(&snapshot), 1);
-    // No counter loses a turn to another thread, so whole rounds in each thread are whole rounds in all.
+    // No counter loses a turn to another thread, so whole rounds in each thread are whole rounds in
+    // all.
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| (0..7_000).for_each(|_| drop(balancer.pick(&PickRequest::any()))));
@@ -374,20 +454,33 @@ fn every_thread_walks_whole_rounds() {
 fn an_application_may_bring_its_picker() {
     struct Last;
     impl Picker for Last {
-        fn pick(&self, group: &EndpointSet, _: &PickRequest<'_>, _: &mut PickContext<'_>) -> Option<usize> {
+        fn pick(
+            &self,
+            group: &EndpointSet,
+            _: &PickRequest<'_>,
+            _: &mut PickContext<'_>,
+        ) -> Option<usize> {
             group.len().checked_sub(1).map(|last| group.at(last))
         }
     }
     let (_clock, snapshot) = snapshot(rows(3));
     let balancer = Balancer::with_seed(Policy::custom("last", |_| Last), snapshot, 1);
-    assert_eq!(balancer.pick(&PickRequest::any()).unwrap().endpoint().id(), "web-002");
+    assert_eq!(
+        balancer.pick(&PickRequest::any()).unwrap().endpoint().id(),
+        "web-002"
+    );
 }
 
 #[test]
 fn a_custom_picker_sees_the_whole_request() {
     struct Tells;
     impl Picker for Tells {
-        fn pick(&self, group: &EndpointSet, ask: &PickRequest<'_>, _: &mut PickContext<'_>) -> Option<usize> {
+        fn pick(
+            &self,
+            group: &EndpointSet,
+            ask: &PickRequest<'_>,
+            _: &mut PickContext<'_>,
+        ) -> Option<usize> {
             let seen = u32::from(ask.prefers_other_zone())
                 + 2 * ask.hashed().unwrap_or(0) as u32
                 + 4 * ask.tried().len() as u32;
@@ -396,11 +489,18 @@ fn a_custom_picker_sees_the_whole_request() {
     }
     let (_clock, snapshot) = snapshot(rows(8));
     let balancer = Balancer::with_seed(Policy::custom("tells", |_| Tells), snapshot, 1);
-    let seen = |ask: PickRequest<'_>| balancer.choose(&ask, |member| member.endpoint().id().to_owned()).unwrap();
+    let seen = |ask: PickRequest<'_>| {
+        balancer
+            .choose(&ask, |member| member.endpoint().id().to_owned())
+            .unwrap()
+    };
     let tried = [balancer.pick(&PickRequest::any()).unwrap().key()];
     assert_eq!(seen(PickRequest::hash(1)), "web-002");
     assert_eq!(seen(PickRequest::hash(1).prefer_other_zone()), "web-003");
-    assert_eq!(seen(PickRequest::any().without(&tried).prefer_other_zone()), "web-005");
+    assert_eq!(
+        seen(PickRequest::any().without(&tried).prefer_other_zone()),
+        "web-005"
+    );
 }
 
 #[test]
@@ -430,9 +530,20 @@ fn a_snapshot_of_another_succession_is_accepted() {
         let balancer = Balancer::with_seed(policy, Arc::clone(&large), 1);
         assert!(balancer.publish(Arc::clone(&larger)) && balancer.publish(Arc::clone(&small)));
         let seen: BTreeSet<_> = (0..100)
-            .map(|n| balancer.pick(&PickRequest::hash(hash::mix(n))).unwrap().endpoint().id().to_owned())
+            .map(|n| {
+                balancer
+                    .pick(&PickRequest::hash(hash::mix(n)))
+                    .unwrap()
+                    .endpoint()
+                    .id()
+                    .to_owned()
+            })
             .collect();
-        assert!(!seen.is_empty() && seen.iter().all(|id| &**id < "web-003"), "{:?} {seen:?}", balancer.policy());
+        assert!(
+            !seen.is_empty() && seen.iter().all(|id| &**id < "web-003"),
+            "{:?} {seen:?}",
+            balancer.policy()
+        );
     }
 }
 
@@ -440,13 +551,21 @@ fn a_snapshot_of_another_succession_is_accepted() {
 fn a_position_out_of_range_is_no_endpoint() {
     struct Beyond;
     impl Picker for Beyond {
-        fn pick(&self, _: &EndpointSet, _: &PickRequest<'_>, _: &mut PickContext<'_>) -> Option<usize> {
+        fn pick(
+            &self,
+            _: &EndpointSet,
+            _: &PickRequest<'_>,
+            _: &mut PickContext<'_>,
+        ) -> Option<usize> {
             Some(usize::MAX)
         }
     }
     let (_clock, snapshot) = snapshot(rows(3));
     let balancer = Balancer::with_seed(Policy::custom("beyond", |_| Beyond), snapshot, 1);
-    assert_eq!(balancer.pick(&PickRequest::any()).unwrap_err().policy, "beyond");
+    assert_eq!(
+        balancer.pick(&PickRequest::any()).unwrap_err().policy,
+        "beyond"
+    );
 }
 
 #[test]
@@ -454,12 +573,16 @@ fn picks_replay_from_a_counter() {
     let (_clock, snapshot) = snapshot(rows(50));
     let group = EndpointSet::whole(snapshot);
     let walk = |start: u64| -> Vec<usize> {
-        let picker = Policy::LeastRequest { scan_max: 0 }.build(&group, 1).unwrap();
+        let picker = Policy::LeastRequest { scan_max: 0 }
+            .build(&group, 1)
+            .unwrap();
         let turns = AtomicU64::new(start);
         (0..100)
             .map(|_| {
                 let mut worker = PickContext::new(&turns, &group, &PickRequest::any());
-                picker.pick(&group, &PickRequest::any(), &mut worker).unwrap()
+                picker
+                    .pick(&group, &PickRequest::any(), &mut worker)
+                    .unwrap()
             })
             .collect()
     };

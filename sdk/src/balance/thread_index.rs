@@ -1,7 +1,8 @@
 //! Gives every living thread a small number, so that a counter can belong to one thread.
 //!
-//! A counter with one owner is advanced by a load and a store; a shared one needs an atomic read-modify-write, which
-//! costs more than the rest of a pick. Numbers of ended threads are reused, the lowest first.
+//! A counter with one owner is advanced by a load and a store; a shared one needs an atomic
+//! read-modify-write, which costs more than the rest of a pick. Numbers of ended threads are
+//! reused, the lowest first.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -14,7 +15,10 @@ const UNASSIGNED: usize = usize::MAX;
 /// The thread is ending and gets no number.
 const ENDING: usize = usize::MAX - 1;
 
-static NUMBERS: Mutex<Numbers> = Mutex::new(Numbers { next: 0, free: BinaryHeap::new() });
+static NUMBERS: Mutex<Numbers> = Mutex::new(Numbers {
+    next: 0,
+    free: BinaryHeap::new(),
+});
 
 thread_local! {
     // Without a destructor, so that the usual path is one load and one comparison.
@@ -27,7 +31,8 @@ struct Numbers {
     free: BinaryHeap<Reverse<usize>>,
 }
 
-/// Returns the number of this thread, which no other living thread has. Threads that are ending share `usize::MAX - 1`.
+/// Returns the number of this thread, which no other living thread has. Threads that are ending
+/// share `usize::MAX - 1`.
 #[inline]
 pub(super) fn thread_index() -> usize {
     let index = INDEX.get();
@@ -36,7 +41,8 @@ pub(super) fn thread_index() -> usize {
 
 #[cold]
 fn assign() -> usize {
-    // The access registers the destructor that gives the number back; it is refused when destructors have run.
+    // The access registers the destructor that gives the number back; it is refused when
+    // destructors have run.
     let index = match RELEASE.try_with(|_| ()) {
         Err(_) => ENDING,
         Ok(()) => {

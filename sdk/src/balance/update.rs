@@ -1,9 +1,10 @@
 //! Updates a balancer: a new snapshot takes effect at once, and its picker is built afterwards.
 //!
-//! Until the new picker is built, the current one stays in use, and each pick leaves out endpoints that the newest
-//! snapshot no longer allows. Pickers are built one at a time, on the thread that publishes and never on one that
-//! picks; changes that arrive meanwhile share the next picker. Where no endpoint of the current picker is left,
-//! snapshot and picker are published together, so that no call fails in between.
+//! Until the new picker is built, the current one stays in use, and each pick leaves out endpoints
+//! that the newest snapshot no longer allows. Pickers are built one at a time, on the thread that
+//! publishes and never on one that picks; changes that arrive meanwhile share the next picker.
+//! Where no endpoint of the current picker is left, snapshot and picker are published together, so
+//! that no call fails in between.
 
 use std::sync::Arc;
 
@@ -14,8 +15,9 @@ use super::subset::Ordinal;
 use crate::catalog::Snapshot;
 
 impl Balancer {
-    /// Publishes a newer snapshot, builds its picker on the calling thread, and confirms it. On return picks use this
-    /// snapshot or a newer one. An older snapshot is ignored; returns whether it was taken.
+    /// Publishes a newer snapshot, builds its picker on the calling thread, and confirms it. On
+    /// return picks use this snapshot or a newer one. An older snapshot is ignored; returns
+    /// whether it was taken.
     pub fn publish(&self, snapshot: Arc<Snapshot>) -> bool {
         let taken = self.update(snapshot);
         if taken {
@@ -37,8 +39,8 @@ impl Balancer {
         true
     }
 
-    /// Builds the picker of the newest snapshot, unless it is already built. May take milliseconds, for a large ring
-    /// seconds.
+    /// Builds the picker of the newest snapshot, unless it is already built. May take milliseconds,
+    /// for a large ring seconds.
     pub(crate) fn build_picker(&self) {
         let shared = &self.shared;
         let mut subset = shared.building.lock();
@@ -47,26 +49,44 @@ impl Balancer {
             if target.is_built {
                 return;
             }
-            let candidates = candidates(&shared.settings, &target.snapshot, &mut subset, target.client);
+            let candidates = candidates(
+                &shared.settings,
+                &target.snapshot,
+                &mut subset,
+                target.client,
+            );
             let before = shared.current.load_full();
-            let localities = Localities::build(&shared.settings, candidates, shared.seed, before.localities.as_deref())
-                .map(Arc::new);
+            let localities = Localities::build(
+                &shared.settings,
+                candidates,
+                shared.seed,
+                before.localities.as_deref(),
+            )
+            .map(Arc::new);
             let mut newest = shared.newest.lock();
-            newest.is_built = Arc::ptr_eq(&newest.snapshot, &target.snapshot) && newest.client == target.client;
+            newest.is_built =
+                Arc::ptr_eq(&newest.snapshot, &target.snapshot) && newest.client == target.client;
             if newest.is_built {
-                shared.current.store(Arc::new(Current { snapshot: target.snapshot, localities }));
+                shared.current.store(Arc::new(Current {
+                    snapshot: target.snapshot,
+                    localities,
+                }));
             } else {
                 shared.replace(&newest, localities);
             }
         }
     }
 
-    /// Sets this client's ordinal among the clients of the service, so that [`subset`](super::BalancerSettings::subset)
-    /// spreads them evenly. Until then a balancer takes a random place.
+    /// Sets this client's ordinal among the clients of the service, so that
+    /// [`subset`](super::BalancerSettings::subset) spreads them evenly. Until then a balancer
+    /// takes a random place.
     pub fn set_ordinal(&self, client: Ordinal) {
         let mut newest = self.shared.newest.lock();
         if newest.client != client {
-            (newest.client, newest.is_built) = (client, self.shared.settings.subset.is_none() && newest.is_built);
+            (newest.client, newest.is_built) = (
+                client,
+                self.shared.settings.subset.is_none() && newest.is_built,
+            );
         }
         drop(newest);
         self.build_picker();
@@ -74,11 +94,17 @@ impl Balancer {
 }
 
 impl super::balancer::Shared {
-    /// Publishes the newest snapshot with pickers of an earlier one, if these have an endpoint that may still be called.
+    /// Publishes the newest snapshot with pickers of an earlier one, if these have an endpoint that
+    /// may still be called.
     fn replace(&self, newest: &Newest, localities: Option<Arc<Localities>>) -> bool {
-        let serves = localities.as_ref().is_some_and(|localities| localities.serves(&newest.snapshot));
+        let serves = localities
+            .as_ref()
+            .is_some_and(|localities| localities.serves(&newest.snapshot));
         if serves {
-            self.current.store(Arc::new(Current { snapshot: Arc::clone(&newest.snapshot), localities }));
+            self.current.store(Arc::new(Current {
+                snapshot: Arc::clone(&newest.snapshot),
+                localities,
+            }));
         }
         serves
     }
@@ -92,7 +118,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::tests::{policies, row, rows, snapshot};
-    use super::super::{BalancerSettings, EndpointSet, PickContext, PickRequest, Picker, Policy, hash};
+    use super::super::{
+        BalancerSettings, EndpointSet, PickContext, PickRequest, Picker, Policy, hash,
+    };
     use super::*;
     use crate::endpoint::{Endpoint, Health, Outcome};
 
@@ -120,8 +148,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(12))]
 
-        /// From the moment a snapshot is published, and long before its picker is built, no endpoint is picked that left,
-        /// turned critical, moved to another address or was ejected.
+        /// From the moment a snapshot is published, and long before its picker is built, no
+        /// endpoint is picked that left, turned critical, moved to another address or was ejected.
         #[test]
         fn a_published_change_counts_before_its_picker_is_built(
             events in proptest::collection::vec(event(), 1..16), seed: u64, zoned: bool,
@@ -163,7 +191,8 @@ mod tests {
                         prop_assert!(listed.is_some_and(|one| Arc::ptr_eq(one, picked.member())), "{:?}", policy);
                         prop_assert!(picked.endpoint().weight_effective() > 0, "{:?}", policy);
                         let is_ejected = picked.stats().is_ejected(clock.coarse());
-                        // A picker that was built before all its endpoints were ejected does not know the new ones.
+                        // A picker that was built before all its endpoints were ejected does not
+                        // know the new ones.
                         prop_assert!(!is_ejected || healthy == 0 || !*builds, "{:?}", policy);
                     }
                 }
@@ -174,7 +203,12 @@ mod tests {
     struct Last;
 
     impl Picker for Last {
-        fn pick(&self, set: &EndpointSet, _: &PickRequest<'_>, _: &mut PickContext<'_>) -> Option<usize> {
+        fn pick(
+            &self,
+            set: &EndpointSet,
+            _: &PickRequest<'_>,
+            _: &mut PickContext<'_>,
+        ) -> Option<usize> {
             Some(set.at(set.len() - 1))
         }
     }
@@ -192,7 +226,13 @@ mod tests {
         go_on.send(()).unwrap();
         let balancer = Balancer::with_seed(policy, Arc::clone(&first), 1);
         assert_eq!(starts.recv().unwrap(), 3);
-        let picked = || balancer.choose(&PickRequest::any(), |member| member.endpoint().id().to_owned()).unwrap();
+        let picked = || {
+            balancer
+                .choose(&PickRequest::any(), |member| {
+                    member.endpoint().id().to_owned()
+                })
+                .unwrap()
+        };
         let add = |number: usize| Arc::new(balancer.snapshot().changed([row(number)], &[], 2));
         thread::scope(|scope| {
             // Dropped when an assertion fails, which ends the builder.
@@ -206,8 +246,16 @@ mod tests {
             }
             assert_eq!(balancer.snapshot().members().len(), 9);
             go_on.send(()).unwrap();
-            assert_eq!(starts.recv().unwrap(), 9, "the changes in between get no picker");
-            assert_eq!(picked(), "web-003", "each picker serves as soon as it is built");
+            assert_eq!(
+                starts.recv().unwrap(),
+                9,
+                "the changes in between get no picker"
+            );
+            assert_eq!(
+                picked(),
+                "web-003",
+                "each picker serves as soon as it is built"
+            );
             go_on.send(()).unwrap();
             assert!(publisher.join().unwrap());
         });
@@ -221,8 +269,13 @@ mod tests {
         let balancer = Balancer::with_seed(Policy::RoundRobin, Arc::clone(&first), 1);
         let next = Arc::new(first.next((5..8).map(row), 2));
         assert!(balancer.update(Arc::clone(&next)));
-        assert!(balancer.pick(&PickRequest::any()).is_ok(), "no endpoint of the next snapshot has a picker yet");
+        assert!(
+            balancer.pick(&PickRequest::any()).is_ok(),
+            "no endpoint of the next snapshot has a picker yet"
+        );
         balancer.build_picker();
-        assert!(Arc::ptr_eq(&balancer.snapshot(), &next) && balancer.pick(&PickRequest::any()).is_ok());
+        assert!(
+            Arc::ptr_eq(&balancer.snapshot(), &next) && balancer.pick(&PickRequest::any()).is_ok()
+        );
     }
 }

@@ -1,25 +1,28 @@
-//! Zone-aware routing: the share of calls that stays in the caller's zone, as a continuous function of the weights.
+//! Zone-aware routing: the share of calls that stays in the caller's zone, as a continuous function
+//! of the weights.
 //!
-//! With `w` the healthy weight of the local zone, `W` that of all zones, and `d` the share of all callers that are in
-//! the local zone, this part of the calls stays:
+//! With `w` the healthy weight of the local zone, `W` that of all zones, and `d` the share of all
+//! callers that are in the local zone, this part of the calls stays:
 //!
 //! ```text
 //! f = min(1, 1.4 · (w / W) / d)        d = Σ w_z² / W² unless it is set
 //! ```
 //!
-//! The rest goes to the other zones by weight. This is the arithmetic of Envoy's zone-aware routing (share of capacity
-//! over share of callers) with the overprovisioning factor of its priority levels. Callers are taken to be spread like
-//! servers: the sum is the inverse of the effective number of zones (Simpson 1949), which, unlike a count of zones,
-//! changes little when a small zone appears or disappears. So f is continuous in every weight, is 1 while the local
-//! zone has 1/1.4 of the mean zone's weight, and falls to 0 with its weight. Where callers are spread so, the local
-//! zone gets at most 1.4 times the mean load.
+//! The rest goes to the other zones by weight. This is the arithmetic of Envoy's zone-aware routing
+//! (share of capacity over share of callers) with the overprovisioning factor of its priority
+//! levels. Callers are taken to be spread like servers: the sum is the inverse of the effective
+//! number of zones (Simpson 1949), which, unlike a count of zones, changes little when a small zone
+//! appears or disappears. So f is continuous in every weight, is 1 while the local zone has 1/1.4
+//! of the mean zone's weight, and falls to 0 with its weight. Where callers are spread so, the
+//! local zone gets at most 1.4 times the mean load.
 //!
-//! Where servers report their load, [`relief`] also moves calls away from a local zone that is busier per weight than
-//! the others. Pure; called by `localities`.
+//! Where servers report their load, [`relief`] also moves calls away from a local zone that is
+//! busier per weight than the others. Pure; called by `localities`.
 
 /// The ratio of local load to that of other zones above which calls move away from the local zone.
 const BUSY: f64 = 1.25;
-/// The ratio below which calls return. Between the two nothing changes, so that traffic does not oscillate.
+/// The ratio below which calls return. Between the two nothing changes, so that traffic does not
+/// oscillate.
 const CALM: f64 = 1.1;
 /// The maximum change in one step, and the minimum share that stays local.
 const STEP: f64 = 0.1;
@@ -30,17 +33,22 @@ const LEAST: f64 = 0.1;
 pub struct ZoneSpillover {
     /// How much more than the mean load the local zone gets before calls go to other zones.
     pub overprovision: f64,
-    /// The share of all callers that are in the local zone, in 0..=1; `None`: callers are spread like servers.
+    /// The share of all callers that are in the local zone, in 0..=1; `None`: callers are spread
+    /// like servers.
     pub demand: Option<f64>,
 }
 
 impl Default for ZoneSpillover {
     fn default() -> Self {
-        Self { overprovision: 1.4, demand: None }
+        Self {
+            overprovision: 1.4,
+            demand: None,
+        }
     }
 }
 
-/// Returns the part of calls that stays in the local zone of weight `own`, beside zones of the weights `others`.
+/// Returns the part of calls that stays in the local zone of weight `own`, beside zones of the
+/// weights `others`.
 pub(super) fn stays(rule: &ZoneSpillover, own: f64, others: &[f64]) -> f64 {
     let all = own + others.iter().sum::<f64>();
     if own <= 0.0 || all <= own {
@@ -51,8 +59,8 @@ pub(super) fn stays(rule: &ZoneSpillover, own: f64, others: &[f64]) -> f64 {
     (rule.overprovision.max(0.0) * (own / all) / demand.max(f64::MIN_POSITIVE)).min(1.0)
 }
 
-/// Returns the next factor on the part that stays, given the current one and the load per weight in the local zone and
-/// in the others. Where a load is unknown, calls return.
+/// Returns the next factor on the part that stays, given the current one and the load per weight in
+/// the local zone and in the others. Where a load is unknown, calls return.
 pub(super) fn relief(factor: f64, loads: Option<(f64, f64)>) -> f64 {
     let (own, others) = loads.unwrap_or((0.0, 1.0));
     if own > others * BUSY {
@@ -60,14 +68,29 @@ pub(super) fn relief(factor: f64, loads: Option<(f64, f64)>) -> f64 {
         let surplus = 1.0 - others * BUSY / own;
         return (factor - STEP * surplus).max(LEAST);
     }
-    if own < others * CALM { (factor + STEP / 2.0).min(1.0) } else { factor }
+    if own < others * CALM {
+        (factor + STEP / 2.0).min(1.0)
+    } else {
+        factor
+    }
 }
 
-/// Splits calls among the local zone, if there is one, and zones of the given weights; the shares add up to 1.
+/// Splits calls among the local zone, if there is one, and zones of the given weights; the shares
+/// add up to 1.
 pub(super) fn split(own: Option<f64>, weights: &[f64]) -> Vec<f64> {
     let total: f64 = weights.iter().sum();
-    let rest = if total > 0.0 { 1.0 - own.unwrap_or(0.0) } else { 0.0 };
-    let others = weights.iter().map(|weight| if total > 0.0 { rest * weight / total } else { 0.0 });
+    let rest = if total > 0.0 {
+        1.0 - own.unwrap_or(0.0)
+    } else {
+        0.0
+    };
+    let others = weights.iter().map(|weight| {
+        if total > 0.0 {
+            rest * weight / total
+        } else {
+            0.0
+        }
+    });
     own.map(|_| 1.0 - rest).into_iter().chain(others).collect()
 }
 
@@ -85,11 +108,18 @@ mod tests {
     fn all_calls_stay_until_the_own_zone_is_short() {
         assert_eq!(part(10.0, &[10.0, 10.0]), 1.0);
         assert_eq!(part(10.0, &[]), 1.0, "there is no other zone");
-        assert_eq!(part(10.0, &[0.0, 0.0]), 1.0, "the other zones are unhealthy");
+        assert_eq!(
+            part(10.0, &[0.0, 0.0]),
+            1.0,
+            "the other zones are unhealthy"
+        );
         assert_eq!(part(0.0, &[10.0]), 0.0);
         // Half of the local zone is gone: 1.4 · (5/25) / ((25 + 100 + 100)/625).
         assert!((part(5.0, &[10.0, 10.0]) - 7.0 / 9.0).abs() < 1e-9);
-        let stated = ZoneSpillover { demand: Some(0.5), ..ZoneSpillover::default() };
+        let stated = ZoneSpillover {
+            demand: Some(0.5),
+            ..ZoneSpillover::default()
+        };
         assert!((stays(&stated, 5.0, &[10.0, 10.0]) - 0.56).abs() < 1e-9);
     }
 
@@ -102,14 +132,18 @@ mod tests {
     fn relief_settles_where_loads_are_near() {
         let mut factor = 1.0;
         for _ in 0..200 {
-            // The local zone gets the calls that stay local; it has a third of the capacity that it would need.
+            // The local zone gets the calls that stay local; it has a third of the capacity that it
+            // would need.
             factor = relief(factor, Some((3.0 * factor, 1.0 + (1.0 - factor))));
         }
         let ratio = 3.0 * factor / (2.0 - factor);
         assert!((CALM..=BUSY + 0.05).contains(&ratio), "{ratio}");
         let held = relief(factor, Some((1.2, 1.0)));
         assert_eq!(held, factor, "between the two nothing moves");
-        assert!(relief(factor, None) > factor, "who reports no more gets its calls back");
+        assert!(
+            relief(factor, None) > factor,
+            "who reports no more gets its calls back"
+        );
     }
 
     proptest! {
@@ -122,8 +156,8 @@ mod tests {
             prop_assert!(no_weight || (sum - 1.0).abs() < 1e-9, "{}", sum);
         }
 
-        /// No cliff: a step of any zone's weight changes the local share by no more than the step's share of all, times
-        /// the steepest slope (4 · 1.4 per zone, from the derivative).
+        /// No cliff: a step of any zone's weight changes the local share by no more than the step's
+        /// share of all, times the steepest slope (4 · 1.4 per zone, from the derivative).
         #[test]
         fn a_small_step_moves_little(
             own in 0.0f64..100.0, others in proptest::collection::vec(0.0f64..100.0, 1..6),

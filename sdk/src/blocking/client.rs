@@ -12,14 +12,21 @@ use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::registration::Service;
 
-/// A [`crate::Client`] whose methods block. Clones are the same client, and any number of threads may use it.
+/// A [`crate::Client`] whose methods block. Clones are the same client, and any number of threads
+/// may use it.
 ///
 /// ```no_run
 /// use callboard::balance::{PickRequest, Policy};
 ///
 /// let client = callboard::blocking::Client::from_env()?;
 /// let caches = client.balancer("cache", Policy::DX_HASH)?;
-/// println!("{}", caches.pick(&PickRequest::key(b"user:7"))?.endpoint().authority());
+/// println!(
+///     "{}",
+///     caches
+///         .pick(&PickRequest::key(b"user:7"))?
+///         .endpoint()
+///         .authority()
+/// );
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone)]
@@ -33,7 +40,9 @@ impl Client {
     /// # Errors
     /// As [`crate::ClientBuilder::build`].
     pub fn new(settings: ClientBuilder) -> Result<Self, Error> {
-        Ok(Self { runtime: Arc::new(Runtime::start(settings)?) })
+        Ok(Self {
+            runtime: Arc::new(Runtime::start(settings)?),
+        })
     }
 
     /// Builds a client from environment variables.
@@ -50,7 +59,10 @@ impl Client {
     /// As [`crate::Client::register`].
     pub fn register(&self, service: Service) -> Result<Registered, Error> {
         let inner = self.run(|client| client.register(service))?;
-        Ok(Registered { inner, runtime: Arc::clone(&self.runtime) })
+        Ok(Registered {
+            inner,
+            runtime: Arc::clone(&self.runtime),
+        })
     }
 
     /// Watches a service.
@@ -59,15 +71,25 @@ impl Client {
     /// As [`crate::Client::watch`].
     pub fn watch(&self, service: &str) -> Result<Watch, Error> {
         let inner = self.runtime.enter(|client| client.watch(service))?;
-        Ok(Watch { inner, runtime: Arc::clone(&self.runtime) })
+        Ok(Watch {
+            inner,
+            runtime: Arc::clone(&self.runtime),
+        })
     }
 
-    /// Returns the balancer of a service after waiting as [`Balancer::ready`] does. [`Balancer::pick`] never blocks.
+    /// Returns the balancer of a service after waiting as [`Balancer::ready`] does.
+    /// [`Balancer::pick`] never blocks.
     ///
     /// # Errors
     /// As [`crate::Client::balancer`].
-    pub fn balancer(&self, service: &str, settings: impl Into<BalancerSettings>) -> Result<Balancer, Error> {
-        let balancer = self.runtime.enter(|client| client.balancer(service, settings))?;
+    pub fn balancer(
+        &self,
+        service: &str,
+        settings: impl Into<BalancerSettings>,
+    ) -> Result<Balancer, Error> {
+        let balancer = self
+            .runtime
+            .enter(|client| client.balancer(service, settings))?;
         self.runtime.block_on(balancer.ready());
         Ok(balancer.keeping(self.runtime.clone()))
     }
@@ -78,7 +100,10 @@ impl Client {
     /// As [`crate::Client::service`].
     pub fn service(&self, name: &str) -> Result<ServiceClient, Error> {
         let inner = self.runtime.enter(|client| client.service(name))?;
-        Ok(ServiceClient { inner, runtime: Arc::clone(&self.runtime) })
+        Ok(ServiceClient {
+            inner,
+            runtime: Arc::clone(&self.runtime),
+        })
     }
 
     /// Returns an HTTP client of a service with its own settings and connections.
@@ -91,14 +116,23 @@ impl Client {
         balancer: impl Into<BalancerSettings>,
         settings: HttpSettings,
     ) -> Result<ServiceClient, Error> {
-        let inner = self.runtime.enter(|client| client.service_with(name, balancer, settings))?;
-        Ok(ServiceClient { inner, runtime: Arc::clone(&self.runtime) })
+        let inner = self
+            .runtime
+            .enter(|client| client.service_with(name, balancer, settings))?;
+        Ok(ServiceClient {
+            inner,
+            runtime: Arc::clone(&self.runtime),
+        })
     }
 
-    /// Runs any other operation of the async client: `client.run(|client| client.agent_members())`. Async handles that
-    /// it returns work only while this client exists.
-    pub fn run<'a, F: Future>(&'a self, operation: impl FnOnce(&'a crate::Client) -> F) -> F::Output {
-        self.runtime.block_on(async { operation(&self.runtime.client).await })
+    /// Runs any other operation of the async client: `client.run(|client| client.agent_members())`.
+    /// Async handles that it returns work only while this client exists.
+    pub fn run<'a, F: Future>(
+        &'a self,
+        operation: impl FnOnce(&'a crate::Client) -> F,
+    ) -> F::Output {
+        self.runtime
+            .block_on(async { operation(&self.runtime.client).await })
     }
 
     /// Deregisters all instances, ends all watches, and waits for that.

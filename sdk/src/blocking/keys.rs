@@ -28,7 +28,11 @@ impl Client {
     ///
     /// # Errors
     /// As [`crate::Client::kv_list`].
-    pub fn kv_list(&self, prefix: &str, options: &ReadOptions) -> Result<Read<Vec<KvShown>>, Error> {
+    pub fn kv_list(
+        &self,
+        prefix: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<Vec<KvShown>>, Error> {
         self.run(|client| client.kv_list(prefix, options))
     }
 
@@ -65,7 +69,10 @@ impl Client {
     ///
     /// # Errors
     /// As [`crate::Client::kv_get_as`].
-    pub fn kv_get_as<T: DeserializeOwned + 'static>(&self, key: &str) -> Result<Option<Versioned<T>>, Error> {
+    pub fn kv_get_as<T: DeserializeOwned + 'static>(
+        &self,
+        key: &str,
+    ) -> Result<Option<Versioned<T>>, Error> {
         self.run(|client| client.kv_get_as(key))
     }
 
@@ -81,7 +88,12 @@ impl Client {
     ///
     /// # Errors
     /// As [`crate::Client::kv_cas_as`].
-    pub fn kv_cas_as<T: Serialize>(&self, key: &str, value: &T, expected: Index) -> Result<bool, Error> {
+    pub fn kv_cas_as<T: Serialize>(
+        &self,
+        key: &str,
+        value: &T,
+        expected: Index,
+    ) -> Result<bool, Error> {
         self.run(|client| client.kv_cas_as(key, value, expected))
     }
 
@@ -106,7 +118,10 @@ impl Client {
         T: DeserializeOwned + Send + Sync + 'static,
     {
         let inner = self.runtime.enter(|client| client.watch_key(key))?;
-        Ok(WatchedValue { inner, runtime: Arc::clone(&self.runtime) })
+        Ok(WatchedValue {
+            inner,
+            runtime: Arc::clone(&self.runtime),
+        })
     }
 
     /// Watches all keys with a prefix, whose values are JSON.
@@ -118,6 +133,9 @@ impl Client {
         T: DeserializeOwned + Send + Sync + 'static,
     {
         let inner = self.runtime.enter(|client| client.watch_prefix(prefix))?;
-        Ok(WatchedValue { inner, runtime: Arc::clone(&self.runtime) })
+        Ok(WatchedValue {
+            inner,
+            runtime: Arc::clone(&self.runtime),
+        })
     }
 }

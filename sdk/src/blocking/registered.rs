@@ -30,7 +30,8 @@ impl Registered {
         self.runtime.block_on(self.inner.wait_for(wanted))
     }
 
-    /// Waits, without a time limit, until the control node has accepted the tags, metadata and weights set so far.
+    /// Waits, without a time limit, until the control node has accepted the tags, metadata and
+    /// weights set so far.
     ///
     /// # Errors
     /// As [`crate::Registered::synced`].
@@ -45,7 +46,8 @@ impl Registered {
 
     /// Waits for SIGTERM or Ctrl-C, and drains.
     pub fn run_until_drained(self, drain: Drain) -> Drained {
-        self.runtime.block_on(async { crate::signal::shutdown().await });
+        self.runtime
+            .block_on(async { crate::signal::shutdown().await });
         self.drain(drain)
     }
 }

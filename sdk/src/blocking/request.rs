@@ -63,7 +63,10 @@ impl ServiceClient {
 
     /// Starts a request for a percent-encoded path, which may have a query: `/users?page=2`.
     pub fn request(&self, method: Method, path: impl AsRef<str>) -> RequestBuilder {
-        RequestBuilder { inner: self.inner.request(method, path), runtime: Arc::clone(&self.runtime) }
+        RequestBuilder {
+            inner: self.inner.request(method, path),
+            runtime: Arc::clone(&self.runtime),
+        }
     }
 }
 
@@ -78,7 +81,10 @@ pub struct RequestBuilder {
 impl RequestBuilder {
     /// Appends query parameters from a struct, a map or a list of pairs.
     pub fn query<T: Serialize + ?Sized>(self, query: &T) -> Self {
-        Self { inner: self.inner.query(query), ..self }
+        Self {
+            inner: self.inner.query(query),
+            ..self
+        }
     }
 
     /// Appends a header.
@@ -87,47 +93,76 @@ impl RequestBuilder {
         name: impl TryInto<HeaderName, Error: Display>,
         value: impl TryInto<HeaderValue, Error: Display>,
     ) -> Self {
-        Self { inner: self.inner.header(name, value), ..self }
+        Self {
+            inner: self.inner.header(name, value),
+            ..self
+        }
     }
 
     /// Sets headers, replacing those with the same names.
     pub fn headers(self, headers: HeaderMap) -> Self {
-        Self { inner: self.inner.headers(headers), ..self }
+        Self {
+            inner: self.inner.headers(headers),
+            ..self
+        }
     }
 
     /// Authenticates with a bearer token (RFC 6750).
     pub fn bearer_auth(self, token: impl Display) -> Self {
-        Self { inner: self.inner.bearer_auth(token), ..self }
+        Self {
+            inner: self.inner.bearer_auth(token),
+            ..self
+        }
     }
 
     /// Authenticates with a user and a password (RFC 7617).
     pub fn basic_auth(self, user: impl Display, password: Option<impl Display>) -> Self {
-        Self { inner: self.inner.basic_auth(user, password), ..self }
+        Self {
+            inner: self.inner.basic_auth(user, password),
+            ..self
+        }
     }
 
     /// Sets the body.
     pub fn body(self, body: impl Into<Body>) -> Self {
-        Self { inner: self.inner.body(body), ..self }
+        Self {
+            inner: self.inner.body(body),
+            ..self
+        }
     }
 
     /// Sets a JSON body, and `Content-Type` unless it is set.
     pub fn json<T: Serialize + ?Sized>(self, value: &T) -> Self {
-        Self { inner: self.inner.json(value), ..self }
+        Self {
+            inner: self.inner.json(value),
+            ..self
+        }
     }
 
     /// Sets a URL-encoded form as the body, and `Content-Type` unless it is set.
     pub fn form<T: Serialize + ?Sized>(self, value: &T) -> Self {
-        Self { inner: self.inner.form(value), ..self }
+        Self {
+            inner: self.inner.form(value),
+            ..self
+        }
     }
 
-    /// Limits the time of the call with all its attempts, from [`Self::send`] on. The server is told the remaining time.
+    /// Limits the time of the call with all its attempts, from [`Self::send`] on. The server is
+    /// told the remaining time.
     pub fn timeout(self, timeout: Duration) -> Self {
-        Self { inner: self.inner.timeout(timeout), ..self }
+        Self {
+            inner: self.inner.timeout(timeout),
+            ..self
+        }
     }
 
-    /// Sends calls with the same key to the same endpoint: see [`crate::Client::service_with`] for the policy.
+    /// Sends calls with the same key to the same endpoint: see [`crate::Client::service_with`] for
+    /// the policy.
     pub fn hash_key(self, key: impl AsRef<[u8]>) -> Self {
-        Self { inner: self.inner.hash_key(key), ..self }
+        Self {
+            inner: self.inner.hash_key(key),
+            ..self
+        }
     }
 
     /// Sends the request, and waits for the response headers.
@@ -135,7 +170,10 @@ impl RequestBuilder {
     /// # Errors
     /// As [`crate::request::RequestBuilder::send`].
     pub fn send(self) -> Result<Response, Error> {
-        Ok(Response { inner: self.runtime.block_on(self.inner.send())?, runtime: self.runtime })
+        Ok(Response {
+            inner: self.runtime.block_on(self.inner.send())?,
+            runtime: self.runtime,
+        })
     }
 }
 
@@ -176,7 +214,10 @@ impl Response {
     /// # Errors
     /// [`Error::Status`], without the text of the response.
     pub fn error_for_status(self) -> Result<Self, Error> {
-        Ok(Self { inner: self.inner.error_for_status()?, ..self })
+        Ok(Self {
+            inner: self.inner.error_for_status()?,
+            ..self
+        })
     }
 
     /// Reads the whole body.
@@ -214,7 +255,10 @@ impl Response {
     /// Returns a reader of the body, for instance for [`io::copy`].
     #[must_use]
     pub fn into_reader(self) -> impl io::Read + Send {
-        Reader { response: self, unread: Bytes::new() }
+        Reader {
+            response: self,
+            unread: Bytes::new(),
+        }
     }
 }
 
@@ -226,7 +270,9 @@ struct Reader {
 impl io::Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.unread.is_empty() {
-            let Some(chunk) = self.response.chunk().map_err(io::Error::other)? else { return Ok(0) };
+            let Some(chunk) = self.response.chunk().map_err(io::Error::other)? else {
+                return Ok(0);
+            };
             self.unread = chunk;
         }
         (&mut self.unread).reader().read(buffer)

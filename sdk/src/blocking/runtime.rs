@@ -14,7 +14,8 @@ use crate::client::Client;
 use crate::config::ClientBuilder;
 use crate::error::Error;
 
-/// How long a drop waits for the shutdown, so that a program deregisters when it returns from `main`.
+/// How long a drop waits for the shutdown, so that a program deregisters when it returns from
+/// `main`.
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
 /// An async client with its runtime. Dropping it shuts both down.
@@ -30,17 +31,34 @@ pub(super) struct Runtime {
 
 impl Runtime {
     pub(super) fn start(settings: ClientBuilder) -> Result<Self, Error> {
-        let failed = |error| Error::Config { setting: "runtime", reason: format!("could not be started: {error}") };
-        let (client, end) = (settings.watch_thread(false).build()?, CancellationToken::new());
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
+        let failed = |error| Error::Config {
+            setting: "runtime",
+            reason: format!("could not be started: {error}"),
+        };
+        let (client, end) = (
+            settings.watch_thread(false).build()?,
+            CancellationToken::new(),
+        );
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(failed)?;
         let (running, ended) = mpsc::channel();
         let (handle, closing, ending) = (runtime.handle().clone(), client.clone(), end.clone());
-        let thread = thread::Builder::new().name("callboard".into()).spawn(move || {
-            runtime.block_on(ending.cancelled());
-            runtime.block_on(closing.shutdown());
-            drop(running);
-        });
-        Ok(Self { client, handle, thread: thread.map_err(failed)?.thread().id(), end, ended: Mutex::new(ended) })
+        let thread = thread::Builder::new()
+            .name("callboard".into())
+            .spawn(move || {
+                runtime.block_on(ending.cancelled());
+                runtime.block_on(closing.shutdown());
+                drop(running);
+            });
+        Ok(Self {
+            client,
+            handle,
+            thread: thread.map_err(failed)?.thread().id(),
+            end,
+            ended: Mutex::new(ended),
+        })
     }
 
     /// Calls a function that may start tasks.
@@ -52,7 +70,10 @@ impl Runtime {
     /// Polls a future on the calling thread. tokio's `block_on` would panic inside another runtime.
     pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         let thread = thread::current();
-        assert!(thread.id() != self.thread, "a blocking client cannot be used in its own checks and decoders");
+        assert!(
+            thread.id() != self.thread,
+            "a blocking client cannot be used in its own checks and decoders"
+        );
         let is_nested = Handle::try_current().is_ok();
         let _entered = self.handle.enter();
         let waker = Waker::from(Arc::new(Unpark(thread)));
@@ -69,7 +90,11 @@ impl Runtime {
     }
 
     /// As [`Self::block_on`]; none after the timeout.
-    pub(super) fn block_within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+    pub(super) fn block_within<T>(
+        &self,
+        timeout: Duration,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
         self.block_on(async { tokio::time::timeout(timeout, future).await.ok() })
     }
 }

@@ -40,7 +40,9 @@ impl Watch {
     /// # Errors
     /// As [`crate::watch::Watch::changed`].
     pub fn changed_within(&mut self, timeout: Duration) -> Result<Option<Arc<Snapshot>>, Error> {
-        self.runtime.block_within(timeout, self.inner.changed()).transpose()
+        self.runtime
+            .block_within(timeout, self.inner.changed())
+            .transpose()
     }
 
     /// Waits until at least `min` endpoints may be called, and returns that snapshot.
@@ -54,7 +56,9 @@ impl Watch {
     /// Returns a balancer of this service, which keeps the watch running.
     #[must_use]
     pub fn balancer(&self, settings: impl Into<BalancerSettings>) -> Balancer {
-        self.runtime.enter(|_| self.inner.balancer(settings)).keeping(Arc::new(self.clone()))
+        self.runtime
+            .enter(|_| self.inner.balancer(settings))
+            .keeping(Arc::new(self.clone()))
     }
 }
 
@@ -101,7 +105,9 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
     /// # Errors
     /// As [`crate::watch::WatchedValue::changed`].
     pub fn changed_within(&mut self, timeout: Duration) -> Result<Option<Arc<S>>, Error> {
-        self.runtime.block_within(timeout, self.inner.changed()).transpose()
+        self.runtime
+            .block_within(timeout, self.inner.changed())
+            .transpose()
     }
 
     /// Waits until the value satisfies `wanted`, and returns it.
@@ -115,6 +121,9 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
 
 impl<S> Clone for WatchedValue<S> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), runtime: Arc::clone(&self.runtime) }
+        Self {
+            inner: self.inner.clone(),
+            runtime: Arc::clone(&self.runtime),
+        }
     }
 }

@@ -1,9 +1,9 @@
-//! One attempt of a call at one endpoint: the connection, the request and the response headers, within the time
-//! allowed.
+//! One attempt of a call at one endpoint: the connection, the request and the response headers,
+//! within the time allowed.
 //!
-//! Records the outcome for the endpoint. If the server had closed a reused connection, the request is sent once more
-//! on a new connection; that counts as an attempt unless the first one is known to be undelivered.
-//! [`super::retry_loop`] decides whether another attempt follows.
+//! Records the outcome for the endpoint. If the server had closed a reused connection, the request
+//! is sent once more on a new connection; that counts as an attempt unless the first one is known
+//! to be undelivered. [`super::retry_loop`] decides whether another attempt follows.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -40,7 +40,8 @@ pub(super) struct AttemptSettings<'a, T> {
     pub(super) sets_host: bool,
     /// Whether the request is idempotent, so that a copy of it is useful.
     pub(super) repeatable: bool,
-    /// Whether a request that the server did not deliver goes to another endpoint, so that a copy of any request is useful.
+    /// Whether a request that the server did not deliver goes to another endpoint, so that a copy
+    /// of any request is useful.
     pub(super) follows_undelivered: bool,
     /// Whether the call has an attempt to spare for a reused connection that breaks.
     pub(super) may_resend: bool,
@@ -68,14 +69,16 @@ pub(super) struct AttemptResponse<B, C: Connection> {
     /// In a box, because it is moved a dozen times on its way to the caller.
     pub(super) sent: Box<Sent<B, C>>,
     pub(super) picked: PickGuard,
-    /// Whether the server refused the request because of its capacity bound, which is not a failure.
+    /// Whether the server refused the request because of its capacity bound, which is not a
+    /// failure.
     pub(super) refused: bool,
     pub(super) awaited: Awaited,
     pub(super) resent: Resent,
     pub(super) begun: Instant,
 }
 
-/// The attempt on a reused connection that broke, if the request was sent again. It may have been delivered.
+/// The attempt on a reused connection that broke, if the request was sent again. It may have been
+/// delivered.
 pub(super) type Resent = Option<Box<Attempt>>;
 
 /// A failed attempt.
@@ -115,11 +118,17 @@ struct TimeLimit {
     cause: &'static str,
 }
 
-/// Waits for `work`, which is pinned by the caller because an async function stores its arguments twice.
-async fn within<F: Future>(limit: Option<TimeLimit>, work: Pin<&mut F>) -> Result<F::Output, TimeLimit> {
+/// Waits for `work`, which is pinned by the caller because an async function stores its arguments
+/// twice.
+async fn within<F: Future>(
+    limit: Option<TimeLimit>,
+    work: Pin<&mut F>,
+) -> Result<F::Output, TimeLimit> {
     match limit {
         None => Ok(work.await),
-        Some(limit) => tokio::time::timeout_at(limit.at, work).await.map_err(|_| limit),
+        Some(limit) => tokio::time::timeout_at(limit.at, work)
+            .await
+            .map_err(|_| limit),
     }
 }
 
@@ -130,9 +139,13 @@ fn earlier(first: Option<TimeLimit>, second: Option<TimeLimit>) -> Option<TimeLi
     }
 }
 
-/// Takes back a request with a streamed body that its server refused; none when the body was too long to be kept.
+/// Takes back a request with a streamed body that its server refused; none when the body was too
+/// long to be kept.
 #[cold]
-fn reclaim<B>(head: Option<Box<Request<()>>>, upload: Option<&Upload<B>>) -> Option<BoxedRequest<B>> {
+fn reclaim<B>(
+    head: Option<Box<Request<()>>>,
+    upload: Option<&Upload<B>>,
+) -> Option<BoxedRequest<B>> {
     let (head, body) = (head?, ReplayBody::reclaim(upload?)?);
     Some(Box::new(head.map(|()| body)))
 }
@@ -151,14 +164,27 @@ impl<T> AttemptSettings<'_, T> {
             observer(open.picked.member());
         }
         let mut resent = None;
-        let result = self.send(&open, request, &mut resent).instrument(open.span.0.clone()).await;
-        let OpenAttempt { mut picked, span, begun, .. } = open;
+        let result = self
+            .send(&open, request, &mut resent)
+            .instrument(open.span.0.clone())
+            .await;
+        let OpenAttempt {
+            mut picked,
+            span,
+            begun,
+            ..
+        } = open;
         match result {
             Ok(sent) => {
                 span.answered(Some(sent.response.status()));
                 Ok(self.classify(sent, picked, begun, resent))
             }
-            Err(Failure { outcome, reason, cause, request }) => {
+            Err(Failure {
+                outcome,
+                reason,
+                cause,
+                request,
+            }) => {
                 span.failed(reason);
                 match outcome {
                     Some(outcome) => record_failure(&mut picked, outcome, reason),
@@ -169,7 +195,12 @@ impl<T> AttemptSettings<'_, T> {
                 let mut attempt = Attempt::new(picked.endpoint(), reason, cause);
                 let begun = begun + resent.as_ref().map_or(Duration::ZERO, |first| first.took);
                 (attempt.begun, attempt.took) = (begun - self.begun, begun.elapsed());
-                Err(Box::new(FailedAttempt { resent, key: picked.key(), attempt, request }))
+                Err(Box::new(FailedAttempt {
+                    resent,
+                    key: picked.key(),
+                    attempt,
+                    request,
+                }))
             }
         }
     }
@@ -199,7 +230,12 @@ impl<T> AttemptSettings<'_, T> {
         loop {
             let mut connection = match self.connect(picked, limit, fresh).await {
                 Ok(connection) => connection,
-                Err(failure) => return Err(Failure { request: Some(request), ..failure }),
+                Err(failure) => {
+                    return Err(Failure {
+                        request: Some(request),
+                        ..failure
+                    });
+                }
             };
             let mut sent = request;
             if self.sets_host {
@@ -209,9 +245,15 @@ impl<T> AttemptSettings<'_, T> {
             // An HTTP/2 server may refuse any request without having processed it.
             let refusable = self.follows_undelivered || protocol == Protocol::Http2;
             let is_reused = connection.is_reused();
-            let copy = if self.repeatable || self.bounded || refusable { clone_request(&sent) } else { None };
+            let copy = if self.repeatable || self.bounded || refusable {
+                clone_request(&sent)
+            } else {
+                None
+            };
             let head = (refusable && copy.is_none()).then(|| Box::new(clone_head(&sent)));
-            let upload = sent.body_mut().share(if refusable { self.body_max } else { 0 });
+            let upload = sent
+                .body_mut()
+                .share(if refusable { self.body_max } else { 0 });
             let result = {
                 let mut sending = pin!(self.transport.send(&mut connection, sent, upload.as_ref()));
                 let mut waits_since = if is_reused { begun } else { Instant::now() };
@@ -224,7 +266,10 @@ impl<T> AttemptSettings<'_, T> {
                     let result = within(earlier(limit, pause), sending.as_mut()).await;
                     // The timeout for the response begins again while the request body moves.
                     match upload.as_ref().and_then(Upload::moved_at) {
-                        Some(moved_at) if result.is_err() && limit.is_none_or(|limit| Instant::now() < limit.at) => {
+                        Some(moved_at)
+                            if result.is_err()
+                                && limit.is_none_or(|limit| Instant::now() < limit.at) =>
+                        {
                             if moved_at <= waits_since {
                                 break result;
                             }
@@ -237,18 +282,30 @@ impl<T> AttemptSettings<'_, T> {
             let error = match result {
                 Ok(Ok(response)) => {
                     let undelivered = Undelivered::of(response.status(), response.headers());
-                    let copy = copy.or_else(|| undelivered.and_then(|_| reclaim(head, upload.as_ref())));
+                    let copy =
+                        copy.or_else(|| undelivered.and_then(|_| reclaim(head, upload.as_ref())));
                     if let Some(upload) = &upload {
                         upload.settle();
                     }
-                    return Ok(Box::new(Sent { response, connection, copy, upload, undelivered }));
+                    return Ok(Box::new(Sent {
+                        response,
+                        connection,
+                        copy,
+                        upload,
+                        undelivered,
+                    }));
                 }
                 Ok(Err(error)) => error,
                 Err(limit) => return Err(self.timed_out(limit, begun, copy, upload.as_ref())),
             };
             let fault = error.fault;
             if fault == Fault::Caller {
-                return Err(Failure { outcome: None, reason: Reason::Request, cause: error.cause, request: None });
+                return Err(Failure {
+                    outcome: None,
+                    reason: Reason::Request,
+                    cause: error.cause,
+                    request: None,
+                });
             }
             let unsent = error.request.is_some() || fault.reason().is_unsent();
             let again = match error.request {
@@ -259,7 +316,8 @@ impl<T> AttemptSettings<'_, T> {
             };
             match again {
                 Some(again) if is_reused && !fresh && unsent => (request, fresh) = (again, true),
-                // The server may have closed the connection while it was idle, which is not a failure.
+                // The server may have closed the connection while it was idle, which is not a
+                // failure.
                 Some(again) if is_reused && !fresh && self.may_resend => {
                     let mut attempt = Attempt::new(picked.endpoint(), Reason::Broken, error.cause);
                     (attempt.begun, attempt.took) = (begun - self.begun, begun.elapsed());
@@ -267,14 +325,24 @@ impl<T> AttemptSettings<'_, T> {
                     (request, fresh) = (again, true);
                 }
                 request => {
-                    let reason = if unsent { Reason::Connect } else { fault.reason() };
-                    return Err(Failure { outcome: fault.outcome(), reason, cause: error.cause, request });
+                    let reason = if unsent {
+                        Reason::Connect
+                    } else {
+                        fault.reason()
+                    };
+                    return Err(Failure {
+                        outcome: fault.outcome(),
+                        reason,
+                        cause: error.cause,
+                        request,
+                    });
                 }
             }
         }
     }
 
-    /// Describes an attempt without a response in time. A caller that stopped sending its body is at fault itself.
+    /// Describes an attempt without a response in time. A caller that stopped sending its body is
+    /// at fault itself.
     #[cold]
     fn timed_out<B: RequestBody>(
         &self,
@@ -284,11 +352,18 @@ impl<T> AttemptSettings<'_, T> {
         upload: Option<&Upload<B>>,
     ) -> Failure<B> {
         let by_caller = upload.is_some_and(Upload::waits_for_caller);
-        let cause = format!("{}: {:?} after the attempt began", limit.cause, limit.at - begun);
+        let cause = format!(
+            "{}: {:?} after the attempt began",
+            limit.cause,
+            limit.at - begun
+        );
         match self.response_timeout {
-            Some(time) if by_caller && limit.reason == Reason::Timeout => {
-                Failure { outcome: None, reason: Reason::Request, cause: UploadStalled(time).into(), request: None }
-            }
+            Some(time) if by_caller && limit.reason == Reason::Timeout => Failure {
+                outcome: None,
+                reason: Reason::Request,
+                cause: UploadStalled(time).into(),
+                request: None,
+            },
             _ => Failure {
                 outcome: (!by_caller).then_some(Outcome::Failed),
                 reason: limit.reason,
@@ -308,23 +383,44 @@ impl<T> AttemptSettings<'_, T> {
     where
         T: Transport<B>,
     {
-        let CallTarget { other_service, breaker, connect_timeout, .. } = self.target;
+        let CallTarget {
+            other_service,
+            breaker,
+            connect_timeout,
+            ..
+        } = self.target;
         let bounds = Bounds {
             connections: breaker.connections_max,
             opening: breaker.pending_max,
             connect_timeout: Some(connect_timeout),
         };
-        let connecting = pin!(self.transport.connect(other_service, picked.member(), bounds, fresh));
+        let connecting =
+            pin!(
+                self.transport
+                    .connect(other_service, picked.member(), bounds, fresh)
+            );
         let (outcome, reason, cause): (_, _, Cause) = match within(limit, connecting).await {
             Ok(Ok(connection)) => return Ok(connection),
             // A limit of this client, which is not the endpoint's fault.
             Ok(Err(error @ ConnectError::Bound { .. })) => (None, Reason::Overloaded, error.into()),
             Ok(Err(error)) => (Some(Outcome::ConnectFailed), Reason::Connect, error.into()),
             // A call that began shortly before its deadline is not the endpoint's fault either.
-            Err(TimeLimit { reason: Reason::Deadline, .. }) => (None, Reason::Deadline, "no connection in time".into()),
-            Err(_) => (Some(Outcome::ConnectFailed), Reason::Connect, "no connection in time".into()),
+            Err(TimeLimit {
+                reason: Reason::Deadline,
+                ..
+            }) => (None, Reason::Deadline, "no connection in time".into()),
+            Err(_) => (
+                Some(Outcome::ConnectFailed),
+                Reason::Connect,
+                "no connection in time".into(),
+            ),
         };
-        Err(Failure { outcome, reason, cause, request: None })
+        Err(Failure {
+            outcome,
+            reason,
+            cause,
+            request: None,
+        })
     }
 
     /// Records what the response headers say about the endpoint.
@@ -336,10 +432,27 @@ impl<T> AttemptSettings<'_, T> {
         resent: Resent,
     ) -> AttemptResponse<B, C> {
         if self.bounded && load::is_refusal(&sent.response) {
-            return AttemptResponse { sent, picked, refused: true, awaited: Awaited::Nothing, resent, begun };
+            return AttemptResponse {
+                sent,
+                picked,
+                refused: true,
+                awaited: Awaited::Nothing,
+                resent,
+                begun,
+            };
         }
-        let awaited = self.classifier.judge(&sent.response, sent.undelivered, &mut picked);
-        sent.copy.take_if(|_| !self.repeatable && sent.undelivered.is_none());
-        AttemptResponse { sent, picked, refused: false, awaited, resent, begun }
+        let awaited = self
+            .classifier
+            .judge(&sent.response, sent.undelivered, &mut picked);
+        sent.copy
+            .take_if(|_| !self.repeatable && sent.undelivered.is_none());
+        AttemptResponse {
+            sent,
+            picked,
+            refused: false,
+            awaited,
+            resent,
+            begun,
+        }
     }
 }

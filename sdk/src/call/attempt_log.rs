@@ -1,4 +1,5 @@
-//! The attempts of one call: which endpoints were tried, what failed, and whether another attempt is allowed.
+//! The attempts of one call: which endpoints were tried, what failed, and whether another attempt
+//! is allowed.
 //!
 //! Picks endpoints that were not tried yet, and charges the retry budget. HTTP requests are sent by
 //! [`super::retry_loop`]; every other call gets its connection from [`AttemptLog::connect`].
@@ -27,7 +28,8 @@ pub(crate) struct AttemptLog<'a> {
     /// Where the next attempt goes, and the positions of the targets before it.
     pub(super) target: CallTarget<'a>,
     left: Vec<usize>,
-    /// Whether each attempt has a connection of its own. Then one that sent nothing counts like any other.
+    /// Whether each attempt has a connection of its own. Then one that sent nothing counts like
+    /// any other.
     for_connections: bool,
     /// Attempts that count, and how many of them sent nothing.
     pub(super) count: usize,
@@ -51,7 +53,12 @@ pub(crate) struct OpenAttempt {
 
 impl OpenAttempt {
     /// Tells the server the number of the attempt, the remaining time and the trace.
-    pub(crate) fn describe(&self, method: &Method, headers: &mut HeaderMap, deadline: Option<Deadline>) {
+    pub(crate) fn describe(
+        &self,
+        method: &Method,
+        headers: &mut HeaderMap,
+        deadline: Option<Deadline>,
+    ) {
         if self.number > 1 {
             headers.insert(ATTEMPT, HeaderValue::from(self.number));
         }
@@ -81,8 +88,16 @@ impl<'a> AttemptLog<'a> {
             reason: Reason::NoEndpoint,
             budget_spent: false,
         };
-        if plan.limits.deadline.is_some_and(|deadline| deadline.left().is_none()) {
-            let cause = plan.target.balancer.explain().unwrap_or_else(|| "it passed before anything was sent".into());
+        if plan
+            .limits
+            .deadline
+            .is_some_and(|deadline| deadline.left().is_none())
+        {
+            let cause = plan
+                .target
+                .balancer
+                .explain()
+                .unwrap_or_else(|| "it passed before anything was sent".into());
             return Err(log.refuse(Reason::Deadline, cause));
         }
         Ok(log)
@@ -90,22 +105,37 @@ impl<'a> AttemptLog<'a> {
 
     /// Makes this the log of a connection.
     pub(super) fn for_connection(self) -> Self {
-        Self { for_connections: true, ..self }
+        Self {
+            for_connections: true,
+            ..self
+        }
     }
 
-    /// Returns whether another attempt at an endpoint that was not tried yet is allowed, apart from the budget.
+    /// Returns whether another attempt at an endpoint that was not tried yet is allowed, apart from
+    /// the budget.
     pub(super) fn allows_another(&self) -> bool {
-        may_try_another(self.plan.retry.attempts(), self.count, if self.for_connections { 0 } else { self.unsent })
+        may_try_another(
+            self.plan.retry.attempts(),
+            self.count,
+            if self.for_connections { 0 } else { self.unsent },
+        )
     }
 
-    /// Returns whether an endpoint was at a limit or shed the request, so that a second round would add to its load.
+    /// Returns whether an endpoint was at a limit or shed the request, so that a second round would
+    /// add to its load.
     pub(super) fn met_overload(&self) -> bool {
-        self.failed.iter().any(|attempt| attempt.reason == Reason::Overloaded)
+        self.failed
+            .iter()
+            .any(|attempt| attempt.reason == Reason::Overloaded)
     }
 
     /// Charges the retry budget for another attempt; false when it is exhausted.
     pub(super) fn charge_budget(&self) -> bool {
-        let granted = self.plan.destination.budget.withdraw(std::time::Instant::now());
+        let granted = self
+            .plan
+            .destination
+            .budget
+            .withdraw(std::time::Instant::now());
         telemetry::retry(self.target.balancer, granted);
         if !granted {
             self.plan.destination.stats.budget_refused();
@@ -126,12 +156,19 @@ impl<'a> AttemptLog<'a> {
     pub(crate) fn pick(&mut self) -> Option<PickGuard> {
         let breaker = self.target.breaker;
         let (max, what) = match self.for_connections {
-            true => (breaker.connections_max.min(breaker.requests_max), "connections"),
+            true => (
+                breaker.connections_max.min(breaker.requests_max),
+                "connections",
+            ),
             false => (breaker.requests_max, "requests in flight"),
         };
         loop {
             // `take_error` describes why no endpoint was available.
-            let picked = self.target.balancer.pick(&self.plan.ask.without(&self.tried)).ok()?;
+            let picked = self
+                .target
+                .balancer
+                .pick(&self.plan.ask.without(&self.tried))
+                .ok()?;
             if picked.stats().in_flight() <= u64::from(max) {
                 return Some(picked);
             }
@@ -146,37 +183,52 @@ impl<'a> AttemptLog<'a> {
     /// Picks the endpoint of a retry; none when the call has failed.
     pub(crate) fn pick_again(&mut self) -> Option<PickGuard> {
         self.grants_retry().then(|| self.fail_over())?;
-        self.pick().inspect(|_| self.plan.destination.stats.retried())
+        self.pick()
+            .inspect(|_| self.plan.destination.stats.retried())
     }
 
-    /// Moves a call that could not be sent to the next target, if this one has no usable endpoint left or the call has
-    /// only one attempt left. Returns whether it did.
+    /// Moves a call that could not be sent to the next target, if this one has no usable endpoint
+    /// left or the call has only one attempt left. Returns whether it did.
     #[cold]
     pub(super) fn fail_over(&mut self) -> bool {
         let is_tried = |target| target == self.target.position || self.left.contains(&target);
-        let Some(next) = self.plan.next_target(is_tried).filter(|_| self.reason == Reason::Connect) else {
+        let Some(next) = self
+            .plan
+            .next_target(is_tried)
+            .filter(|_| self.reason == Reason::Connect)
+        else {
             return false;
         };
-        let unsent = if self.for_connections { 0 } else { self.unsent + 1 };
+        let unsent = if self.for_connections {
+            0
+        } else {
+            self.unsent + 1
+        };
         let snapshot = self.target.balancer.snapshot();
         if may_try_another(self.plan.retry.attempts(), self.count + 1, unsent)
-            && usable(self.target.balancer, &snapshot).any(|stats| !self.tried.contains(&stats.key()))
+            && usable(self.target.balancer, &snapshot)
+                .any(|stats| !self.tried.contains(&stats.key()))
         {
             return false;
         }
         // Keys are unique only within a service.
         self.tried.clear();
-        self.left.push(std::mem::replace(&mut self.target, next).position);
+        self.left
+            .push(std::mem::replace(&mut self.target, next).position);
         true
     }
 
-    /// Moves a retry to another subset of the same service, and picks an endpoint there. Otherwise a small canary that
-    /// fails would get every attempt of a call.
+    /// Moves a retry to another subset of the same service, and picks an endpoint there. Otherwise
+    /// a small canary that fails would get every attempt of a call.
     #[cold]
     pub(super) fn pick_in_other_subset(&mut self) -> Option<PickGuard> {
         let is_tried = |target| target == self.target.position || self.left.contains(&target);
-        let next = self.plan.next_target(is_tried).filter(|next| next.other_service == self.target.other_service)?;
-        self.left.push(std::mem::replace(&mut self.target, next).position);
+        let next = self
+            .plan
+            .next_target(is_tried)
+            .filter(|next| next.other_service == self.target.other_service)?;
+        self.left
+            .push(std::mem::replace(&mut self.target, next).position);
         self.pick()
     }
 
@@ -185,11 +237,16 @@ impl<'a> AttemptLog<'a> {
         picked.label.route = self.plan.route;
         let span = self.plan.span.attempt(picked.endpoint(), self.count);
         self.count += 1;
-        OpenAttempt { picked, span, begun: Instant::now(), number: self.count }
+        OpenAttempt {
+            picked,
+            span,
+            begun: Instant::now(),
+            number: self.count,
+        }
     }
 
-    /// Tries `next` and further endpoints until `open` succeeds at one. `open` must deliver nothing, and its error
-    /// contains the outcome for the endpoint.
+    /// Tries `next` and further endpoints until `open` succeeds at one. `open` must deliver
+    /// nothing, and its error contains the outcome for the endpoint.
     pub(crate) async fn connect<T, F>(
         &mut self,
         mut next: Option<PickGuard>,
@@ -200,13 +257,20 @@ impl<'a> AttemptLog<'a> {
     {
         while let Some(picked) = next.take() {
             let attempt = self.begin(picked);
-            let opening =
-                pin!(open(self.target, Arc::clone(attempt.picked.member())).instrument(attempt.span.0.clone()));
+            let opening = pin!(
+                open(self.target, Arc::clone(attempt.picked.member()))
+                    .instrument(attempt.span.0.clone())
+            );
             match Deadline::within(self.plan.limits.deadline, opening).await {
                 Some(Ok(opened)) => return Ok((opened, attempt)),
                 Some(Err((outcome, cause))) => {
                     self.fail(attempt, outcome, Reason::Connect, cause);
-                    next = self.plan.retry.on_connect.then(|| self.pick_again()).flatten();
+                    next = self
+                        .plan
+                        .retry
+                        .on_connect
+                        .then(|| self.pick_again())
+                        .flatten();
                 }
                 // A call that began shortly before its deadline is not the endpoint's fault.
                 None => self.note(&attempt, Reason::Deadline, "no connection in time".into()),
@@ -217,7 +281,13 @@ impl<'a> AttemptLog<'a> {
 
     /// Records a failed attempt and its outcome for the endpoint.
     #[cold]
-    pub(crate) fn fail(&mut self, mut attempt: OpenAttempt, outcome: Outcome, reason: Reason, cause: Cause) {
+    pub(crate) fn fail(
+        &mut self,
+        mut attempt: OpenAttempt,
+        outcome: Outcome,
+        reason: Reason,
+        cause: Cause,
+    ) {
         record_failure(&mut attempt.picked, outcome, reason);
         self.note(&attempt, reason, cause);
     }
@@ -275,7 +345,11 @@ impl<'a> AttemptLog<'a> {
             age: balancer.age(),
             attempts: std::mem::take(&mut self.failed),
             budget_spent: self.budget_spent,
-            deadline_left: self.plan.limits.deadline.map(|deadline| deadline.left().unwrap_or_default()),
+            deadline_left: self
+                .plan
+                .limits
+                .deadline
+                .map(|deadline| deadline.left().unwrap_or_default()),
             cause: balancer.explain(),
         })
     }

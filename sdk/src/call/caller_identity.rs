@@ -1,7 +1,8 @@
-//! The certificate with which calls follow an instance into the mesh, if their settings say nothing about TLS.
+//! The certificate with which calls follow an instance into the mesh, if their settings say nothing
+//! about TLS.
 //!
-//! The client obtains it when it first sees such an instance. A caller without one connects in plaintext, which a service
-//! accepts only in permissive mode.
+//! The client obtains it when it first sees such an instance. A caller without one connects in
+//! plaintext, which a service accepts only in permissive mode.
 
 use std::sync::{Arc, OnceLock};
 
@@ -24,7 +25,8 @@ pub(crate) struct CallerIdentity {
 }
 
 impl CallerIdentity {
-    /// Returns the dialer for an endpoint and the service in its certificate; none if it is called in plaintext.
+    /// Returns the dialer for an endpoint and the service in its certificate; none if it is called
+    /// in plaintext.
     pub(super) async fn dialer_for<'a>(
         identity: Option<&'a Self>,
         endpoint: &'a Endpoint,

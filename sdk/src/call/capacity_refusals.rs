@@ -1,14 +1,16 @@
-//! Counts the capacity refusals of one call, and decides when the call stops looking for a free server.
+//! Counts the capacity refusals of one call, and decides when the call stops looking for a free
+//! server.
 //!
-//! Under a bounded policy a call tries the next server of its key after a refusal, a few times. Then the least loaded
-//! of the refusing servers has to take it, without a bound. So no call starves, and the excess load goes where it is
-//! lowest. Pure. Used by `retry_loop`.
+//! Under a bounded policy a call tries the next server of its key after a refusal, a few times.
+//! Then the least loaded of the refusing servers has to take it, without a bound. So no call
+//! starves, and the excess load goes where it is lowest. Pure. Used by `retry_loop`.
 
-/// Maximum number of refusals of one call. With a bound of 125 % at least one server in five has room, and usually most
-/// have.
+/// Maximum number of refusals of one call. With a bound of 125 % at least one server in five has
+/// room, and usually most have.
 const REFUSALS_MAX: u32 = 6;
 
-/// Counts refusals and remembers the server of type `M` with the fewest requests in flight per weight.
+/// Counts refusals and remembers the server of type `M` with the fewest requests in flight per
+/// weight.
 #[derive(Debug)]
 pub(super) struct CapacityRefusals<M> {
     count: u32,
@@ -24,7 +26,10 @@ struct Refusing<M> {
 
 impl<M> Default for CapacityRefusals<M> {
     fn default() -> Self {
-        Self { count: 0, least: None }
+        Self {
+            count: 0,
+            least: None,
+        }
     }
 }
 
@@ -35,19 +40,25 @@ impl<M> CapacityRefusals<M> {
         self.count < REFUSALS_MAX
     }
 
-    /// Records that a server of this weight refused the call with this many requests in flight. Bounds are not
-    /// compared, because they grow from one refusal to the next.
+    /// Records that a server of this weight refused the call with this many requests in flight.
+    /// Bounds are not compared, because they grow from one refusal to the next.
     pub(super) fn record(&mut self, server: M, in_flight: u32, weight: u32) {
         self.count += 1;
         let is_more_loaded = |known: &Refusing<M>| {
-            u64::from(known.in_flight) * u64::from(weight.max(1)) > u64::from(in_flight) * u64::from(known.weight)
+            u64::from(known.in_flight) * u64::from(weight.max(1))
+                > u64::from(in_flight) * u64::from(known.weight)
         };
         if self.least.as_ref().is_none_or(is_more_loaded) {
-            self.least = Some(Refusing { server, in_flight, weight: weight.max(1) });
+            self.least = Some(Refusing {
+                server,
+                in_flight,
+                weight: weight.max(1),
+            });
         }
     }
 
-    /// Takes the least loaded of the refusing servers, if there is one. From here on no server is given a bound.
+    /// Takes the least loaded of the refusing servers, if there is one. From here on no server is
+    /// given a bound.
     pub(super) fn take_least_loaded(&mut self) -> Option<M> {
         let least = self.least.take()?;
         self.count = REFUSALS_MAX;
@@ -67,12 +78,16 @@ mod tests {
                 && refusals.take_least_loaded().is_none()
                 && refusals.allows_another_refusal()
         );
-        for (server, in_flight, weight) in [("a", 26, 1), ("b", 25, 1), ("c", 51, 2), ("d", 27, 1)] {
+        for (server, in_flight, weight) in [("a", 26, 1), ("b", 25, 1), ("c", 51, 2), ("d", 27, 1)]
+        {
             assert!(refusals.allows_another_refusal());
             refusals.record(server, in_flight, weight);
         }
         assert_eq!(refusals.take_least_loaded(), Some("b"));
-        assert!(!refusals.allows_another_refusal() && refusals.take_least_loaded().is_none(), "only once");
+        assert!(
+            !refusals.allows_another_refusal() && refusals.take_least_loaded().is_none(),
+            "only once"
+        );
     }
 
     #[test]

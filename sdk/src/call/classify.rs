@@ -1,7 +1,7 @@
 //! Classifies responses: whether a response counts as a success or a failure of its endpoint.
 //!
-//! The head of an HTTP response can show a failure; a success also needs its body (`judged_body`). gRPC responses have
-//! their status in the trailers, or in the headers when there is no body.
+//! The head of an HTTP response can show a failure; a success also needs its body (`judged_body`).
+//! gRPC responses have their status in the trailers, or in the headers when there is no body.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response, StatusCode};
@@ -20,11 +20,13 @@ const UNKNOWN: u8 = 2;
 /// The rules that tell a success from a failure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum ResponseClassifier {
-    /// Any 5xx status is a failure. A response with gRPC's content type is classified as by [`Self::Grpc`].
+    /// Any 5xx status is a failure. A response with gRPC's content type is classified as by
+    /// [`Self::Grpc`].
     #[default]
     Http,
-    /// As HTTP. In addition these gRPC statuses are failures: unknown (2), deadline exceeded (4), resource exhausted
-    /// (8), internal (13), unavailable (14), data loss (15), and a stream that ends without a status.
+    /// As HTTP. In addition these gRPC statuses are failures: unknown (2), deadline exceeded (4),
+    /// resource exhausted (8), internal (13), unavailable (14), data loss (15), and a stream
+    /// that ends without a status.
     Grpc,
 }
 
@@ -41,8 +43,8 @@ impl ResponseClassifier {
         }
     }
 
-    /// Classifies a response at its end by its trailers, if it has any. For a response of which [`Self::head`] returned
-    /// none.
+    /// Classifies a response at its end by its trailers, if it has any. For a response of which
+    /// [`Self::head`] returned none.
     #[must_use]
     pub fn end(self, trailers: Option<&HeaderMap>) -> Option<Outcome> {
         match trailers.and_then(grpc) {
@@ -51,7 +53,8 @@ impl ResponseClassifier {
         }
     }
 
-    /// Records what the head of a response says about its endpoint, and returns what is still missing.
+    /// Records what the head of a response says about its endpoint, and returns what is still
+    /// missing.
     pub(crate) fn judge<B>(
         self,
         response: &Response<B>,
@@ -116,23 +119,34 @@ pub(super) fn record_failure(picked: &mut PickGuard, outcome: Outcome, reason: R
     }
 }
 
-/// Reports whether a message has gRPC's content type. gRPC-Web does not count: its status is inside the body.
+/// Reports whether a message has gRPC's content type. gRPC-Web does not count: its status is inside
+/// the body.
 #[doc(hidden)]
 #[must_use]
 pub fn is_grpc(headers: &HeaderMap) -> bool {
-    let kind = find_header(headers, &CONTENT_TYPE).and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
+    let kind = find_header(headers, &CONTENT_TYPE)
+        .and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
     kind.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';' | b' ')))
 }
 
 /// Reads the status of a gRPC call, if the headers have one.
 pub(super) fn grpc_failure(headers: &HeaderMap) -> Option<Option<Failure>> {
-    let status = headers.get(GRPC_STATUS)?.to_str().ok().and_then(|text| text.parse().ok()).unwrap_or(UNKNOWN);
+    let status = headers
+        .get(GRPC_STATUS)?
+        .to_str()
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(UNKNOWN);
     Some((status != 0).then(|| refusal(headers).unwrap_or(Failure::Grpc(status))))
 }
 
 fn grpc(headers: &HeaderMap) -> Option<Outcome> {
     let is_failed = grpc_failure(headers)?.and_then(Failure::class) == Some(Class::Failed);
-    Some(if is_failed { Outcome::Failed } else { Outcome::Success })
+    Some(if is_failed {
+        Outcome::Failed
+    } else {
+        Outcome::Success
+    })
 }
 
 #[cfg(test)]
@@ -145,43 +159,87 @@ mod tests {
         let mut response = Response::new(());
         *response.status_mut() = StatusCode::from_u16(status).unwrap();
         if let Some(grpc) = grpc {
-            response.headers_mut().insert(GRPC_STATUS, grpc.parse().unwrap());
+            response
+                .headers_mut()
+                .insert(GRPC_STATUS, grpc.parse().unwrap());
         }
         response
     }
 
     #[test]
     fn http_is_classified_by_the_headers() {
-        for (status, outcome) in
-            [(200, Outcome::Success), (404, Outcome::Success), (500, Outcome::Failed), (503, Outcome::Failed)]
-        {
-            assert_eq!(ResponseClassifier::Http.head(&response(status, None)), Some(outcome), "{status}");
+        for (status, outcome) in [
+            (200, Outcome::Success),
+            (404, Outcome::Success),
+            (500, Outcome::Failed),
+            (503, Outcome::Failed),
+        ] {
+            assert_eq!(
+                ResponseClassifier::Http.head(&response(status, None)),
+                Some(outcome),
+                "{status}"
+            );
         }
         assert_eq!(ResponseClassifier::Http.end(None), None);
     }
 
     #[test]
     fn grpc_is_recognized_by_its_content_type() {
-        for (kind, is_grpc) in
-            [("application/grpc", true), ("application/grpc+proto", true), ("application/grpc-web", false)]
-        {
+        for (kind, is_grpc) in [
+            ("application/grpc", true),
+            ("application/grpc+proto", true),
+            ("application/grpc-web", false),
+        ] {
             let mut response = response(200, Some("14"));
-            response.headers_mut().insert(CONTENT_TYPE, kind.parse().unwrap());
-            assert_eq!(ResponseClassifier::Http.head(&response) == Some(Outcome::Failed), is_grpc, "{kind}");
+            response
+                .headers_mut()
+                .insert(CONTENT_TYPE, kind.parse().unwrap());
+            assert_eq!(
+                ResponseClassifier::Http.head(&response) == Some(Outcome::Failed),
+                is_grpc,
+                "{kind}"
+            );
         }
     }
 
     #[test]
     fn grpc_is_classified_by_its_status() {
-        assert_eq!(ResponseClassifier::Grpc.head(&response(200, None)), None, "only the end is conclusive");
-        assert_eq!(ResponseClassifier::Grpc.head(&response(503, None)), Some(Outcome::Failed));
-        assert_eq!(ResponseClassifier::Grpc.end(None), Some(Outcome::Failed), "an end without a status");
+        assert_eq!(
+            ResponseClassifier::Grpc.head(&response(200, None)),
+            None,
+            "only the end is conclusive"
+        );
+        assert_eq!(
+            ResponseClassifier::Grpc.head(&response(503, None)),
+            Some(Outcome::Failed)
+        );
+        assert_eq!(
+            ResponseClassifier::Grpc.end(None),
+            Some(Outcome::Failed),
+            "an end without a status"
+        );
         let failures = ["2", "4", "8", "13", "14", "15", "x", "17"];
-        for status in (0..=16).map(|status: u8| status.to_string()).chain(["x".into(), "17".into()]) {
-            let outcome = if failures.contains(&status.as_str()) { Outcome::Failed } else { Outcome::Success };
-            let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), status.parse().unwrap())]);
-            assert_eq!(ResponseClassifier::Grpc.end(Some(&trailers)), Some(outcome), "{status}");
+        for status in (0..=16)
+            .map(|status: u8| status.to_string())
+            .chain(["x".into(), "17".into()])
+        {
+            let outcome = if failures.contains(&status.as_str()) {
+                Outcome::Failed
+            } else {
+                Outcome::Success
+            };
+            let trailers =
+                HeaderMap::from_iter([("grpc-status".parse().unwrap(), status.parse().unwrap())]);
+            assert_eq!(
+                ResponseClassifier::Grpc.end(Some(&trailers)),
+                Some(outcome),
+                "{status}"
+            );
         }
-        assert_eq!(ResponseClassifier::Grpc.head(&response(200, Some("14"))), Some(Outcome::Failed), "trailers only");
+        assert_eq!(
+            ResponseClassifier::Grpc.head(&response(200, Some("14"))),
+            Some(Outcome::Failed),
+            "trailers only"
+        );
     }
 }

@@ -1,8 +1,9 @@
-//! Deadlines: the time for a whole call, shared by all its attempts and waits, and passed on to the next hop.
+//! Deadlines: the time for a whole call, shared by all its attempts and waits, and passed on to the
+//! next hop.
 //!
-//! A [`Deadline`] is read from the headers of a request or set by the application, and written into requests as the
-//! remaining time. On the server's side `propagation` puts it around a handler, and every call that the handler makes
-//! inherits it. Pure except for the task-local.
+//! A [`Deadline`] is read from the headers of a request or set by the application, and written into
+//! requests as the remaining time. On the server's side `propagation` puts it around a handler, and
+//! every call that the handler makes inherits it. Pure except for the task-local.
 
 use std::fmt::Write as _;
 use std::future::Future;
@@ -33,8 +34,8 @@ pub struct Deadline(Instant);
 pub struct PropagatedContext {
     /// The deadline of the request.
     pub deadline: Option<Deadline>,
-    /// Whether the request is a retry of its caller. Then calls are not repeated once they were sent, so that retries
-    /// do not multiply from hop to hop.
+    /// Whether the request is a retry of its caller. Then calls are not repeated once they were
+    /// sent, so that retries do not multiply from hop to hop.
     pub retry: bool,
 }
 
@@ -62,22 +63,35 @@ impl Deadline {
         (!left.is_zero()).then_some(left)
     }
 
-    /// Reads the deadline from the headers of a request: gRPC's header, else Callboard's, else Envoy's.
+    /// Reads the deadline from the headers of a request: gRPC's header, else Callboard's, else
+    /// Envoy's.
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Option<Self> {
         // Most requests have few headers and none of these, and each lookup would hash its name.
-        if !headers.keys().any(|name| *name == GRPC || *name == TIMEOUT || *name == ENVOY) {
+        if !headers
+            .keys()
+            .any(|name| *name == GRPC || *name == TIMEOUT || *name == ENVOY)
+        {
             return None;
         }
         let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
         let grpc = || text(&GRPC).and_then(parse_grpc);
-        let millis = |name| text(name).and_then(|text| text.trim().parse().ok()).map(Duration::from_millis);
-        grpc().or_else(|| millis(&TIMEOUT)).or_else(|| millis(&ENVOY)).map(Self::after)
+        let millis = |name| {
+            text(name)
+                .and_then(|text| text.trim().parse().ok())
+                .map(Duration::from_millis)
+        };
+        grpc()
+            .or_else(|| millis(&TIMEOUT))
+            .or_else(|| millis(&ENVOY))
+            .map(Self::after)
     }
 
     /// Writes the remaining time into the headers of a request.
     pub(super) fn write(left: Duration, headers: &mut HeaderMap) {
-        let is_grpc = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let is_grpc = headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         if is_grpc {
             headers.insert(&GRPC, format_grpc(left));
         } else {
@@ -103,11 +117,14 @@ impl Deadline {
         PropagatedContext::current().deadline
     }
 
-    /// Runs a future whose calls must finish before this deadline, or the surrounding one if that is earlier.
+    /// Runs a future whose calls must finish before this deadline, or the surrounding one if that
+    /// is earlier.
     pub async fn scope<F: Future>(self, work: F) -> F::Output {
         let around = PropagatedContext::current();
         let deadline = Some(around.deadline.map_or(self, |outer| outer.min(self)));
-        INHERITED.scope(PropagatedContext { deadline, ..around }, work).await
+        INHERITED
+            .scope(PropagatedContext { deadline, ..around }, work)
+            .await
     }
 }
 
@@ -115,13 +132,18 @@ impl PropagatedContext {
     /// Reads the context from the headers of a request.
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Self {
-        Self { deadline: Deadline::of(headers), retry: is_retry(headers) }
+        Self {
+            deadline: Deadline::of(headers),
+            retry: is_retry(headers),
+        }
     }
 
     /// Returns the context of the current task; the default outside of a handler.
     #[must_use]
     pub fn current() -> Self {
-        INHERITED.try_with(|inherited| *inherited).unwrap_or_default()
+        INHERITED
+            .try_with(|inherited| *inherited)
+            .unwrap_or_default()
     }
 
     /// Runs a future whose calls inherit this context. Tasks that it spawns do not.
@@ -130,10 +152,15 @@ impl PropagatedContext {
     }
 }
 
-/// Returns Envoy's timeout if it is the only limit of a request that may have a body. It is not a deadline then, because
-/// the upload may take any time.
+/// Returns Envoy's timeout if it is the only limit of a request that may have a body. It is not a
+/// deadline then, because the upload may take any time.
 pub(super) fn timeout_after_upload(method: &Method, headers: &HeaderMap) -> Option<Duration> {
-    let millis: u64 = find_header(headers, &ENVOY)?.to_str().ok()?.trim().parse().ok()?;
+    let millis: u64 = find_header(headers, &ENVOY)?
+        .to_str()
+        .ok()?
+        .trim()
+        .parse()
+        .ok()?;
     let may_upload = match headers.get(CONTENT_LENGTH) {
         Some(length) => length != "0",
         None => !method.is_safe() || headers.contains_key(TRANSFER_ENCODING),
@@ -164,7 +191,13 @@ fn parse_grpc(text: &str) -> Option<Duration> {
 fn format_grpc(left: Duration) -> HeaderValue {
     const DIGITS: u128 = 100_000_000;
     let nanos = left.as_nanos();
-    let units = [(1, 'n'), (1_000, 'u'), (1_000_000, 'm'), (1_000_000_000, 'S'), (60_000_000_000, 'M')];
+    let units = [
+        (1, 'n'),
+        (1_000, 'u'),
+        (1_000_000, 'm'),
+        (1_000_000_000, 'S'),
+        (60_000_000_000, 'M'),
+    ];
     let (count, unit) = units
         .into_iter()
         .map(|(size, unit)| (nanos / size, unit))
@@ -198,10 +231,18 @@ mod tests {
             ("grpc-timeout", "S", None),
             ("grpc-timeout", "", None),
             ("grpc-timeout", "-1S", None),
-            ("callboard-timeout-ms", "250", Some(Duration::from_millis(250))),
+            (
+                "callboard-timeout-ms",
+                "250",
+                Some(Duration::from_millis(250)),
+            ),
             ("x-envoy-expected-rq-timeout-ms", "0", Some(Duration::ZERO)),
             ("x-envoy-expected-rq-timeout-ms", "soon", None),
-            ("callboard-timeout-ms", "18446744073709551615", Some(LONGEST)),
+            (
+                "callboard-timeout-ms",
+                "18446744073709551615",
+                Some(LONGEST),
+            ),
         ] {
             assert_eq!(read(name, value), left, "{name}: {value}");
         }
@@ -211,8 +252,17 @@ mod tests {
     async fn the_remaining_time_is_written_in_the_form_of_the_protocol() {
         let mut headers = HeaderMap::new();
         Deadline::write(Duration::from_micros(1_500), &mut headers);
-        assert_eq!((headers["callboard-timeout-ms"].as_bytes(), headers.get("grpc-timeout")), (&b"1"[..], None));
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc+proto"));
+        assert_eq!(
+            (
+                headers["callboard-timeout-ms"].as_bytes(),
+                headers.get("grpc-timeout")
+            ),
+            (&b"1"[..], None)
+        );
+        headers.insert(
+            CONTENT_TYPE,
+            HeaderValue::from_static("application/grpc+proto"),
+        );
         Deadline::write(Duration::from_secs(3), &mut headers);
         assert_eq!(headers["grpc-timeout"], "3000000u");
         assert_eq!(headers["x-envoy-expected-rq-timeout-ms"], "3000");
@@ -221,14 +271,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn calls_inherit_the_earlier_of_two_deadlines() {
         assert_eq!(Deadline::current(), None);
-        let (near, far) = (Deadline::after(Duration::from_secs(1)), Deadline::after(Duration::from_secs(9)));
+        let (near, far) = (
+            Deadline::after(Duration::from_secs(1)),
+            Deadline::after(Duration::from_secs(9)),
+        );
         near.scope(async {
             assert_eq!(Deadline::current(), Some(near));
-            far.scope(async { assert_eq!(Deadline::current(), Some(near)) }).await;
+            far.scope(async { assert_eq!(Deadline::current(), Some(near)) })
+                .await;
         })
         .await;
         tokio::time::advance(Duration::from_secs(2)).await;
-        assert_eq!((near.left(), far.left()), (None, Some(Duration::from_secs(7))));
+        assert_eq!(
+            (near.left(), far.left()),
+            (None, Some(Duration::from_secs(7)))
+        );
     }
 
     proptest! {

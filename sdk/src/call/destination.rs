@@ -1,4 +1,5 @@
-//! A service as every way to call it sees it: its balancer, the registry's rules, the retry budget and the counters.
+//! A service as every way to call it sees it: its balancer, the registry's rules, the retry budget
+//! and the counters.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,13 +15,15 @@ use crate::error::{Error, chain};
 use crate::net::Dialer;
 use crate::retry::RetryBudget;
 
-/// The client that a balancer came from. It has the rules and the counters for the calls over that balancer.
+/// The client that a balancer came from. It has the rules and the counters for the calls over that
+/// balancer.
 pub(crate) trait CallSource: Send + Sync {
     /// Returns the registry's rules; none if the client does not follow them.
     fn rules(&self, balancer: &Balancer) -> Option<Arc<ServiceRules>>;
     /// Returns the balancer with the same settings over the endpoints of the service in the mesh.
     fn in_mesh(&self, balancer: &Balancer) -> Result<Balancer, Error>;
-    /// Returns the identity for endpoints that declare mutual TLS; none if calls do not follow that.
+    /// Returns the identity for endpoints that declare mutual TLS; none if calls do not follow
+    /// that.
     fn identity(&self, balancer: &Balancer) -> Option<Arc<CallerIdentity>>;
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
 }
@@ -39,21 +42,42 @@ impl Destination {
     pub(crate) fn new(balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
         let source = balancer.owner::<Box<dyn CallSource>>();
         let rules = source.and_then(|source| source.rules(&balancer));
-        let stats = source.map(|source| source.stats(&balancer)).unwrap_or_default();
-        Self { balancer, budget, rules, stats, identity: None }
+        let stats = source
+            .map(|source| source.stats(&balancer))
+            .unwrap_or_default();
+        Self {
+            balancer,
+            budget,
+            rules,
+            stats,
+            identity: None,
+        }
     }
 
-    /// Builds the destination of calls with a dialer. With the mesh's TLS, they go to the endpoints that accept it.
+    /// Builds the destination of calls with a dialer. With the mesh's TLS, they go to the endpoints
+    /// that accept it.
     pub(super) fn dialed_by(dialer: &Dialer, balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
         let source = balancer.owner::<Box<dyn CallSource>>();
         let Some(source) = source.filter(|_| dialer.is_mesh()) else {
-            let identity = source.filter(|_| matches!(dialer, Dialer::Tcp)).and_then(|it| it.identity(&balancer));
-            return Self { identity, ..Self::new(balancer, budget) };
+            let identity = source
+                .filter(|_| matches!(dialer, Dialer::Tcp))
+                .and_then(|it| it.identity(&balancer));
+            return Self {
+                identity,
+                ..Self::new(balancer, budget)
+            };
         };
         let in_mesh = source.in_mesh(&balancer).unwrap_or_else(|error| {
             let service = Arc::clone(balancer.snapshot().service());
-            tracing::warn!(%service, error = chain(&error), "could not watch the mesh; calls will find no endpoint");
-            Balancer::new(balancer.settings().clone(), Snapshot::empty(&service).into())
+            tracing::warn!(
+                %service,
+                error = chain(&error),
+                "could not watch the mesh; calls will find no endpoint"
+            );
+            Balancer::new(
+                balancer.settings().clone(),
+                Snapshot::empty(&service).into(),
+            )
         });
         Self::new(in_mesh, budget)
     }
@@ -61,15 +85,18 @@ impl Destination {
     /// Counts a new call, and returns the rules for it. The first calls wait for the registry.
     pub(crate) async fn begin(&self, limits: &TimeLimits) -> Option<Arc<ResolvedRules>> {
         self.stats.begin();
-        let is_settled = self.rules.as_ref().map_or_else(|| self.balancer.has_snapshot(), |rules| rules.is_settled());
+        let is_settled = self
+            .rules
+            .as_ref()
+            .map_or_else(|| self.balancer.has_snapshot(), |rules| rules.is_settled());
         if !is_settled {
             Box::pin(self.first_responses(limits)).await;
         }
         self.rules.as_ref()?.resolved()
     }
 
-    /// Waits for the first snapshot and for the rules. After a timeout the call proceeds, and its error describes the
-    /// state of the catalog.
+    /// Waits for the first snapshot and for the rules. After a timeout the call proceeds, and its
+    /// error describes the state of the catalog.
     #[cold]
     async fn first_responses(&self, limits: &TimeLimits) {
         let responses = async {
@@ -82,20 +109,25 @@ impl Destination {
                 is_known = self.balancer.ready() => if is_known {
                     rules.settle().await;
                 },
-                // The cache has no snapshot of a service without instances, but its rules may lead elsewhere.
+                // The cache has no snapshot of a service without instances, but its rules may lead
+                // elsewhere.
                 () = rules.until_followed() => {}
             }
         };
         match limits.earliest() {
-            Some(at) => tokio::time::timeout_at(at, responses).await.unwrap_or_default(),
+            Some(at) => tokio::time::timeout_at(at, responses)
+                .await
+                .unwrap_or_default(),
             None => responses.await,
         }
     }
 
     /// As [`Self::targets`]; none while the rules are unknown.
     pub(super) fn known_targets(&self) -> Option<Vec<TargetView>> {
-        let is_unknown =
-            self.rules.as_ref().is_some_and(|rules| matches!(*rules.state().borrow(), RulesState::Unknown));
+        let is_unknown = self
+            .rules
+            .as_ref()
+            .is_some_and(|rules| matches!(*rules.state().borrow(), RulesState::Unknown));
         (!is_unknown).then(|| self.targets())
     }
 
@@ -105,7 +137,12 @@ impl Destination {
             Some(rules) => rules.views(),
             None => {
                 let service = Arc::clone(self.balancer.snapshot().service());
-                vec![TargetView { service, subset: None, balancer: self.balancer.clone(), is_active: true }]
+                vec![TargetView {
+                    service,
+                    subset: None,
+                    balancer: self.balancer.clone(),
+                    is_active: true,
+                }]
             }
         }
     }

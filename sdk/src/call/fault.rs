@@ -1,4 +1,5 @@
-//! Whose fault it is that a request got no response. Only a failure of the endpoint counts against it.
+//! Whose fault it is that a request got no response. Only a failure of the endpoint counts against
+//! it.
 
 use std::error::Error as _;
 
@@ -7,13 +8,17 @@ use crate::error::Reason;
 use crate::net::Upload;
 
 /// Who or what prevented a response.
-#[cfg_attr(not(feature = "reqwest"), allow(dead_code, reason = "only reqwest connects by itself"))]
+#[cfg_attr(
+    not(feature = "reqwest"),
+    allow(dead_code, reason = "only reqwest connects by itself")
+)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The body of the request failed: the caller aborted it, or it was malformed.
     Caller,
-    /// The endpoint refused the request without processing it, so that it is safe to repeat: the stream was refused, or
-    /// the endpoint closes the connection (RFC 9113 sections 6.8 and 8.7).
+    /// The endpoint refused the request without processing it, so that it is safe to repeat: the
+    /// stream was refused, or the endpoint closes the connection (RFC 9113 sections 6.8 and
+    /// 8.7).
     Refused,
     /// The connection broke, or was closed by the endpoint.
     Connection,
@@ -36,10 +41,18 @@ impl Fault {
         if error.is_parse_too_large() {
             return Self::Response;
         }
-        match error.source().and_then(|source| source.downcast_ref::<h2::Error>()) {
-            // A GOAWAY ends only streams that the endpoint has not processed; the others end with the connection.
+        match error
+            .source()
+            .and_then(|source| source.downcast_ref::<h2::Error>())
+        {
+            // A GOAWAY ends only streams that the endpoint has not processed; the others end with
+            // the connection.
             Some(error) if error.is_remote() && error.is_go_away() => Self::Refused,
-            Some(error) if error.is_remote() && error.reason() == Some(h2::Reason::REFUSED_STREAM) => Self::Refused,
+            Some(error)
+                if error.is_remote() && error.reason() == Some(h2::Reason::REFUSED_STREAM) =>
+            {
+                Self::Refused
+            }
             Some(error) if error.is_reset() => Self::Stream,
             _ => Self::Connection,
         }

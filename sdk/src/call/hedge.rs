@@ -1,8 +1,8 @@
 //! Hedging: when a request is sent to a second endpoint because the first takes long.
 //!
-//! Only for idempotent calls, charged to the retry budget, and at most two attempts at a time ("The Tail at Scale",
-//! Dean and Barroso, 2013). The wait is a percentile of recent latencies between two bounds. Pure. Used by
-//! `retry_loop`.
+//! Only for idempotent calls, charged to the retry budget, and at most two attempts at a time ("The
+//! Tail at Scale", Dean and Barroso, 2013). The wait is a percentile of recent latencies between
+//! two bounds. Pure. Used by `retry_loop`.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -28,7 +28,11 @@ pub struct HedgeSettings {
 
 impl Default for HedgeSettings {
     fn default() -> Self {
-        Self { percentile: 0.95, floor: Duration::from_millis(2), cap: Duration::from_secs(1) }
+        Self {
+            percentile: 0.95,
+            floor: Duration::from_millis(2),
+            cap: Duration::from_secs(1),
+        }
     }
 }
 
@@ -44,15 +48,26 @@ pub(super) struct Hedges {
 
 impl Hedges {
     pub(super) fn new(settings: HedgeSettings) -> Self {
-        Self { settings, histogram: Histogram::default(), seen: AtomicU64::new(0), wait: AtomicU64::new(0) }
+        Self {
+            settings,
+            histogram: Histogram::default(),
+            seen: AtomicU64::new(0),
+            wait: AtomicU64::new(0),
+        }
     }
 
     /// Records a latency; `now` in microseconds of any clock.
     pub(super) fn record(&self, took: Duration, now: u64) {
-        self.histogram.record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), now);
+        self.histogram
+            .record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), now);
         let seen = self.seen.fetch_add(1, Relaxed) + 1;
         if seen >= SAMPLES_MIN && (seen.is_multiple_of(REFRESH) || seen == SAMPLES_MIN) {
-            self.wait.store(self.histogram.quantile(self.settings.percentile).unwrap_or(0), Relaxed);
+            self.wait.store(
+                self.histogram
+                    .quantile(self.settings.percentile)
+                    .unwrap_or(0),
+                Relaxed,
+            );
         }
     }
 
@@ -84,6 +99,9 @@ mod tests {
             fast.record(Duration::from_micros(80), 1);
             slow.record(Duration::from_secs(7), 1);
         }
-        assert_eq!((fast.wait(), slow.wait()), (Some(Duration::from_millis(2)), Some(Duration::from_secs(1))));
+        assert_eq!(
+            (fast.wait(), slow.wait()),
+            (Some(Duration::from_millis(2)), Some(Duration::from_secs(1)))
+        );
     }
 }

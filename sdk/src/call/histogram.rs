@@ -1,7 +1,8 @@
 //! A histogram of recent latencies, without a lock: two windows that take turns.
 //!
-//! A bucket is an eighth of a power of two of microseconds, so percentiles are accurate to about 12 %. The older window
-//! is cleared when the newer one is full of samples or too old. Pure: time is an argument. Used by `hedge`.
+//! A bucket is an eighth of a power of two of microseconds, so percentiles are accurate to about 12
+//! %. The older window is cleared when the newer one is full of samples or too old. Pure: time is
+//! an argument. Used by `hedge`.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
@@ -23,7 +24,10 @@ struct Window {
 
 impl Window {
     fn new() -> Self {
-        Self { counts: [const { AtomicU32::new(0) }; BUCKETS], total: AtomicU32::new(0) }
+        Self {
+            counts: [const { AtomicU32::new(0) }; BUCKETS],
+            total: AtomicU32::new(0),
+        }
     }
 
     fn clear(&self) {
@@ -32,7 +36,8 @@ impl Window {
     }
 }
 
-/// Counts samples in microseconds. A sample that is recorded while the windows change places may be lost.
+/// Counts samples in microseconds. A sample that is recorded while the windows change places may be
+/// lost.
 #[derive(Debug)]
 pub struct Histogram {
     windows: [Window; 2],
@@ -43,7 +48,11 @@ pub struct Histogram {
 
 impl Default for Histogram {
     fn default() -> Self {
-        Self { windows: [Window::new(), Window::new()], turn: AtomicU64::new(0), began: AtomicU64::new(0) }
+        Self {
+            windows: [Window::new(), Window::new()],
+            turn: AtomicU64::new(0),
+            began: AtomicU64::new(0),
+        }
     }
 }
 
@@ -56,7 +65,12 @@ impl Histogram {
         let total = window.total.fetch_add(1, Relaxed) + 1;
         let began = self.began.load(Relaxed);
         let old = now.saturating_sub(began) >= PERIOD;
-        if (total >= SAMPLES || old) && self.began.compare_exchange(began, now.max(1), Relaxed, Relaxed).is_ok() {
+        if (total >= SAMPLES || old)
+            && self
+                .began
+                .compare_exchange(began, now.max(1), Relaxed, Relaxed)
+                .is_ok()
+        {
             // The very first sample starts the first window.
             if began != 0 {
                 self.windows[((turn + 1) & 1) as usize].clear();
@@ -68,7 +82,10 @@ impl Histogram {
     /// Returns the number of samples in both windows.
     #[must_use]
     pub fn len(&self) -> u64 {
-        self.windows.iter().map(|window| u64::from(window.total.load(Relaxed))).sum()
+        self.windows
+            .iter()
+            .map(|window| u64::from(window.total.load(Relaxed)))
+            .sum()
     }
 
     /// Returns whether there are no samples.
@@ -77,7 +94,8 @@ impl Histogram {
         self.len() == 0
     }
 
-    /// Returns the upper end of the bucket that contains this quantile, in microseconds; none without samples.
+    /// Returns the upper end of the bucket that contains this quantile, in microseconds; none
+    /// without samples.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Option<u64> {
         let total = self.len();
@@ -87,7 +105,10 @@ impl Histogram {
         let wanted = ((total as f64 * share.clamp(0.0, 1.0)).ceil() as u64).max(1);
         let mut seen = 0;
         for bucket_index in 0..BUCKETS {
-            let counts = self.windows.iter().map(|window| u64::from(window.counts[bucket_index].load(Relaxed)));
+            let counts = self
+                .windows
+                .iter()
+                .map(|window| u64::from(window.counts[bucket_index].load(Relaxed)));
             seen += counts.sum::<u64>();
             if seen >= wanted {
                 return Some(upper(bucket_index));
@@ -130,8 +151,14 @@ mod tests {
         for micros in 1..=1000 {
             histogram.record(micros, 1);
         }
-        let (half, most) = (histogram.quantile(0.5).unwrap(), histogram.quantile(0.95).unwrap());
-        assert!((500..=563).contains(&half) && (950..=1070).contains(&most), "{half} {most}");
+        let (half, most) = (
+            histogram.quantile(0.5).unwrap(),
+            histogram.quantile(0.95).unwrap(),
+        );
+        assert!(
+            (500..=563).contains(&half) && (950..=1070).contains(&most),
+            "{half} {most}"
+        );
     }
 
     #[test]
@@ -145,11 +172,18 @@ mod tests {
                 histogram.record(1_000, period * (PERIOD + 1));
             }
         }
-        assert!(histogram.quantile(1.0).unwrap() < 1_200, "{:?}", histogram.quantile(1.0));
+        assert!(
+            histogram.quantile(1.0).unwrap() < 1_200,
+            "{:?}",
+            histogram.quantile(1.0)
+        );
         for _ in 0..3 * SAMPLES {
             histogram.record(50, 3 * PERIOD + 4);
         }
-        assert!(histogram.len() <= 2 * u64::from(SAMPLES), "many samples in a short time are dropped as well");
+        assert!(
+            histogram.len() <= 2 * u64::from(SAMPLES),
+            "many samples in a short time are dropped as well"
+        );
         assert!(histogram.quantile(1.0).unwrap() < 60);
     }
 

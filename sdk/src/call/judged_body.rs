@@ -1,8 +1,8 @@
 //! Judges a call by how the body of its response ends.
 //!
-//! A body that is cut is a failure, and so is one of a declared length that its reader gave up waiting for. A body
-//! without a length may be a stream: it is good once it has proved to be one, and before that its silence counts only
-//! where the peers respond.
+//! A body that is cut is a failure, and so is one of a declared length that its reader gave up
+//! waiting for. A body without a length may be a stream: it is good once it has proved to be one,
+//! and before that its silence counts only where the peers respond.
 
 use std::task::Poll;
 
@@ -13,7 +13,8 @@ use super::classify::{Awaited, grpc_failure};
 use crate::balance::PickGuard;
 use crate::endpoint::Failure;
 
-/// A body without a length that delivers data this long after its head is a healthy stream, in microseconds.
+/// A body without a length that delivers data this long after its head is a healthy stream, in
+/// microseconds.
 const STREAM_AFTER: u64 = 1_000_000;
 /// So is one that delivered data and was then kept open for this long.
 const QUIET_STREAM_AFTER: u64 = 10_000_000;
@@ -37,21 +38,35 @@ pub(crate) struct JudgedBody {
 impl JudgedBody {
     pub(crate) fn new(picked: PickGuard, awaited: Awaited, body: &impl Body) -> Self {
         let has_length = body.size_hint().exact().is_some();
-        let mut judged =
-            Self { picked, awaited, has_length, has_data: false, is_good: false, first_wait: None, waits_since: None };
+        let mut judged = Self {
+            picked,
+            awaited,
+            has_length,
+            has_data: false,
+            is_good: false,
+            first_wait: None,
+            waits_since: None,
+        };
         if body.is_end_stream() {
             judged.complete(None);
         }
         judged
     }
 
-    /// Follows the result of a poll. Some readers check `is_end_stream` and never poll past the last frame.
+    /// Follows the result of a poll. Some readers check `is_end_stream` and never poll past the
+    /// last frame.
     #[inline]
-    pub(crate) fn observe<D, E>(&mut self, polled: &Poll<Option<Result<Frame<D>, E>>>, is_end_stream: bool) {
+    pub(crate) fn observe<D, E>(
+        &mut self,
+        polled: &Poll<Option<Result<Frame<D>, E>>>,
+        is_end_stream: bool,
+    ) {
         match polled {
             Poll::Ready(None) => self.complete(None),
             Poll::Ready(Some(Err(_))) => self.end(Some(Failure::Broken)),
-            Poll::Ready(Some(Ok(frame))) if frame.is_trailers() || is_end_stream => self.complete(frame.trailers_ref()),
+            Poll::Ready(Some(Ok(frame))) if frame.is_trailers() || is_end_stream => {
+                self.complete(frame.trailers_ref())
+            }
             _ if self.is_good || self.awaited == Awaited::Nothing => {}
             Poll::Ready(Some(Ok(_))) => {
                 (self.has_data, self.waits_since) = (true, None);
@@ -61,7 +76,9 @@ impl JudgedBody {
                 }
             }
             Poll::Pending => {
-                let since = *self.waits_since.get_or_insert_with(|| self.picked.stats().clock().micros());
+                let since = *self
+                    .waits_since
+                    .get_or_insert_with(|| self.picked.stats().clock().micros());
                 self.first_wait.get_or_insert(since);
             }
         }
@@ -78,8 +95,16 @@ impl JudgedBody {
     }
 
     fn complete(&mut self, trailers: Option<&HeaderMap>) {
-        let status = || trailers.and_then(grpc_failure).unwrap_or(Some(Failure::Broken));
-        self.end(if self.awaited == Awaited::Status { status() } else { None });
+        let status = || {
+            trailers
+                .and_then(grpc_failure)
+                .unwrap_or(Some(Failure::Broken))
+        };
+        self.end(if self.awaited == Awaited::Status {
+            status()
+        } else {
+            None
+        });
     }
 
     fn end(&mut self, failure: Option<Failure>) {
@@ -90,7 +115,9 @@ impl JudgedBody {
     }
 
     fn since(&self, time: Option<u64>) -> u64 {
-        time.map_or(0, |time| self.picked.stats().clock().micros().saturating_sub(time))
+        time.map_or(0, |time| {
+            self.picked.stats().clock().micros().saturating_sub(time)
+        })
     }
 }
 

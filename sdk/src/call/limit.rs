@@ -1,9 +1,10 @@
 //! An adaptive concurrency limit: takes latencies, returns a limit.
 //!
-//! The algorithm is Netflix's Gradient2 with its constants: the limit follows the ratio of the long-term latency to the
-//! current one, held between a half and one, plus room for a short queue, smoothed. There are two differences. The
-//! long-term latency falls faster than it rises, and hardly rises while the limit is reached, so that overload does not
-//! become normal. And a window with lost calls reduces the limit by at least a tenth. Pure. Used by `limiter`.
+//! The algorithm is Netflix's Gradient2 with its constants: the limit follows the ratio of the
+//! long-term latency to the current one, held between a half and one, plus room for a short queue,
+//! smoothed. There are two differences. The long-term latency falls faster than it rises, and
+//! hardly rises while the limit is reached, so that overload does not become normal. And a window
+//! with lost calls reduces the limit by at least a tenth. Pure. Used by `limiter`.
 
 /// The factor of the limit after lost calls (AIMD).
 const BACKOFF: f64 = 0.9;
@@ -35,7 +36,15 @@ pub struct LimitSettings {
 
 impl Default for LimitSettings {
     fn default() -> Self {
-        Self { initial: 20, min: 20, max: 200, tolerance: 1.5, queue: 4.0, smoothing: 0.2, long_windows: 600 }
+        Self {
+            initial: 20,
+            min: 20,
+            max: 200,
+            tolerance: 1.5,
+            queue: 4.0,
+            smoothing: 0.2,
+            long_windows: 600,
+        }
     }
 }
 
@@ -64,9 +73,17 @@ impl Gradient {
     #[must_use]
     pub fn new(settings: LimitSettings) -> Self {
         let min = settings.min.max(1);
-        let settings = LimitSettings { min, max: settings.max.max(min), ..settings };
+        let settings = LimitSettings {
+            min,
+            max: settings.max.max(min),
+            ..settings
+        };
         let limit = f64::from(settings.initial.clamp(settings.min, settings.max));
-        Self { settings, limit, long_term: 0.0 }
+        Self {
+            settings,
+            limit,
+            long_term: 0.0,
+        }
     }
 
     /// Returns the limit.
@@ -77,7 +94,15 @@ impl Gradient {
 
     /// Applies the measurements of one window and returns the new limit.
     pub fn update(&mut self, window: LatencyWindow) -> u32 {
-        let LimitSettings { min, max, tolerance, queue, smoothing, long_windows, .. } = self.settings;
+        let LimitSettings {
+            min,
+            max,
+            tolerance,
+            queue,
+            smoothing,
+            long_windows,
+            ..
+        } = self.settings;
         if !window.took.is_finite() || window.took <= 0.0 {
             return self.limit();
         }
@@ -89,7 +114,11 @@ impl Gradient {
             // The limit permits a queue, whose latency must hardly raise the long-term one.
             rise *= HELD_BACK;
         }
-        let factor = if window.took < self.long_term { FALL.max(rise) } else { rise };
+        let factor = if window.took < self.long_term {
+            FALL.max(rise)
+        } else {
+            rise
+        };
         self.long_term += (window.took - self.long_term) * factor;
         let mut next = self.limit;
         // If calls stay far below the limit, their latency says nothing about it.
@@ -112,8 +141,8 @@ mod tests {
 
     use super::*;
 
-    /// A server that works on `capacity` calls at the same time, each for `service` microseconds, and queues the
-    /// others.
+    /// A server that works on `capacity` calls at the same time, each for `service` microseconds,
+    /// and queues the others.
     struct Server {
         capacity: f64,
         service: f64,
@@ -122,7 +151,11 @@ mod tests {
     impl Server {
         fn serve(&self, in_flight: u32) -> LatencyWindow {
             let took = self.service * (f64::from(in_flight) / self.capacity).max(1.0);
-            LatencyWindow { took, in_flight, lost: false }
+            LatencyWindow {
+                took,
+                in_flight,
+                lost: false,
+            }
         }
     }
 
@@ -137,19 +170,37 @@ mod tests {
     #[test]
     fn the_limit_settles_near_the_capacity_of_the_server() {
         for capacity in [40.0, 60.0, 100.0] {
-            let mut gradient = Gradient::new(LimitSettings { max: 1000, ..LimitSettings::default() });
-            let server = Server { capacity, service: 10_000.0 };
+            let mut gradient = Gradient::new(LimitSettings {
+                max: 1000,
+                ..LimitSettings::default()
+            });
+            let server = Server {
+                capacity,
+                service: 10_000.0,
+            };
             let limit = f64::from(settle(&mut gradient, &server, 10_000, 200));
-            assert!(limit >= capacity && limit <= 2.2 * capacity, "{limit} for {capacity}");
+            assert!(
+                limit >= capacity && limit <= 2.2 * capacity,
+                "{limit} for {capacity}"
+            );
             let later = f64::from(settle(&mut gradient, &server, 10_000, 1_800));
-            assert!(later <= 2.5 * capacity, "the limit stays there for half an hour: {later} for {capacity}");
+            assert!(
+                later <= 2.5 * capacity,
+                "the limit stays there for half an hour: {later} for {capacity}"
+            );
         }
     }
 
     #[test]
     fn the_limit_follows_the_speed_of_the_server() {
-        let mut gradient = Gradient::new(LimitSettings { max: 1000, ..LimitSettings::default() });
-        let mut server = Server { capacity: 100.0, service: 10_000.0 };
+        let mut gradient = Gradient::new(LimitSettings {
+            max: 1000,
+            ..LimitSettings::default()
+        });
+        let mut server = Server {
+            capacity: 100.0,
+            service: 10_000.0,
+        };
         let before = settle(&mut gradient, &server, 10_000, 200);
         server.capacity = 25.0;
         let during = settle(&mut gradient, &server, 10_000, 60);
@@ -162,14 +213,27 @@ mod tests {
     #[test]
     fn a_limit_that_is_not_reached_stays() {
         let mut gradient = Gradient::new(LimitSettings::default());
-        let server = Server { capacity: 100.0, service: 10_000.0 };
+        let server = Server {
+            capacity: 100.0,
+            service: 10_000.0,
+        };
         assert_eq!(settle(&mut gradient, &server, 5, 500), 20);
     }
 
     #[test]
     fn lost_calls_reduce_the_limit() {
-        let mut gradient = Gradient::new(LimitSettings { initial: 100, ..LimitSettings::default() });
-        assert_eq!(gradient.update(LatencyWindow { took: 10.0, in_flight: 100, lost: true }), 90);
+        let mut gradient = Gradient::new(LimitSettings {
+            initial: 100,
+            ..LimitSettings::default()
+        });
+        assert_eq!(
+            gradient.update(LatencyWindow {
+                took: 10.0,
+                in_flight: 100,
+                lost: true
+            }),
+            90
+        );
     }
 
     proptest! {

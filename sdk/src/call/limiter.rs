@@ -1,7 +1,8 @@
 //! Counts concurrent calls and refuses those above the adaptive limit.
 //!
-//! Acquiring and releasing a permit takes two atomic operations. About once a second the end of a call passes the
-//! measurements to [`Gradient`]. Used by clients per service, and by servers in `load_shed`.
+//! Acquiring and releasing a permit takes two atomic operations. About once a second the end of a
+//! call passes the measurements to [`Gradient`]. Used by clients per service, and by servers in
+//! `load_shed`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -77,8 +78,8 @@ impl Limiter {
         self.shared.refused.load(Relaxed)
     }
 
-    /// Acquires a permit for a call; none when the limit is reached. A permit that is dropped without [`Permit::done`]
-    /// is not measured.
+    /// Acquires a permit for a call; none when the limit is reached. A permit that is dropped
+    /// without [`Permit::done`] is not measured.
     #[must_use]
     pub fn enter(&self) -> Option<Permit> {
         let limit = self.limit();
@@ -86,7 +87,10 @@ impl Limiter {
         match self.shared.in_flight.fetch_update(Relaxed, Relaxed, more) {
             Ok(before) => {
                 self.shared.most.fetch_max(before + 1, Relaxed);
-                Some(Permit { shared: Arc::clone(&self.shared), begun: Instant::now() })
+                Some(Permit {
+                    shared: Arc::clone(&self.shared),
+                    begun: Instant::now(),
+                })
             }
             Err(_) => {
                 self.shared.refused.fetch_add(1, Relaxed);
@@ -107,11 +111,12 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// Records that the call has its response, or was `lost`: it timed out, or the server was overloaded. The permit is
-    /// held until it is dropped.
+    /// Records that the call has its response, or was `lost`: it timed out, or the server was
+    /// overloaded. The permit is held until it is dropped.
     pub fn done(&self, lost: bool) {
         let now = Instant::now();
-        self.shared.record(now.duration_since(self.begun), lost, now);
+        self.shared
+            .record(now.duration_since(self.begun), lost, now);
     }
 }
 
@@ -134,7 +139,9 @@ impl Shared {
             return;
         }
         // Another call is updating the limit.
-        let Some(mut gradient) = self.gradient.try_lock() else { return };
+        let Some(mut gradient) = self.gradient.try_lock() else {
+            return;
+        };
         if now < self.ends.load(Relaxed) {
             return;
         }
@@ -142,7 +149,11 @@ impl Shared {
         let (took, calls) = (self.took.swap(0, Relaxed), self.calls.swap(0, Relaxed));
         let most = self.most.swap(self.in_flight.load(Relaxed), Relaxed);
         let lost = self.lost.swap(false, Relaxed);
-        let window = LatencyWindow { took: took as f64 / f64::from(calls.max(1)), in_flight: most, lost };
+        let window = LatencyWindow {
+            took: took as f64 / f64::from(calls.max(1)),
+            in_flight: most,
+            lost,
+        };
         self.limit.store(gradient.update(window), Relaxed);
     }
 }
@@ -152,7 +163,11 @@ mod tests {
     use super::*;
 
     fn limiter(initial: u32) -> Limiter {
-        Limiter::new(LimitSettings { initial, min: 1, ..LimitSettings::default() })
+        Limiter::new(LimitSettings {
+            initial,
+            min: 1,
+            ..LimitSettings::default()
+        })
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,8 +1,10 @@
-//! A server-side layer that sheds load: it refuses requests above the adaptive limit with 503 and `Retry-After`.
+//! A server-side layer that sheds load: it refuses requests above the adaptive limit with 503 and
+//! `Retry-After`.
 //!
-//! A request holds its permit until its handler has responded, and the latency adjusts the limit. Refused requests cost
-//! almost nothing, so accepted ones still finish in time. They are marked as [`Undelivered`], so that callers try
-//! another instance. Put `tower::FlightLayer` inside this layer. Works with any server of tower services.
+//! A request holds its permit until its handler has responded, and the latency adjusts the limit.
+//! Refused requests cost almost nothing, so accepted ones still finish in time. They are marked as
+//! [`Undelivered`], so that callers try another instance. Put `tower::FlightLayer` inside this
+//! layer. Works with any server of tower services.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -27,7 +29,9 @@ impl LoadShedLayer {
     /// Builds a layer with its own limit.
     #[must_use]
     pub fn new(settings: LimitSettings) -> Self {
-        Self { limiter: Limiter::new(settings) }
+        Self {
+            limiter: Limiter::new(settings),
+        }
     }
 
     /// Returns the limit, for monitoring.
@@ -42,7 +46,10 @@ impl<S> Layer<S> for LoadShedLayer {
     type Service = LoadShed<S>;
 
     fn layer(&self, inner: S) -> LoadShed<S> {
-        LoadShed { inner, limiter: self.limiter.clone() }
+        LoadShed {
+            inner,
+            limiter: self.limiter.clone(),
+        }
     }
 }
 
@@ -71,7 +78,9 @@ where
             return Box::pin(async {
                 let mut refused = Response::new(B::default());
                 *refused.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-                refused.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+                refused
+                    .headers_mut()
+                    .insert(RETRY_AFTER, HeaderValue::from_static("1"));
                 Undelivered::Overloaded.mark(&mut refused);
                 Ok(refused)
             });
@@ -116,19 +125,35 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_above_the_limit_are_refused_at_once() {
-        let layer = LoadShedLayer::new(LimitSettings { initial: 3, min: 1, ..LimitSettings::default() });
+        let layer = LoadShedLayer::new(LimitSettings {
+            initial: 3,
+            min: 1,
+            ..LimitSettings::default()
+        });
         let mut service = layer.layer(Slow);
-        let calls: Vec<_> = (0..5).map(|_| tokio::spawn(service.call(Request::new(())))).collect();
+        let calls: Vec<_> = (0..5)
+            .map(|_| tokio::spawn(service.call(Request::new(()))))
+            .collect();
         let mut responses = Vec::new();
         for call in calls {
             responses.push(call.await.unwrap().unwrap());
         }
-        let statuses: Vec<u16> = responses.iter().map(|response| response.status().as_u16()).collect();
+        let statuses: Vec<u16> = responses
+            .iter()
+            .map(|response| response.status().as_u16())
+            .collect();
         assert_eq!(statuses, [200, 200, 200, 503, 503]);
         assert_eq!(responses[4].headers()[RETRY_AFTER], "1");
-        let marks = [0, 4].map(|at| Undelivered::of(responses[at].status(), responses[at].headers()));
+        let marks =
+            [0, 4].map(|at| Undelivered::of(responses[at].status(), responses[at].headers()));
         assert_eq!(marks, [None, Some(Undelivered::Overloaded)]);
-        assert_eq!((layer.limiter().in_flight(), layer.limiter().refused()), (0, 2));
-        assert_eq!(service.call(Request::new(())).await.unwrap().status(), StatusCode::OK);
+        assert_eq!(
+            (layer.limiter().in_flight(), layer.limiter().refused()),
+            (0, 2)
+        );
+        assert_eq!(
+            service.call(Request::new(())).await.unwrap().status(),
+            StatusCode::OK
+        );
     }
 }

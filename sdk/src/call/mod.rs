@@ -1,9 +1,10 @@
-//! Calls to services: choosing an endpoint, sending the request, and retrying when an attempt fails.
+//! Calls to services: choosing an endpoint, sending the request, and retrying when an attempt
+//! fails.
 //!
-//! Every way to call takes one path. `destination` waits for the registry's first responses, `plan` applies rules and
-//! settings, and `attempt_log` picks endpoints and records failures. For HTTP, `retry_loop` runs the attempts over a
-//! `transport`; for connections, `attempt_log` does. [`HttpService`], [`Connector`] and the adapters are its fronts. For
-//! users see [`guide`].
+//! Every way to call takes one path. `destination` waits for the registry's first responses, `plan`
+//! applies rules and settings, and `attempt_log` picks endpoints and records failures. For HTTP,
+//! `retry_loop` runs the attempts over a `transport`; for connections, `attempt_log` does.
+//! [`HttpService`], [`Connector`] and the adapters are its fronts. For users see [`guide`].
 
 #[doc = include_str!("../../docs/retry.md")]
 pub mod guide {}

@@ -8,12 +8,14 @@ use opentelemetry::trace::TraceContextExt;
 use tracing::{Span, debug};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// Makes the span of an attempt the parent of the server's span. If a filter disables it, the current span of the
-/// application takes its place. Without either, the headers stay as they are.
+/// Makes the span of an attempt the parent of the server's span. If a filter disables it, the
+/// current span of the application takes its place. Without either, the headers stay as they are.
 pub(super) fn inject(attempt: &Span, headers: &mut HeaderMap) {
     let valid = |context: Context| context.span().span_context().is_valid().then_some(context);
     if let Some(context) = valid(attempt.context()).or_else(|| valid(Context::current())) {
-        get_text_map_propagator(|propagator| propagator.inject_context(&context, &mut Headers(&mut *headers)));
+        get_text_map_propagator(|propagator| {
+            propagator.inject_context(&context, &mut Headers(&mut *headers))
+        });
     }
 }
 
@@ -21,7 +23,9 @@ pub(super) fn inject(attempt: &Span, headers: &mut HeaderMap) {
 #[cfg(feature = "tower")]
 pub(super) fn set_parent(server: &Span, headers: &HeaderMap) {
     // Fails only if the span is not exported.
-    let _ = server.set_parent(get_text_map_propagator(|propagator| propagator.extract(&Headers(headers))));
+    let _ = server.set_parent(get_text_map_propagator(|propagator| {
+        propagator.extract(&Headers(headers))
+    }));
 }
 
 struct Headers<H>(H);
@@ -31,7 +35,10 @@ impl Injector for Headers<&mut HeaderMap> {
         match (HeaderName::try_from(key), HeaderValue::try_from(value)) {
             (Ok(name), Ok(value)) if value.is_empty() => drop(self.0.remove(name)),
             (Ok(name), Ok(value)) => drop(self.0.insert(name, value)),
-            _ => debug!(key, "the trace propagator produced an invalid header; leaving it out"),
+            _ => debug!(
+                key,
+                "the trace propagator produced an invalid header; leaving it out"
+            ),
         }
     }
 }
@@ -42,7 +49,11 @@ impl Extractor for Headers<&HeaderMap> {
     }
 
     fn get_all(&self, key: &str) -> Option<Vec<&str>> {
-        let values = self.0.get_all(key).iter().filter_map(|value| value.to_str().ok());
+        let values = self
+            .0
+            .get_all(key)
+            .iter()
+            .filter_map(|value| value.to_str().ok());
         self.0.contains_key(key).then(|| values.collect())
     }
 

@@ -1,6 +1,7 @@
 //! The datacenter of a client that was not told it. It is looked up only if a rule depends on it.
 //!
-//! While it is unknown, every datacenter that a rule names is read as a remote one, which also works for the own.
+//! While it is unknown, every datacenter that a rule names is read as a remote one, which also
+//! works for the own.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::watch::last_good_file::{LastGood, Store};
 /// The pause after a failed lookup.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Reports the name in the cache file, if there is one, and then the registry's. Runs until it is dropped.
+/// Reports the name in the cache file, if there is one, and then the registry's. Runs until it is
+/// dropped.
 pub(super) async fn find(registry: &RegistryHandle, store: Option<Store>, found: impl Fn(String)) {
     if let Some(store) = store.clone() {
         match tokio::task::spawn_blocking(move || store.load()).await {
@@ -25,9 +27,16 @@ pub(super) async fn find(registry: &RegistryHandle, store: Option<Store>, found:
     }
     let name = loop {
         // This list needs no permission, and begins with the own datacenter.
-        match registry.api().get::<Vec<String>>("/v1/catalog/datacenters").await {
+        match registry
+            .api()
+            .get::<Vec<String>>("/v1/catalog/datacenters")
+            .await
+        {
             Ok(names) => break names.into_iter().next().unwrap_or_default(),
-            Err(error) => debug!(error = chain(&error), "could not look up the own datacenter"),
+            Err(error) => debug!(
+                error = chain(&error),
+                "could not look up the own datacenter"
+            ),
         }
         tokio::time::sleep(PAUSE).await;
     };

@@ -1,4 +1,5 @@
-//! Applies the registry's rules and the application's settings to one call: where it goes, and within which limits.
+//! Applies the registry's rules and the application's settings to one call: where it goes, and
+//! within which limits.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ use crate::route::{CallView, Chosen, SourceAddress};
 pub struct HashKey(pub u64);
 
 impl HashKey {
-    /// Returns the hash of a key, such as a user's name: `request.extensions_mut().insert(HashKey::of("user:7"))`.
+    /// Returns the hash of a key, such as a user's name:
+    /// `request.extensions_mut().insert(HashKey::of("user:7"))`.
     #[must_use]
     pub fn of(key: impl AsRef<[u8]>) -> Self {
         Self(hash::key(key.as_ref()))
@@ -39,7 +41,8 @@ impl HashKey {
 pub(crate) enum Subject<'a> {
     /// An HTTP request, which they may change.
     Request(&'a mut Parts),
-    /// A connection or a request of another protocol, with the address of the client for which it is made.
+    /// A connection or a request of another protocol, with the address of the client for which it
+    /// is made.
     Opaque(Option<IpAddr>),
 }
 
@@ -86,7 +89,9 @@ impl<'a> CallPlan<'a> {
             Subject::Request(head) => Some(&**head),
             Subject::Opaque(_) => None,
         };
-        let key = head.filter(|_| ask.hashed().is_none()).and_then(|head| head.extensions.get::<HashKey>());
+        let key = head
+            .filter(|_| ask.hashed().is_none())
+            .and_then(|head| head.extensions.get::<HashKey>());
         let mut plan = Self {
             destination,
             target: CallTarget {
@@ -97,7 +102,9 @@ impl<'a> CallPlan<'a> {
                 connect_timeout: settings.pool.connect_timeout,
             },
             settings,
-            route: head.map(|head| CallRoute::new(head.method.as_str(), head.uri.path())).unwrap_or_default(),
+            route: head
+                .map(|head| CallRoute::new(head.method.as_str(), head.uri.path()))
+                .unwrap_or_default(),
             ask: key.map_or(ask, |key| ask.with_hash(key.0)),
             retry: &settings.retry,
             repeatable: false,
@@ -112,7 +119,9 @@ impl<'a> CallPlan<'a> {
         if let Subject::Request(head) = subject {
             if PropagatedContext::current().retry {
                 // A call on behalf of a retry is part of that retry.
-                head.headers.entry(ATTEMPT).or_insert(HeaderValue::from_static("2"));
+                head.headers
+                    .entry(ATTEMPT)
+                    .or_insert(HeaderValue::from_static("2"));
             }
             plan.repeatable = !is_retry(&head.headers) && plan.retry.repeats(&head.method);
         }
@@ -120,11 +129,20 @@ impl<'a> CallPlan<'a> {
     }
 
     fn follow(&mut self, resolved: &'a ResolvedRules, subject: &mut Subject<'_>) {
-        let choose = |view: CallView<'_>| resolved.choose(&view, self.ask.hashed(), resolved.next_turn());
+        let choose =
+            |view: CallView<'_>| resolved.choose(&view, self.ask.hashed(), resolved.next_turn());
         let chosen = match subject {
             Subject::Request(head) => {
-                let source = head.extensions.get::<SourceAddress>().map(|source| source.0);
-                let chosen = choose(CallView { method: &head.method, uri: &head.uri, headers: &head.headers, source });
+                let source = head
+                    .extensions
+                    .get::<SourceAddress>()
+                    .map(|source| source.0);
+                let chosen = choose(CallView {
+                    method: &head.method,
+                    uri: &head.uri,
+                    headers: &head.headers,
+                    source,
+                });
                 chosen.change_request(&mut head.headers);
                 if let Some(rewrite) = &chosen.action.rewrite {
                     rewrite.apply(&mut head.uri);
@@ -140,9 +158,14 @@ impl<'a> CallPlan<'a> {
             }),
         };
         self.target = self.target_at(resolved, resolved.healthy_target(&chosen));
-        self.ask = chosen.hash.map_or(self.ask, |hash| self.ask.with_hash(hash));
+        self.ask = chosen
+            .hash
+            .map_or(self.ask, |hash| self.ask.with_hash(hash));
         self.retry = chosen.action.retry.as_ref().unwrap_or(self.retry);
-        if let Some(timeout) = chosen.action.timeout.or(resolved.rules.targets()[self.target.position].request_timeout)
+        if let Some(timeout) = chosen
+            .action
+            .timeout
+            .or(resolved.rules.targets()[self.target.position].request_timeout)
         {
             self.limits = self.limits.with_timeout(timeout);
         }
@@ -151,35 +174,49 @@ impl<'a> CallPlan<'a> {
 
     fn target_at(&self, resolved: &'a ResolvedRules, position: usize) -> CallTarget<'a> {
         let (target, mut breaker) = (&resolved.rules.targets()[position], self.settings.breaker);
-        breaker.connections_max = breaker.connections_max.min(target.connections_max.unwrap_or(u32::MAX));
+        breaker.connections_max = breaker
+            .connections_max
+            .min(target.connections_max.unwrap_or(u32::MAX));
         CallTarget {
             position,
             balancer: resolved.balancer(position),
-            other_service: Some(&target.service).filter(|name| !name.eq_ignore_ascii_case(resolved.rules.service())),
+            other_service: Some(&target.service)
+                .filter(|name| !name.eq_ignore_ascii_case(resolved.rules.service())),
             breaker,
-            connect_timeout: target.connect_timeout.unwrap_or(self.settings.pool.connect_timeout),
+            connect_timeout: target
+                .connect_timeout
+                .unwrap_or(self.settings.pool.connect_timeout),
         }
     }
 
     /// Returns the first usable target that may take this call and was not tried.
     pub(super) fn next_target(&self, is_tried: impl Fn(usize) -> bool) -> Option<CallTarget<'a>> {
         let (resolved, chosen) = self.chosen.as_ref()?;
-        resolved.alternatives(chosen).find(|target| !is_tried(*target)).map(|target| self.target_at(resolved, target))
+        resolved
+            .alternatives(chosen)
+            .find(|target| !is_tried(*target))
+            .map(|target| self.target_at(resolved, target))
     }
 
     /// Returns whether the request is repeated after a response, even if it was delivered.
     pub(crate) fn follows_response(&self, status: StatusCode, headers: &HeaderMap) -> bool {
         self.repeatable
-            && (self.retry.follows_answer(status.as_u16(), headers) || self.retry.on_broken && load::is_broken(headers))
+            && (self.retry.follows_answer(status.as_u16(), headers)
+                || self.retry.on_broken && load::is_broken(headers))
     }
 
-    /// Records that the call has its response or connection, and changes an HTTP response as the rules say.
+    /// Records that the call has its response or connection, and changes an HTTP response as the
+    /// rules say.
     pub(crate) fn answered(&self, response: Option<(StatusCode, &mut HeaderMap)>) {
         let status = response.as_ref().map(|(status, _)| *status);
         self.destination.stats.answered(self.begun, status);
         telemetry::call_ended(&self.destination.balancer, self.begun);
         self.span.answered(status);
-        let changes = self.chosen.as_ref().map(|(_, chosen)| chosen).filter(|chosen| chosen.changes_response());
+        let changes = self
+            .chosen
+            .as_ref()
+            .map(|(_, chosen)| chosen)
+            .filter(|chosen| chosen.changes_response());
         if let (Some(chosen), Some((_, headers))) = (changes, response) {
             chosen.change_response(headers);
         }
@@ -190,8 +227,17 @@ impl<'a> CallPlan<'a> {
     pub(crate) fn failed(&self, reason: Reason) {
         self.destination.stats.failed(reason);
         if matches!(reason, Reason::NoEndpoint | Reason::Overloaded) {
-            let failure = if reason == Reason::NoEndpoint { Failure::NoEndpoint } else { Failure::Overloaded };
-            self.destination.balancer.snapshot().ejections().failures.add(failure, &self.route);
+            let failure = if reason == Reason::NoEndpoint {
+                Failure::NoEndpoint
+            } else {
+                Failure::Overloaded
+            };
+            self.destination
+                .balancer
+                .snapshot()
+                .ejections()
+                .failures
+                .add(failure, &self.route);
         }
         telemetry::call_ended(&self.destination.balancer, self.begun);
         self.span.failed(reason);

@@ -1,5 +1,5 @@
-//! Prepares an HTTP call for its first attempt: its permit under the concurrency limit, the form of the request, and
-//! whether the body can be sent again.
+//! Prepares an HTTP call for its first attempt: its permit under the concurrency limit, the form of
+//! the request, and whether the body can be sent again.
 
 use http::header::EXPECT;
 use http_body::Body as _;
@@ -23,8 +23,8 @@ impl<P> Upstream<P> {
     /// Prepares a call for its first attempt.
     ///
     /// # Errors
-    /// When its deadline has passed, the concurrency limit is reached, or the request cannot be sent. Nothing was sent
-    /// then.
+    /// When its deadline has passed, the concurrency limit is reached, or the request cannot be
+    /// sent. Nothing was sent then.
     pub(crate) fn prepare<'a, B: RequestBody, T: Transport<B>>(
         &'a self,
         plan: &'a CallPlan<'a>,
@@ -39,13 +39,15 @@ impl<P> Upstream<P> {
             return Err(log.refuse(Reason::Overloaded, cause.into()));
         }
         let protocol = transport.protocol();
-        let sets_host =
-            normalize_request(&mut request, protocol).map_err(|cause| log.refuse(Reason::Request, cause))?;
+        let sets_host = normalize_request(&mut request, protocol)
+            .map_err(|cause| log.refuse(Reason::Request, cause))?;
         // A body that is there already is sent in one piece with the head.
         let may_keep = protocol == Protocol::Http1 && !request.body().is_end_stream();
         if may_keep
             && !has_header(request.headers(), &EXPECT)
-            && let Err(error) = request.body_mut().keep_ready(READY_BODY_MAX.min(plan.retry.body_max))
+            && let Err(error) = request
+                .body_mut()
+                .keep_ready(READY_BODY_MAX.min(plan.retry.body_max))
         {
             return Err(log.refuse(Reason::Request, error.into()));
         }

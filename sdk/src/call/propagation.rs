@@ -1,9 +1,10 @@
-//! A server-side layer that reads the deadline and retry marker of a request and passes them to the handler.
+//! A server-side layer that reads the deadline and retry marker of a request and passes them to the
+//! handler.
 //!
-//! A request whose deadline has passed gets a 504 without calling the handler, because its caller no longer waits.
-//! Otherwise the request's extensions contain the [`PropagatedContext`] and the [`Deadline`], if there is one, and
-//! every call that the handler makes in its own task inherits both, and the [`TraceContext`]. Works with any server of
-//! tower services.
+//! A request whose deadline has passed gets a 504 without calling the handler, because its caller
+//! no longer waits. Otherwise the request's extensions contain the [`PropagatedContext`] and the
+//! [`Deadline`], if there is one, and every call that the handler makes in its own task inherits
+//! both, and the [`TraceContext`]. Works with any server of tower services.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -60,7 +61,9 @@ where
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let mut context = PropagatedContext::of(request.headers());
-        context.deadline.take_if(|_| timeout_after_upload(request.method(), request.headers()).is_some());
+        context
+            .deadline
+            .take_if(|_| timeout_after_upload(request.method(), request.headers()).is_some());
         if let Some(deadline) = context.deadline {
             if deadline.left().is_none() {
                 return Box::pin(async {
@@ -72,10 +75,19 @@ where
             request.extensions_mut().insert(deadline);
         }
         request.extensions_mut().insert(context);
-        let (trace, span) = (TraceContext::of(request.headers()), CallSpan::server(&request));
-        let handling = span.0.in_scope(|| self.inner.call(request)).instrument(span.0.clone());
+        let (trace, span) = (
+            TraceContext::of(request.headers()),
+            CallSpan::server(&request),
+        );
+        let handling = span
+            .0
+            .in_scope(|| self.inner.call(request))
+            .instrument(span.0.clone());
         Box::pin(async move {
-            context.scope(trace.scope(handling)).await.inspect(|response| span.answered(Some(response.status())))
+            context
+                .scope(trace.scope(handling))
+                .await
+                .inspect(|response| span.answered(Some(response.status())))
         })
     }
 }
@@ -105,7 +117,10 @@ mod tests {
             Box::pin(async move {
                 assert_eq!(given, Deadline::current());
                 let left = Deadline::current().and_then(Deadline::left);
-                Ok(Response::new(format!("{left:?} {}", PropagatedContext::current().retry)))
+                Ok(Response::new(format!(
+                    "{left:?} {}",
+                    PropagatedContext::current().retry
+                )))
             })
         }
     }
@@ -115,7 +130,11 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let response = InboundLayer::new().layer(Handler).call(request.body(()).unwrap()).await.unwrap();
+        let response = InboundLayer::new()
+            .layer(Handler)
+            .call(request.body(()).unwrap())
+            .await
+            .unwrap();
         (response.status(), response.into_body())
     }
 
@@ -123,17 +142,29 @@ mod tests {
     async fn a_handler_inherits_the_context_of_its_request() {
         let ok = |text: &str| (StatusCode::OK, text.to_owned());
         assert_eq!(response(&[]).await, ok("None false"));
-        let with_headers = response(&[("callboard-timeout-ms", "250"), ("callboard-attempt", "2")]).await;
-        assert_eq!(with_headers, ok(&format!("{:?} true", Some(Duration::from_millis(250)))));
+        let with_headers =
+            response(&[("callboard-timeout-ms", "250"), ("callboard-attempt", "2")]).await;
+        assert_eq!(
+            with_headers,
+            ok(&format!("{:?} true", Some(Duration::from_millis(250))))
+        );
         assert_eq!(PropagatedContext::current(), PropagatedContext::default());
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_timeout_of_envoy_is_no_deadline_for_an_upload() {
-        let (envoy, body) = (("x-envoy-expected-rq-timeout-ms", "250"), ("content-length", "9"));
+        let (envoy, body) = (
+            ("x-envoy-expected-rq-timeout-ms", "250"),
+            ("content-length", "9"),
+        );
         assert_eq!(response(&[envoy]).await.1, "Some(250ms) false");
         assert_eq!(response(&[envoy, body]).await.1, "None false");
-        assert_eq!(response(&[envoy, body, ("callboard-timeout-ms", "250")]).await.1, "Some(250ms) false");
+        assert_eq!(
+            response(&[envoy, body, ("callboard-timeout-ms", "250")])
+                .await
+                .1,
+            "Some(250ms) false"
+        );
     }
 
     #[tokio::test(start_paused = true)]

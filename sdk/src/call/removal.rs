@@ -1,4 +1,5 @@
-//! Decides when an open connection ends because calls no longer go to its instance. The sidecar uses it too.
+//! Decides when an open connection ends because calls no longer go to its instance. The sidecar
+//! uses it too.
 
 use std::time::Duration;
 
@@ -22,18 +23,24 @@ impl Removal {
     /// Begins to follow an instance.
     #[must_use]
     pub fn of(instance: &Endpoint) -> Self {
-        Self { instance: [instance.id(), instance.node(), instance.authority()].map(Box::from), since: None }
+        Self {
+            instance: [instance.id(), instance.node(), instance.authority()].map(Box::from),
+            since: None,
+        }
     }
 
-    /// Returns whether the instance has been away for `grace`. `targets` is none while the rules are unknown.
+    /// Returns whether the instance has been away for `grace`. `targets` is none while the rules
+    /// are unknown.
     pub fn is_due(&mut self, targets: Option<&[TargetView]>, grace: Duration) -> bool {
         let [id, node, address] = &self.instance;
         let may_have_it = |target: &TargetView| {
             let snapshot = target.balancer.snapshot();
             let endpoint = snapshot.find(id, node).map(|member| member.endpoint());
-            snapshot.generation() == 0 || endpoint.is_some_and(|it| it.authority() == &**address && target.contains(it))
+            snapshot.generation() == 0
+                || endpoint.is_some_and(|it| it.authority() == &**address && target.contains(it))
         };
-        let is_away = targets.is_some_and(|targets| !targets.iter().filter(|it| it.is_active).any(may_have_it));
+        let is_away = targets
+            .is_some_and(|targets| !targets.iter().filter(|it| it.is_active).any(may_have_it));
         self.since = is_away.then(|| self.since.unwrap_or_else(Instant::now));
         self.since.is_some_and(|since| since.elapsed() >= grace)
     }

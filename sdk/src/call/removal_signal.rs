@@ -33,7 +33,10 @@ pub(super) struct RemovalSignal {
 
 impl RemovalSignal {
     pub(super) fn start(destination: Destination, member: Arc<Member>, grace: Duration) -> Self {
-        let wakers = Arc::new(Mutex::new(Some([Waker::noop().clone(), Waker::noop().clone()])));
+        let wakers = Arc::new(Mutex::new(Some([
+            Waker::noop().clone(),
+            Waker::noop().clone(),
+        ])));
         let waiting = Arc::clone(&wakers);
         let task = tokio::spawn(async move {
             let mut removal = Removal::of(member.endpoint());
@@ -44,7 +47,11 @@ impl RemovalSignal {
                 }
             }
             let (snapshot, instance) = (destination.balancer.snapshot(), member.endpoint().id());
-            tracing::warn!(service = &**snapshot.service(), instance, "ended a connection to a removed instance");
+            tracing::warn!(
+                service = &**snapshot.service(),
+                instance,
+                "ended a connection to a removed instance"
+            );
             let wakers = waiting.lock().take();
             wakers.into_iter().flatten().for_each(Waker::wake);
         });
@@ -53,8 +60,12 @@ impl RemovalSignal {
 
     /// Fails if the removal is due. Otherwise the calling task is woken then.
     pub(super) fn check(&self, half: Half, cx: &Context<'_>) -> io::Result<()> {
-        let removed =
-            || io::Error::new(io::ErrorKind::ConnectionReset, "the registry no longer leads to this instance");
+        let removed = || {
+            io::Error::new(
+                io::ErrorKind::ConnectionReset,
+                "the registry no longer leads to this instance",
+            )
+        };
         self.wakers.lock().as_mut().ok_or_else(removed)?[half as usize].clone_from(cx.waker());
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! The body of a response. Until it ends, the call counts as in flight and its connection is not reused.
+//! The body of a response. Until it ends, the call counts as in flight and its connection is not
+//! reused.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,12 +25,13 @@ use crate::net::{PooledConnection, RequestBody, Upload};
 /// The operation that errors name.
 const READING: &str = "reading the body of a response";
 
-/// The body of an endpoint's response. When it has been read to its end, the connection returns to the pool and the
-/// call no longer counts as in flight. If it is dropped before, the connection is closed. The body of a 101 response
-/// counts until it is dropped: keep it together with the upgraded stream.
+/// The body of an endpoint's response. When it has been read to its end, the connection returns to
+/// the pool and the call no longer counts as in flight. If it is dropped before, the connection is
+/// closed. The body of a 101 response counts until it is dropped: keep it together with the
+/// upgraded stream.
 ///
-/// Reading fails when the deadline of the call passes. The source of that error is an [`io::Error`] of the kind
-/// `TimedOut`.
+/// Reading fails when the deadline of the call passes. The source of that error is an [`io::Error`]
+/// of the kind `TimedOut`.
 pub struct ResponseBody<B: RequestBody>(pub(super) CallBody<B, PooledConnection<EndpointKey, B>>);
 
 /// The body of a response over any transport.
@@ -63,8 +65,19 @@ impl<B: RequestBody, C: Connection> CallBody<B, C> {
         let has_ended = incoming.is_end_stream() && connection.is_some();
         let member = Arc::clone(picked.member());
         let judged = Some(JudgedBody::new(picked, awaited, &incoming));
-        let timer = BodyTimer { deadline, sleep: None };
-        let mut body = Box::new(Parts { incoming: Some(incoming), connection, judged, member, permit, upload, timer });
+        let timer = BodyTimer {
+            deadline,
+            sleep: None,
+        };
+        let mut body = Box::new(Parts {
+            incoming: Some(incoming),
+            connection,
+            judged,
+            member,
+            permit,
+            upload,
+            timer,
+        });
         if has_ended {
             body.finish();
         }
@@ -80,8 +93,14 @@ struct BodyTimer {
 
 impl BodyTimer {
     fn has_expired(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(deadline) = self.deadline else { return false };
-        self.sleep.get_or_insert_with(|| Box::pin(sleep_until(deadline.at()))).as_mut().poll(cx).is_ready()
+        let Some(deadline) = self.deadline else {
+            return false;
+        };
+        self.sleep
+            .get_or_insert_with(|| Box::pin(sleep_until(deadline.at())))
+            .as_mut()
+            .poll(cx)
+            .is_ready()
     }
 }
 
@@ -94,7 +113,10 @@ impl<B: RequestBody> ResponseBody<B> {
         let collected = self.collect().await;
         collected
             .map(Collected::to_bytes)
-            .map_err(|error| Error::Answer { doing: READING.into(), source: error.into() })
+            .map_err(|error| Error::Answer {
+                doing: READING.into(),
+                source: error.into(),
+            })
     }
 
     /// Reads the whole body as text.
@@ -103,7 +125,10 @@ impl<B: RequestBody> ResponseBody<B> {
     /// When the connection breaks before its end, or the body is not UTF-8.
     pub async fn text(self) -> Result<String, Error> {
         let bytes = self.bytes().await?;
-        String::from_utf8(bytes.into()).map_err(|error| Error::Answer { doing: READING.into(), source: error.into() })
+        String::from_utf8(bytes.into()).map_err(|error| Error::Answer {
+            doing: READING.into(),
+            source: error.into(),
+        })
     }
 
     /// Returns the deadline of the call, by which the body must end.
@@ -121,7 +146,10 @@ impl<B: RequestBody> ResponseBody<B> {
 
 impl<B: RequestBody, C: Connection> Parts<B, C> {
     /// Returns the next frame, or an error instead of waiting beyond the deadline.
-    fn poll_in_time(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError<C>>>> {
+    fn poll_in_time(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError<C>>>> {
         if let Some(incoming) = &mut self.incoming {
             let frame = Pin::new(incoming).poll_frame(cx);
             if frame.is_ready() || !self.timer.has_expired(cx) {
@@ -130,7 +158,10 @@ impl<B: RequestBody, C: Connection> Parts<B, C> {
         }
         self.incoming = None;
         self.judged.iter_mut().for_each(JudgedBody::time_out);
-        let late = io::Error::new(io::ErrorKind::TimedOut, "the deadline of the call passed before the response ended");
+        let late = io::Error::new(
+            io::ErrorKind::TimedOut,
+            "the deadline of the call passed before the response ended",
+        );
         Poll::Ready(Some(Err(C::body_error(late))))
     }
 
@@ -153,12 +184,17 @@ impl<B: RequestBody, C: Connection> Body for CallBody<B, C> {
     type Data = Bytes;
     type Error = BodyError<C>;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self.get_mut().0;
         let frame = this.poll_in_time(cx);
         let is_end_stream = this.is_end_stream();
         if let Some(judged) = &mut this.judged {
-            if matches!(frame, Poll::Ready(Some(Err(_)))) && this.upload.as_ref().is_some_and(Upload::has_failed) {
+            if matches!(frame, Poll::Ready(Some(Err(_))))
+                && this.upload.as_ref().is_some_and(Upload::has_failed)
+            {
                 judged.excuse();
             }
             judged.observe(&frame, is_end_stream);
@@ -167,7 +203,9 @@ impl<B: RequestBody, C: Connection> Body for CallBody<B, C> {
             Poll::Ready(None) => this.finish(),
             // Some readers check `is_end_stream` and never poll past the last frame.
             Poll::Ready(Some(Ok(_))) if is_end_stream => this.finish(),
-            Poll::Ready(Some(Err(_))) => (this.judged, this.connection, this.permit) = (None, None, None),
+            Poll::Ready(Some(Err(_))) => {
+                (this.judged, this.connection, this.permit) = (None, None, None)
+            }
             Poll::Ready(Some(Ok(_))) | Poll::Pending => {}
         }
         frame
@@ -178,7 +216,11 @@ impl<B: RequestBody, C: Connection> Body for CallBody<B, C> {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.incoming.as_ref().map(Body::size_hint).unwrap_or_default()
+        self.0
+            .incoming
+            .as_ref()
+            .map(Body::size_hint)
+            .unwrap_or_default()
     }
 }
 
@@ -186,7 +228,10 @@ impl<B: RequestBody> Body for ResponseBody<B> {
     type Data = Bytes;
     type Error = hyper::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         Pin::new(&mut self.0).poll_frame(cx)
     }
 
@@ -201,6 +246,8 @@ impl<B: RequestBody> Body for ResponseBody<B> {
 
 impl<B: RequestBody> fmt::Debug for ResponseBody<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResponseBody").field("incoming", &self.0.0.incoming).finish_non_exhaustive()
+        f.debug_struct("ResponseBody")
+            .field("incoming", &self.0.0.incoming)
+            .finish_non_exhaustive()
     }
 }

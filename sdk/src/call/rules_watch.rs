@@ -1,7 +1,8 @@
 //! Watches the registry's rules: one task per client, regardless of the number of services.
 //!
-//! There is one blocking query for each kind of config entry. When entries change, the rules of every called service
-//! are compiled and replaced in one step. A failure keeps the known entries. Run by the client, read by `plan`.
+//! There is one blocking query for each kind of config entry. When entries change, the rules of
+//! every called service are compiled and replaced in one step. A failure keeps the known entries.
+//! Run by the client, read by `plan`.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -26,13 +27,19 @@ use crate::registry::{ApiResponse, RegistryHandle};
 use crate::route::{Entries, RuleError, compile};
 use crate::watch::last_good_file::{LastGood, Store, Writer};
 use crate::watch::{
-    BlockingQuery, BlockingQuerySettings, Listing, QueryLoop, Update, Watch, from_json, query_settings,
+    BlockingQuery, BlockingQuerySettings, Listing, QueryLoop, Update, Watch, from_json,
+    query_settings,
 };
 
 /// The kinds of config entries that are followed.
-const KINDS: [EntryKind; 4] =
-    [EntryKind::ServiceResolver, EntryKind::ServiceSplitter, EntryKind::ServiceRouter, EntryKind::ServiceDefaults];
-/// How long to wait after a 4xx: the server has no such entries, or does not show them to this client.
+const KINDS: [EntryKind; 4] = [
+    EntryKind::ServiceResolver,
+    EntryKind::ServiceSplitter,
+    EntryKind::ServiceRouter,
+    EntryKind::ServiceDefaults,
+];
+/// How long to wait after a 4xx: the server has no such entries, or does not show them to this
+/// client.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 /// How long new rules wait for the snapshots of services that were not watched before.
 const SNAPSHOTS_MAX: Duration = Duration::from_secs(2);
@@ -66,7 +73,9 @@ pub(crate) struct ServiceRules {
 
 impl std::fmt::Debug for ServiceRules {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ServiceRules").field("service", &self.service).finish_non_exhaustive()
+        f.debug_struct("ServiceRules")
+            .field("service", &self.service)
+            .finish_non_exhaustive()
     }
 }
 
@@ -79,10 +88,14 @@ impl ServiceRules {
     /// Waits until there are rules to follow.
     pub(super) async fn until_followed(&self) {
         // Cannot fail, because `self` keeps the channel open.
-        let _ = self.state().wait_for(|state| matches!(state, RulesState::Followed(_))).await;
+        let _ = self
+            .state()
+            .wait_for(|state| matches!(state, RulesState::Followed(_)))
+            .await;
     }
 
-    /// Waits for the rules, once the endpoints are known. Afterwards calls go to the service itself until they arrive.
+    /// Waits for the rules, once the endpoints are known. Afterwards calls go to the service itself
+    /// until they arrive.
     pub(super) async fn settle(&self) {
         if let Some(watch) = self.watch.upgrade() {
             watch.ask_again(self);
@@ -161,7 +174,10 @@ impl RulesWatch {
     }
 
     pub(crate) fn declarations(&self) -> Declarations {
-        Declarations { entries: self.published.subscribe(), patience: self.patience }
+        Declarations {
+            entries: self.published.subscribe(),
+            patience: self.patience,
+        }
     }
 
     /// Adds a service. `settings` are the application's balancer settings for it.
@@ -185,7 +201,8 @@ impl RulesWatch {
         rules
     }
 
-    /// Repeats the queries that found the registry away. It may be back, and have sent the endpoints before the rules.
+    /// Repeats the queries that found the registry away. It may be back, and have sent the
+    /// endpoints before the rules.
     fn ask_again(&self, waiting: &ServiceRules) {
         for (progress, again) in self.known.lock().progress.iter_mut().zip(&self.again) {
             if *progress == Progress::Failed {
@@ -198,10 +215,14 @@ impl RulesWatch {
         }
     }
 
-    /// Runs until the token is cancelled. The entries are kept in `cache_dir`, for a start without the registry.
+    /// Runs until the token is cancelled. The entries are kept in `cache_dir`, for a start without
+    /// the registry.
     pub(crate) async fn run(self: Arc<Self>, cache_dir: Option<PathBuf>, end: CancellationToken) {
-        let [store, datacenter_store] = ["config/rules", "config/datacenter"]
-            .map(|name| cache_dir.as_ref().map(|folder| Store::new(folder, &self.datacenter.borrow(), name)));
+        let [store, datacenter_store] = ["config/rules", "config/datacenter"].map(|name| {
+            cache_dir
+                .as_ref()
+                .map(|folder| Store::new(folder, &self.datacenter.borrow(), name))
+        });
         let all = async {
             let cached = load(store.clone()).await;
             let is_cached = cached.is_some();
@@ -209,13 +230,26 @@ impl RulesWatch {
             let use_cache = async {
                 if is_cached {
                     tokio::time::sleep(CACHE_AFTER.min(self.patience / 2)).await;
-                    (0..KINDS.len()).for_each(|kind_index| self.apply(kind_index, None, Progress::Known));
+                    (0..KINDS.len())
+                        .for_each(|kind_index| self.apply(kind_index, None, Progress::Known));
                 }
             };
-            let failed = if is_cached { Progress::Known } else { Progress::Failed };
+            let failed = if is_cached {
+                Progress::Known
+            } else {
+                Progress::Failed
+            };
             let [a, b, c, d] = [0, 1, 2, 3].map(|kind_index| self.follow_kind(kind_index, failed));
             let writer = store.map(|store| store.start(self.registry.tasks()));
-            tokio::join!(a, b, c, d, use_cache, self.find_datacenter(datacenter_store), self.follow_changes(writer));
+            tokio::join!(
+                a,
+                b,
+                c,
+                d,
+                use_cache,
+                self.find_datacenter(datacenter_store),
+                self.follow_changes(writer)
+            );
         };
         end.run_until_cancelled(Box::pin(all)).await;
     }
@@ -236,8 +270,13 @@ impl RulesWatch {
         if is_unknown && self.known.lock().entries.iter().flatten().any(depends) {
             self.datacenter_needed.notify_one();
             // After a timeout, the rules are compiled again when the name arrives.
-            let _ =
-                tokio::time::timeout(CACHE_AFTER, self.datacenter.subscribe().wait_for(|name| !name.is_empty())).await;
+            let _ = tokio::time::timeout(
+                CACHE_AFTER,
+                self.datacenter
+                    .subscribe()
+                    .wait_for(|name| !name.is_empty()),
+            )
+            .await;
         }
     }
 
@@ -250,8 +289,16 @@ impl RulesWatch {
             Ok((!entries.is_empty()).then_some(entries))
         };
         let start = || {
-            let settings = BlockingQuerySettings { refused_pause: REFUSED_PAUSE, ..query_settings(&self.registry) };
-            QueryLoop::new(&self.registry, format!("/v1/config/{kind}"), BlockingQuery::new(settings), read)
+            let settings = BlockingQuerySettings {
+                refused_pause: REFUSED_PAUSE,
+                ..query_settings(&self.registry)
+            };
+            QueryLoop::new(
+                &self.registry,
+                format!("/v1/config/{kind}"),
+                BlockingQuery::new(settings),
+                read,
+            )
         };
         let mut query = start();
         loop {
@@ -282,7 +329,8 @@ impl RulesWatch {
         }
     }
 
-    /// Compiles the rules after each change, one service after the other, so that the latest rules win.
+    /// Compiles the rules after each change, one service after the other, so that the latest rules
+    /// win.
     async fn follow_changes(&self, writer: Option<Writer>) {
         let mut saved = None;
         loop {
@@ -299,10 +347,19 @@ impl RulesWatch {
                 {
                     save(writer, saved.insert(known.entries.clone()));
                 }
-                let entries = Arc::new(known.entries.iter().flatten().cloned().collect::<Entries>());
-                (entries, known.services.iter().filter_map(Weak::upgrade).collect::<Vec<_>>())
+                let entries =
+                    Arc::new(known.entries.iter().flatten().cloned().collect::<Entries>());
+                (
+                    entries,
+                    known
+                        .services
+                        .iter()
+                        .filter_map(Weak::upgrade)
+                        .collect::<Vec<_>>(),
+                )
             };
-            self.published.send_modify(|published| *published = (Arc::clone(&entries), published.1 + 1));
+            self.published
+                .send_modify(|published| *published = (Arc::clone(&entries), published.1 + 1));
             self.settle_datacenter().await;
             for rules in services {
                 self.compile(&entries, &rules).await;
@@ -312,7 +369,13 @@ impl RulesWatch {
 
     /// Compiles the rules of a service and replaces the previous ones.
     async fn compile(&self, entries: &Entries, rules: &ServiceRules) {
-        let ServiceRules { service, settings, resolved, state, .. } = rules;
+        let ServiceRules {
+            service,
+            settings,
+            resolved,
+            state,
+            ..
+        } = rules;
         let (watch, listing) = (Arc::clone(&self.watch), rules.listing);
         // The rules of a service apply to each of its ports, and lead to the port of that name.
         let (service, port) = ports::split(service);
@@ -331,7 +394,8 @@ impl RulesWatch {
                 let skipped: Arc<[String]> = rules.skipped().into();
                 match ResolvedRules::build(rules, settings, &watch) {
                     Ok(new) => {
-                        // Otherwise calls to a service that was not watched before would find no endpoint.
+                        // Otherwise calls to a service that was not watched before would find no
+                        // endpoint.
                         new.ready(SNAPSHOTS_MAX).await;
                         if let Some(earlier) = resolved.load_full() {
                             new.resume(&earlier);
@@ -341,12 +405,20 @@ impl RulesWatch {
                     }
                     // Too many services are watched, or the client was shut down.
                     Err(error) => {
-                        warn!(service, error = chain(&error), "could not apply rules; keeping the previous ones");
+                        warn!(
+                            service,
+                            error = chain(&error),
+                            "could not apply rules; keeping the previous ones"
+                        );
                     }
                 }
             }
             Err(error) => {
-                warn!(service, error = chain(&error), "invalid rules; keeping the previous ones");
+                warn!(
+                    service,
+                    error = chain(&error),
+                    "invalid rules; keeping the previous ones"
+                );
                 state.send_replace(RulesState::Refused(Arc::new(error)));
             }
         }
@@ -356,9 +428,23 @@ impl RulesWatch {
 /// Reads the cache file; none if there is no usable one.
 async fn load(store: Option<Store>) -> Option<EntriesByKind> {
     let store = store?;
-    let read = move || Ok::<_, Cause>(store.load()?.map(|file| serde_json::from_slice(&file.body)).transpose()?);
+    let read = move || {
+        Ok::<_, Cause>(
+            store
+                .load()?
+                .map(|file| serde_json::from_slice(&file.body))
+                .transpose()?,
+        )
+    };
     let loaded = tokio::task::spawn_blocking(read).await.ok()?;
-    loaded.inspect_err(|error| warn!(error = chain(&**error), "ignoring the cache file of the rules")).ok()?
+    loaded
+        .inspect_err(|error| {
+            warn!(
+                error = chain(&**error),
+                "ignoring the cache file of the rules"
+            )
+        })
+        .ok()?
 }
 
 fn save(writer: &Writer, entries: &EntriesByKind) {

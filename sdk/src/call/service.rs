@@ -35,15 +35,16 @@ use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
 use crate::net::{
-    Bounds, ConnectError, Peer, Pool, PoolSettings, PooledConnection, Protocol, ReplayBody, RequestBody, Upload,
+    Bounds, ConnectError, Peer, Pool, PoolSettings, PooledConnection, Protocol, ReplayBody,
+    RequestBody, Upload,
 };
 use crate::retry::RetryBudget;
 
-/// Calls one service over HTTP. Clones share the connection pool, the balancer and the retry budget. Build one per
-/// runtime, because a connection lives on the runtime that opened it.
+/// Calls one service over HTTP. Clones share the connection pool, the balancer and the retry
+/// budget. Build one per runtime, because a connection lives on the runtime that opened it.
 ///
-/// With a balancer from [`crate::Client::balancer`], calls follow the registry's rules and count in the client's
-/// metrics, and the client stays alive.
+/// With a balancer from [`crate::Client::balancer`], calls follow the registry's rules and count in
+/// the client's metrics, and the client stays alive.
 ///
 /// ```no_run
 /// use callboard::balance::Policy;
@@ -72,13 +73,18 @@ type PooledUpstream<B> = Upstream<Pool<EndpointKey, B>>;
 
 impl<B> Clone for HttpService<B> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), hash_header: self.hash_header.clone() }
+        Self {
+            shared: Arc::clone(&self.shared),
+            hash_header: self.hash_header.clone(),
+        }
     }
 }
 
 impl<B> fmt::Debug for HttpService<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpService").field("balancer", &self.shared.destination.balancer).finish_non_exhaustive()
+        f.debug_struct("HttpService")
+            .field("balancer", &self.shared.destination.balancer)
+            .finish_non_exhaustive()
     }
 }
 
@@ -94,27 +100,46 @@ impl<B: RequestBody> HttpService<B> {
     pub fn with(balancer: Balancer, settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
         let destination = Destination::dialed_by(&settings.pool.dialer, balancer, budget);
         let upstream = Upstream::new(&settings, Pool::new(settings.pool.clone()));
-        let shared = Shared { destination, upstream, other_upstreams: RwLock::default(), settings };
-        Self { shared: Arc::new(shared), hash_header: None }
+        let shared = Shared {
+            destination,
+            upstream,
+            other_upstreams: RwLock::default(),
+            settings,
+        };
+        Self {
+            shared: Arc::new(shared),
+            hash_header: None,
+        }
     }
 
-    /// Hashes each call by the value of a request header, for hash policies. A [`HashKey`] in the request's extensions
-    /// takes precedence, and a request without the header goes to any endpoint.
+    /// Hashes each call by the value of a request header, for hash policies. A [`HashKey`] in the
+    /// request's extensions takes precedence, and a request without the header goes to any
+    /// endpoint.
     #[must_use]
     pub fn hash_by_header(self, name: HeaderName) -> Self {
-        Self { hash_header: Some(name), ..self }
+        Self {
+            hash_header: Some(name),
+            ..self
+        }
     }
 
-    /// Returns the state of the registry's rules for the service; none when this client does not follow them.
+    /// Returns the state of the registry's rules for the service; none when this client does not
+    /// follow them.
     #[must_use]
     pub fn rules(&self) -> Option<RulesState> {
-        self.shared.destination.rules.as_ref().map(|rules| rules.state().borrow().clone())
+        self.shared
+            .destination
+            .rules
+            .as_ref()
+            .map(|rules| rules.state().borrow().clone())
     }
 
-    /// Waits until the registry's rules are known, so that no call ignores them. Returns whether they are known in
-    /// time. Returns true immediately when this client does not follow them.
+    /// Waits until the registry's rules are known, so that no call ignores them. Returns whether
+    /// they are known in time. Returns true immediately when this client does not follow them.
     pub async fn rules_known(&self, timeout: Duration) -> bool {
-        let Some(rules) = &self.shared.destination.rules else { return true };
+        let Some(rules) = &self.shared.destination.rules else {
+            return true;
+        };
         let mut state = rules.state();
         let known = state.wait_for(|state| !matches!(state, RulesState::Unknown));
         matches!(tokio::time::timeout(timeout, known).await, Ok(Ok(_)))
@@ -135,28 +160,43 @@ impl<B: RequestBody> HttpService<B> {
     /// Visits the balancers of the active [`Self::targets`]. Allocates only during a failover.
     #[doc(hidden)]
     pub fn visit_active(&self, mut visit: impl FnMut(&Balancer)) {
-        let Some(resolved) = self.shared.destination.rules.as_ref().and_then(|rules| rules.resolved()) else {
+        let Some(resolved) = self
+            .shared
+            .destination
+            .rules
+            .as_ref()
+            .and_then(|rules| rules.resolved())
+        else {
             return visit(self.balancer());
         };
         resolved.visit_active(|target| visit(resolved.balancer(target)));
     }
 
-    /// Returns a connector for other protocols with the same rules, settings, retry budget and counters.
+    /// Returns a connector for other protocols with the same rules, settings, retry budget and
+    /// counters.
     #[must_use]
     pub fn connector(&self) -> Connector {
-        Connector::to(self.shared.destination.clone(), self.shared.settings.clone())
+        Connector::to(
+            self.shared.destination.clone(),
+            self.shared.settings.clone(),
+        )
     }
 
-    /// Closes the idle connections to endpoints that the registry no longer lists, and to services that rules no longer
-    /// lead to.
+    /// Closes the idle connections to endpoints that the registry no longer lists, and to services
+    /// that rules no longer lead to.
     #[doc(hidden)]
     pub fn close_stale_connections(&self) {
         close_removed(&self.shared.upstream, self.balancer());
         let targets = self.targets();
-        self.shared.other_upstreams.write().retain(|service, upstream| {
-            let target = targets.iter().find(|target| target.service == *service);
-            target.inspect(|target| close_removed(upstream, &target.balancer)).is_some()
-        });
+        self.shared
+            .other_upstreams
+            .write()
+            .retain(|service, upstream| {
+                let target = targets.iter().find(|target| target.service == *service);
+                target
+                    .inspect(|target| close_removed(upstream, &target.balancer))
+                    .is_some()
+            });
     }
 
     /// Returns the connection pool, to count or close connections.
@@ -179,14 +219,26 @@ impl<B: RequestBody> HttpService<B> {
         self.shared.upstream.limiter.as_ref()
     }
 
-    /// Sends a request to an endpoint of the service. For hash policies, the request's extensions contain a
-    /// [`HashKey`]. The first calls wait for the registry's first response: [`crate::ClientBuilder::discover_timeout`].
+    /// Sends a request to an endpoint of the service. For hash policies, the request's extensions
+    /// contain a [`HashKey`]. The first calls wait for the registry's first response:
+    /// [`crate::ClientBuilder::discover_timeout`].
     ///
     /// # Errors
     /// [`CallError`] when no response headers arrived; [`super::Reason`] says what is true then.
-    pub async fn send(&self, request: Request<B>) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let by_header = || Some(HashKey::of(request.headers().get(self.hash_header.as_ref()?)?));
-        let hash = request.extensions().get::<HashKey>().copied().or_else(by_header);
+    pub async fn send(
+        &self,
+        request: Request<B>,
+    ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
+        let by_header = || {
+            Some(HashKey::of(
+                request.headers().get(self.hash_header.as_ref()?)?,
+            ))
+        };
+        let hash = request
+            .extensions()
+            .get::<HashKey>()
+            .copied()
+            .or_else(by_header);
         self.send_hashed(request, hash.map(|key| key.0)).await
     }
 
@@ -208,11 +260,25 @@ impl<B: RequestBody> HttpService<B> {
 
     #[cold]
     fn invalid(&self, cause: String) -> Box<CallError> {
-        let Shared { destination, settings, .. } = &*self.shared;
+        let Shared {
+            destination,
+            settings,
+            ..
+        } = &*self.shared;
         destination.stats.begin();
         let limits = TimeLimits::new(settings, None);
-        let plan = CallPlan::new(destination, None, settings, limits, Subject::Opaque(None), PickRequest::any());
-        AttemptLog::new(&plan).map_or_else(|late| late, |mut log| log.refuse(Reason::Request, cause.into()))
+        let plan = CallPlan::new(
+            destination,
+            None,
+            settings,
+            limits,
+            Subject::Opaque(None),
+            PickRequest::any(),
+        );
+        AttemptLog::new(&plan).map_or_else(
+            |late| late,
+            |mut log| log.refuse(Reason::Request, cause.into()),
+        )
     }
 
     /// Sends a request as [`Self::send`] to the endpoint of a key, for hash policies.
@@ -240,7 +306,8 @@ impl<B: RequestBody> HttpService<B> {
         self.send_boxed(Box::new(request.into_parts()), hash, None)
     }
 
-    /// Sends a request as [`Self::send_hashed`], and reports the endpoint of each attempt when it begins.
+    /// Sends a request as [`Self::send_hashed`], and reports the endpoint of each attempt when it
+    /// begins.
     #[doc(hidden)]
     pub fn send_observed(
         &self,
@@ -258,19 +325,37 @@ impl<B: RequestBody> HttpService<B> {
         hash: Option<u64>,
         observer: Option<AttemptObserver<'_>>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let Shared { destination, upstream, settings, .. } = &*self.shared;
+        let Shared {
+            destination,
+            upstream,
+            settings,
+            ..
+        } = &*self.shared;
         let limits = TimeLimits::new(settings, Some(&request.0));
         let rules = destination.begin(&limits).await;
         let ask = hash.map_or_else(PickRequest::any, PickRequest::hash);
-        let plan =
-            CallPlan::new(destination, rules.as_deref(), settings, limits, Subject::Request(&mut request.0), ask);
-        let other = plan.target.other_service.map(|service| self.shared.other_upstream(service));
+        let plan = CallPlan::new(
+            destination,
+            rules.as_deref(),
+            settings,
+            limits,
+            Subject::Request(&mut request.0),
+            ask,
+        );
+        let other = plan
+            .target
+            .other_service
+            .map(|service| self.shared.other_upstream(service));
         let upstream = other.as_deref().unwrap_or(upstream);
         // Connections with HTTP/1.1 end by their idle timeout.
         if settings.pool.protocol == Protocol::Http2 {
             close_removed(upstream, plan.target.balancer);
         }
-        let body = if request.1.is_end_stream() { ReplayBody::empty() } else { ReplayBody::new(request.1) };
+        let body = if request.1.is_end_stream() {
+            ReplayBody::empty()
+        } else {
+            ReplayBody::new(request.1)
+        };
         let request = Box::new(Request::from_parts(request.0, body));
         let mut attempts = upstream.prepare(&plan, &*self.shared, request, observer)?;
         Ok(attempts.run().await?.map(ResponseBody))
@@ -280,7 +365,9 @@ impl<B: RequestBody> HttpService<B> {
 /// Closes the connections of removed endpoints. Calls in flight on them finish.
 fn close_removed<B: RequestBody>(upstream: &PooledUpstream<B>, balancer: &Balancer) {
     if let Some(listed) = upstream.changed_endpoints(balancer) {
-        upstream.pool.retain(|key| listed.contains(key) || listed.contains(&key.twin()));
+        upstream
+            .pool
+            .retain(|key| listed.contains(key) || listed.contains(&key.twin()));
     }
 }
 
@@ -293,7 +380,10 @@ impl<B: RequestBody> Shared<B> {
         let mut upstreams = self.other_upstreams.write();
         let other = || {
             let pool = &self.settings.pool;
-            let pool = Pool::new(PoolSettings { dialer: pool.dialer.for_service(service), ..pool.clone() });
+            let pool = Pool::new(PoolSettings {
+                dialer: pool.dialer.for_service(service),
+                ..pool.clone()
+            });
             Arc::new(Upstream::new(&self.settings, pool))
         };
         Arc::clone(upstreams.entry(Arc::clone(service)).or_insert_with(other))
@@ -318,8 +408,18 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         let other = other_service.map(|service| self.other_upstream(service));
         let pool = &other.as_deref().unwrap_or(&self.upstream).pool;
         let mesh = CallerIdentity::dialer_for(self.destination.identity.as_deref(), endpoint).await;
-        let peer = Peer { authority: endpoint.authority(), socket: endpoint.socket(), bounds, mesh };
-        pool.lease_to(if peer.mesh.is_some() { key.twin() } else { key }, &peer, fresh).await
+        let peer = Peer {
+            authority: endpoint.authority(),
+            socket: endpoint.socket(),
+            bounds,
+            mesh,
+        };
+        pool.lease_to(
+            if peer.mesh.is_some() { key.twin() } else { key },
+            &peer,
+            fresh,
+        )
+        .await
     }
 
     async fn send(
@@ -333,7 +433,11 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
             if matches!(fault, Fault::Refused | Fault::Connection) {
                 connection.retire();
             }
-            SendFailure { fault, cause: error.cause.into(), request: error.request }
+            SendFailure {
+                fault,
+                cause: error.cause.into(),
+                request: error.request,
+            }
         })
     }
 }

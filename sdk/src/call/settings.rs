@@ -16,13 +16,15 @@ pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct HttpSettings {
     /// The connection pool.
     pub pool: PoolSettings,
-    /// The time from sending a request to its response headers; no limit if none. A call that exceeds it is not
-    /// retried: see [`RetryPolicy::per_try_timeout`]. A deadline of the request or a timeout of its route replaces
-    /// it. The default of 30 s also gives way to any other deadline, and does not apply to gRPC.
+    /// The time from sending a request to its response headers; no limit if none. A call that
+    /// exceeds it is not retried: see [`RetryPolicy::per_try_timeout`]. A deadline of the
+    /// request or a timeout of its route replaces it. The default of 30 s also gives way to
+    /// any other deadline, and does not apply to gRPC.
     pub response_timeout: Option<Duration>,
-    /// The time from the start of a call to the end of its response, with all attempts and waits; none by default. The
-    /// earliest of these counts: this timeout, a [`super::Deadline`] in the request's extensions, the deadline in its
-    /// headers, and the deadline that the task inherits.
+    /// The time from the start of a call to the end of its response, with all attempts and waits;
+    /// none by default. The earliest of these counts: this timeout, a [`super::Deadline`] in
+    /// the request's extensions, the deadline in its headers, and the deadline that the task
+    /// inherits.
     pub call_timeout: Option<Duration>,
     /// The retry policy.
     pub retry: RetryPolicy,
@@ -38,8 +40,8 @@ pub struct HttpSettings {
 
 #[cfg(feature = "tls")]
 impl HttpSettings {
-    /// Calls the instances by TLS: with [`crate::http::Tls::new`] for certificates of their own, or with
-    /// [`crate::mesh::Mesh::calls_to`] for those of the registry's CA.
+    /// Calls the instances by TLS: with [`crate::http::Tls::new`] for certificates of their own, or
+    /// with [`crate::mesh::Mesh::calls_to`] for those of the registry's CA.
     #[must_use]
     pub fn tls(mut self, tls: crate::net::Tls) -> Self {
         self.pool.dialer = crate::net::Dialer::Tls(tls);
@@ -52,7 +54,10 @@ impl HttpSettings {
     pub(crate) fn without_timeout(attempts_max: usize) -> Self {
         Self {
             response_timeout: None,
-            retry: RetryPolicy { attempts_max, ..RetryPolicy::default() },
+            retry: RetryPolicy {
+                attempts_max,
+                ..RetryPolicy::default()
+            },
             ..Self::default()
         }
     }
@@ -73,8 +78,9 @@ impl Default for HttpSettings {
     }
 }
 
-/// Limits on the concurrent work of each endpoint. A call skips an endpoint that has reached one, and fails with
-/// [`super::Reason::Overloaded`] when all have. By default there are no limits except those of the pool.
+/// Limits on the concurrent work of each endpoint. A call skips an endpoint that has reached one,
+/// and fails with [`super::Reason::Overloaded`] when all have. By default there are no limits
+/// except those of the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BreakerSettings {
     /// Requests in flight, counted over the whole process.
@@ -87,6 +93,10 @@ pub struct BreakerSettings {
 
 impl Default for BreakerSettings {
     fn default() -> Self {
-        Self { requests_max: u32::MAX, connections_max: u32::MAX, pending_max: u32::MAX }
+        Self {
+            requests_max: u32::MAX,
+            connections_max: u32::MAX,
+            pending_max: u32::MAX,
+        }
     }
 }

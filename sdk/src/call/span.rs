@@ -1,6 +1,8 @@
-//! The `tracing` spans of calls, their attempts and served requests, with OpenTelemetry's field names.
+//! The `tracing` spans of calls, their attempts and served requests, with OpenTelemetry's field
+//! names.
 //!
-//! A span ends with the response headers. Query strings are left out, because they may contain secrets.
+//! A span ends with the response headers. Query strings are left out, because they may contain
+//! secrets.
 
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
@@ -19,11 +21,20 @@ pub(crate) struct CallSpan(pub(crate) Span);
 impl CallSpan {
     /// Begins the span of a call. Only a call over HTTP has a `head`.
     pub(super) fn new(balancer: &Balancer, head: Option<&Parts>) -> Self {
-        let grpc = || head.filter(|head| is_grpc(&head.headers))?.uri.path().strip_prefix('/')?.split_once('/');
+        let grpc = || {
+            head.filter(|head| is_grpc(&head.headers))?
+                .uri
+                .path()
+                .strip_prefix('/')?
+                .split_once('/')
+        };
         Self(info_span!(
             "call",
-            otel.name =
-                format!("{} {}", head.map_or("call", |head| head.method.as_str()), balancer.snapshot().service()),
+            otel.name = format!(
+                "{} {}",
+                head.map_or("call", |head| head.method.as_str()),
+                balancer.snapshot().service()
+            ),
             otel.status_code = Empty,
             peer.service = &**balancer.snapshot().service(),
             http.request.method = head.map(|head| head.method.as_str()),
@@ -82,7 +93,8 @@ impl CallSpan {
     /// Records a response. Only one over HTTP has a status.
     pub(crate) fn answered(&self, status: Option<StatusCode>) {
         let Some(status) = status else { return };
-        self.0.record("http.response.status_code", i64::from(status.as_u16()));
+        self.0
+            .record("http.response.status_code", i64::from(status.as_u16()));
         if status.is_server_error() {
             self.error(status.as_str());
         }
@@ -93,6 +105,8 @@ impl CallSpan {
     }
 
     fn error(&self, kind: &str) {
-        self.0.record("error.type", kind).record("otel.status_code", "ERROR");
+        self.0
+            .record("error.type", kind)
+            .record("otel.status_code", "ERROR");
     }
 }

@@ -29,7 +29,8 @@ pub struct CallStats {
     durations: Option<Box<[AtomicU64; BOUNDS_US.len() + 1]>>,
 }
 
-/// The totals that a traffic summary needs in addition to the counters of endpoints, each since the start.
+/// The totals that a traffic summary needs in addition to the counters of endpoints, each since the
+/// start.
 #[doc(hidden)]
 pub trait CallTotals: Send + Sync {
     /// Returns the number of calls that found no endpoint, or none below its limits.
@@ -45,7 +46,11 @@ impl CallTotals for CallStats {
     }
 
     fn durations(&self) -> Durations {
-        std::array::from_fn(|bucket| self.durations.as_ref().map_or(0, |counts| counts[bucket].load(Relaxed)))
+        std::array::from_fn(|bucket| {
+            self.durations
+                .as_ref()
+                .map_or(0, |counts| counts[bucket].load(Relaxed))
+        })
     }
 }
 
@@ -102,7 +107,10 @@ impl CallCounts {
 
 impl CallStats {
     pub(crate) fn new(timed: bool) -> Self {
-        Self { durations: timed.then(Box::default), ..Self::default() }
+        Self {
+            durations: timed.then(Box::default),
+            ..Self::default()
+        }
     }
 
     /// Reads the counters.
@@ -132,7 +140,8 @@ impl CallStats {
         }
         if let Some(durations) = &self.durations {
             let micros = begun.elapsed().as_micros();
-            durations[BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros)].fetch_add(1, Relaxed);
+            durations[BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros)]
+                .fetch_add(1, Relaxed);
         }
     }
 

@@ -1,9 +1,9 @@
 //! TCP connections to the endpoints of a service, for every protocol that is not HTTP.
 //!
-//! Picks an endpoint and connects within a timeout; if that fails, tries another endpoint, since nothing was sent. The
-//! stream counts as in flight at its endpoint while it is open, and records the outcome: the first received byte is a
-//! success; a failed read or write, or an end without a byte, is a failure. Used by [`crate::Client::connect`], the
-//! connector for hyper and the sidecar.
+//! Picks an endpoint and connects within a timeout; if that fails, tries another endpoint, since
+//! nothing was sent. The stream counts as in flight at its endpoint while it is open, and records
+//! the outcome: the first received byte is a success; a failed read or write, or an end without a
+//! byte, is a failure. Used by [`crate::Client::connect`], the connector for hyper and the sidecar.
 
 use std::io;
 use std::net::IpAddr;
@@ -44,7 +44,11 @@ pub struct ConnectSettings {
 
 impl Default for ConnectSettings {
     fn default() -> Self {
-        Self { timeout: Duration::from_secs(1), attempts_max: 3, dialer: Dialer::Tcp }
+        Self {
+            timeout: Duration::from_secs(1),
+            attempts_max: 3,
+            dialer: Dialer::Tcp,
+        }
     }
 }
 
@@ -82,19 +86,30 @@ impl Connector {
     pub fn with(balancer: Balancer, settings: ConnectSettings, budget: Arc<RetryBudget>) -> Self {
         let mut calls = HttpSettings::without_timeout(settings.attempts_max);
         (calls.pool.connect_timeout, calls.pool.dialer) = (settings.timeout, settings.dialer);
-        Self::to(Destination::dialed_by(&calls.pool.dialer, balancer, budget), calls)
+        Self::to(
+            Destination::dialed_by(&calls.pool.dialer, balancer, budget),
+            calls,
+        )
     }
 
     pub(super) fn to(destination: Destination, settings: HttpSettings) -> Self {
-        Self { destination, settings, removed_grace: REMOVED_GRACE }
+        Self {
+            destination,
+            settings,
+            removed_grace: REMOVED_GRACE,
+        }
     }
 
-    /// Sets how long a connection stays usable after its instance was deregistered, lost the tag, or a rule or a failover
-    /// led elsewhere: 30 s by default. With zero, pools follow the primary of a database within a second. With
-    /// [`Duration::MAX`], connections never end for this reason.
+    /// Sets how long a connection stays usable after its instance was deregistered, lost the tag,
+    /// or a rule or a failover led elsewhere: 30 s by default. With zero, pools follow the
+    /// primary of a database within a second. With [`Duration::MAX`], connections never end for
+    /// this reason.
     #[must_use]
     pub fn removed_grace(self, removed_grace: Duration) -> Self {
-        Self { removed_grace, ..self }
+        Self {
+            removed_grace,
+            ..self
+        }
     }
 
     /// As [`Self::targets`]; none while the rules are unknown.
@@ -104,7 +119,8 @@ impl Connector {
         self.destination.known_targets()
     }
 
-    /// Returns where connections go: the targets of the registry's rules, or else the service itself.
+    /// Returns where connections go: the targets of the registry's rules, or else the service
+    /// itself.
     #[must_use]
     pub fn targets(&self) -> Vec<TargetView> {
         self.destination.targets()
@@ -116,20 +132,32 @@ impl Connector {
         &self.destination.balancer
     }
 
-    /// Opens a connection to an endpoint. The first connection waits for the registry's first response:
-    /// [`crate::ClientBuilder::discover_timeout`].
+    /// Opens a connection to an endpoint. The first connection waits for the registry's first
+    /// response: [`crate::ClientBuilder::discover_timeout`].
     ///
     /// # Errors
     /// [`CallError`] when no connection could be opened; nothing was sent then.
     pub async fn connect(&self, ask: &PickRequest<'_>) -> Result<ServiceStream, Box<CallError>> {
-        let (stream, picked) = self.connect_with(ask, None, |stream, _| std::future::ready(Ok(stream))).await?;
-        let removal = RemovalSignal::start(self.destination.clone(), Arc::clone(picked.member()), self.removed_grace);
-        Ok(ServiceStream { stream, picked, removal, written: false, recorded: Recorded::Nothing })
+        let (stream, picked) = self
+            .connect_with(ask, None, |stream, _| std::future::ready(Ok(stream)))
+            .await?;
+        let removal = RemovalSignal::start(
+            self.destination.clone(),
+            Arc::clone(picked.member()),
+            self.removed_grace,
+        );
+        Ok(ServiceStream {
+            stream,
+            picked,
+            removal,
+            written: false,
+            recorded: Recorded::Nothing,
+        })
     }
 
-    /// Opens a connection for the client at `source`, and passes it to `opening`. If that fails, another endpoint is
-    /// tried, so it must send nothing of the client's. The caller records the outcome with the guard.
-    /// `opening` also gets the deadline by which it must end.
+    /// Opens a connection for the client at `source`, and passes it to `opening`. If that fails,
+    /// another endpoint is tried, so it must send nothing of the client's. The caller records
+    /// the outcome with the guard. `opening` also gets the deadline by which it must end.
     #[doc(hidden)]
     pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
         &self,
@@ -137,21 +165,46 @@ impl Connector {
         source: Option<IpAddr>,
         opening: impl Fn(Stream, Option<Deadline>) -> F,
     ) -> Result<(T, PickGuard), Box<CallError>> {
-        let Self { destination, settings, .. } = self;
+        let Self {
+            destination,
+            settings,
+            ..
+        } = self;
         let limits = TimeLimits::new(settings, None);
         let rules = destination.begin(&limits).await;
-        let plan = CallPlan::new(destination, rules.as_deref(), settings, limits, Subject::Opaque(source), *ask);
+        let plan = CallPlan::new(
+            destination,
+            rules.as_deref(),
+            settings,
+            limits,
+            Subject::Opaque(source),
+            *ask,
+        );
         let (opening, deadline) = (&opening, plan.limits.deadline);
         let dial = |target: CallTarget<'_>, member: Arc<Member>| {
-            let other = target.other_service.map(|service| settings.pool.dialer.for_service(service));
+            let other = target
+                .other_service
+                .map(|service| settings.pool.dialer.for_service(service));
             let timeout = target.connect_timeout;
             async move {
-                let mesh = CallerIdentity::dialer_for(destination.identity.as_deref(), member.endpoint()).await;
-                let other = mesh.map(|(dialer, service)| dialer.for_service(service)).or(other);
+                let mesh =
+                    CallerIdentity::dialer_for(destination.identity.as_deref(), member.endpoint())
+                        .await;
+                let other = mesh
+                    .map(|(dialer, service)| dialer.for_service(service))
+                    .or(other);
                 let dialer = other.as_ref().unwrap_or(&settings.pool.dialer);
-                let stream = open(dialer, member.endpoint().authority(), member.endpoint().socket(), timeout).await;
+                let stream = open(
+                    dialer,
+                    member.endpoint().authority(),
+                    member.endpoint().socket(),
+                    timeout,
+                )
+                .await;
                 let stream = stream.map_err(|error| (Outcome::ConnectFailed, error.into()))?;
-                opening(stream, deadline).await.map_err(|error| (Outcome::Failed, error.into()))
+                opening(stream, deadline)
+                    .await
+                    .map_err(|error| (Outcome::Failed, error.into()))
             }
         };
         let mut log = AttemptLog::new(&plan)?.for_connection();
@@ -162,8 +215,8 @@ impl Connector {
     }
 }
 
-/// A connection to an endpoint, which counts as in flight until it is dropped. After [`Connector::removed_grace`], its
-/// reads and writes fail with `ConnectionReset`.
+/// A connection to an endpoint, which counts as in flight until it is dropped. After
+/// [`Connector::removed_grace`], its reads and writes fail with `ConnectionReset`.
 #[derive(Debug)]
 pub struct ServiceStream {
     stream: Stream,
@@ -190,7 +243,11 @@ impl ServiceStream {
 
     /// Records an outcome, for protocols in which a well-formed response can report a failure.
     pub fn record(&mut self, outcome: Outcome) {
-        self.recorded = if outcome == Outcome::Success { Recorded::Success } else { Recorded::Failure };
+        self.recorded = if outcome == Outcome::Success {
+            Recorded::Success
+        } else {
+            Recorded::Failure
+        };
         self.picked.record(outcome);
     }
 
@@ -225,7 +282,11 @@ impl Drop for ServiceStream {
 }
 
 impl AsyncRead for ServiceStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.removal.check(Half::Read, cx)?;
         let (before, room) = (buf.filled().len(), buf.remaining());
@@ -233,16 +294,25 @@ impl AsyncRead for ServiceStream {
         if buf.filled().len() > before {
             this.received();
         } else if read.is_ok() && room > 0 && this.recorded == Recorded::Nothing {
-            // The endpoint closed the connection without a byte. In some protocols it would have spoken first.
+            // The endpoint closed the connection without a byte. In some protocols it would have
+            // spoken first.
             this.recorded = Recorded::Failure;
-            if this.written { this.picked.record_broken() } else { this.picked.record_silence() }
+            if this.written {
+                this.picked.record_broken()
+            } else {
+                this.picked.record_silence()
+            }
         }
         this.check(read)
     }
 }
 
 impl AsyncWrite for ServiceStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.removal.check(Half::Write, cx)?;
         this.written = true;

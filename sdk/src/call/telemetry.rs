@@ -1,4 +1,5 @@
-//! Log events and metrics that are recorded at once: failed attempts, retries and the durations of calls.
+//! Log events and metrics that are recorded at once: failed attempts, retries and the durations of
+//! calls.
 //!
 //! Other events are counted in [`crate::endpoint::EndpointStats`] and read from there.
 
@@ -12,15 +13,20 @@ use crate::error::Attempt;
 /// Counter by `service`, `policy` and `reason`: attempts that ended without a response.
 #[cfg(feature = "metrics")]
 pub const TRIES_FAILED: &str = "callboard_client_tries_failed_total";
-/// Counter by `service`, `policy` and `granted` (`true`, `false`): retries requested from the retry budget.
+/// Counter by `service`, `policy` and `granted` (`true`, `false`): retries requested from the retry
+/// budget.
 #[cfg(feature = "metrics")]
 pub const RETRIES: &str = "callboard_client_retries_total";
-/// Histogram by `service` and `policy`: seconds from the start of a call to its response headers, connection or failure.
+/// Histogram by `service` and `policy`: seconds from the start of a call to its response headers,
+/// connection or failure.
 #[cfg(feature = "metrics")]
 pub const CALL_DURATION: &str = "callboard_client_call_duration_seconds";
 
 /// Reports the duration of a call.
-#[cfg_attr(not(feature = "metrics"), allow(unused_variables, reason = "there is no recorder"))]
+#[cfg_attr(
+    not(feature = "metrics"),
+    allow(unused_variables, reason = "there is no recorder")
+)]
 pub(super) fn call_ended(balancer: &Balancer, begun: Instant) {
     #[cfg(feature = "metrics")]
     histogram!(CALL_DURATION, "service" => balancer.snapshot().service().clone(), "policy" => balancer.policy().name())
@@ -32,10 +38,22 @@ pub(super) fn call_ended(balancer: &Balancer, begun: Instant) {
 pub(super) fn attempt_failed(balancer: &Balancer, attempt: &Attempt) {
     let (snapshot, policy) = (balancer.snapshot(), balancer.policy().name());
     let (service, reason) = (snapshot.service(), attempt.reason.as_str());
-    let Attempt { instance, authority, .. } = attempt;
-    tracing::debug!(service = &**service, policy, instance, authority, reason, "attempt failed");
+    let Attempt {
+        instance,
+        authority,
+        ..
+    } = attempt;
+    tracing::debug!(
+        service = &**service,
+        policy,
+        instance,
+        authority,
+        reason,
+        "attempt failed"
+    );
     #[cfg(feature = "metrics")]
-    counter!(TRIES_FAILED, "service" => service.clone(), "policy" => policy, "reason" => reason).increment(1);
+    counter!(TRIES_FAILED, "service" => service.clone(), "policy" => policy, "reason" => reason)
+        .increment(1);
 }
 
 /// Reports a retry that the budget granted or refused.
@@ -43,11 +61,19 @@ pub(super) fn attempt_failed(balancer: &Balancer, attempt: &Attempt) {
 pub(super) fn retry(balancer: &Balancer, granted: bool) {
     let (snapshot, policy) = (balancer.snapshot(), balancer.policy().name());
     if !granted {
-        tracing::warn!(service = &**snapshot.service(), policy, "retry budget exhausted; not retrying");
+        tracing::warn!(
+            service = &**snapshot.service(),
+            policy,
+            "retry budget exhausted; not retrying"
+        );
     }
     #[cfg(feature = "metrics")]
     {
-        let (service, granted) = (snapshot.service().clone(), if granted { "true" } else { "false" });
-        counter!(RETRIES, "service" => service, "policy" => policy, "granted" => granted).increment(1);
+        let (service, granted) = (
+            snapshot.service().clone(),
+            if granted { "true" } else { "false" },
+        );
+        counter!(RETRIES, "service" => service, "policy" => policy, "granted" => granted)
+            .increment(1);
     }
 }

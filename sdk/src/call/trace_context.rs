@@ -1,4 +1,5 @@
-//! W3C Trace Context: the headers that place a request in a trace, and how the calls of a handler inherit them.
+//! W3C Trace Context: the headers that place a request in a trace, and how the calls of a handler
+//! inherit them.
 
 use std::fmt;
 
@@ -25,13 +26,19 @@ impl TraceParent {
         let mut fields = str::from_utf8(value).ok()?.trim_ascii().split('-');
         let mut next = |digits: usize| {
             let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-            let field = fields.next().filter(|field| field.len() == digits && field.bytes().all(is_digit))?;
+            let field = fields
+                .next()
+                .filter(|field| field.len() == digits && field.bytes().all(is_digit))?;
             u128::from_str_radix(field, 16).ok()
         };
         let (version, trace_id) = (next(2)?, next(32)?);
         let (parent_id, flags) = (next(16)?.try_into().ok()?, next(2)?.try_into().ok()?);
         let has_valid_form = version != 0xff && (version > 0 || fields.next().is_none());
-        (has_valid_form && trace_id != 0 && parent_id != 0).then_some(Self { trace_id, parent_id, flags })
+        (has_valid_form && trace_id != 0 && parent_id != 0).then_some(Self {
+            trace_id,
+            parent_id,
+            flags,
+        })
     }
 
     /// Reads the header of a request; none if it is missing, repeated or invalid.
@@ -50,11 +57,16 @@ impl TraceParent {
 
 impl fmt::Display for TraceParent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "00-{:032x}-{:016x}-{:02x}", self.trace_id, self.parent_id, self.flags)
+        write!(
+            f,
+            "00-{:032x}-{:016x}-{:02x}",
+            self.trace_id, self.parent_id, self.flags
+        )
     }
 }
 
-/// The headers `traceparent` and `tracestate` of the request that a task serves. Its calls pass them on.
+/// The headers `traceparent` and `tracestate` of the request that a task serves. Its calls pass
+/// them on.
 #[derive(Debug, Clone, Default)]
 pub struct TraceContext {
     parent: Option<HeaderValue>,
@@ -72,7 +84,10 @@ impl TraceContext {
         if TraceParent::of(headers).is_none() {
             return Self::default();
         }
-        Self { parent: headers.get(&PARENT).cloned(), state: headers.get_all(&STATE).iter().cloned().collect() }
+        Self {
+            parent: headers.get(&PARENT).cloned(),
+            state: headers.get_all(&STATE).iter().cloned().collect(),
+        }
     }
 
     /// Returns the context of the current task; an empty one outside of a handler.
@@ -88,7 +103,9 @@ impl TraceContext {
 
     /// Writes the context into a request that has none of its own.
     pub(super) fn write(self, headers: &mut HeaderMap) {
-        let Some(parent) = self.parent.filter(|_| !headers.contains_key(&PARENT)) else { return };
+        let Some(parent) = self.parent.filter(|_| !headers.contains_key(&PARENT)) else {
+            return;
+        };
         headers.insert(&PARENT, parent);
         for state in self.state {
             headers.append(&STATE, state);

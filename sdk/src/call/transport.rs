@@ -1,4 +1,5 @@
-//! What carries the attempts of an HTTP call: the SDK's connection pool, or the client of another library.
+//! What carries the attempts of an HTTP call: the SDK's connection pool, or the client of another
+//! library.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +14,9 @@ use super::normalize_request::BoxedRequest;
 use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::error::Cause;
-use crate::net::{Bounds, ConnectError, PooledConnection, Protocol, RequestBody, Upload, hyper_error};
+use crate::net::{
+    Bounds, ConnectError, PooledConnection, Protocol, RequestBody, Upload, hyper_error,
+};
 
 /// Sends requests with bodies of type `B` to endpoints. It never retries.
 pub(crate) trait Transport<B>: Sync {
@@ -22,8 +25,8 @@ pub(crate) trait Transport<B>: Sync {
     /// Returns the form that requests must have.
     fn protocol(&self) -> Protocol;
 
-    /// Returns a connection for one request; a new one if `fresh`. `other_service` is that of the endpoint, if it is not
-    /// the called one.
+    /// Returns a connection for one request; a new one if `fresh`. `other_service` is that of the
+    /// endpoint, if it is not the called one.
     fn connect(
         &self,
         other_service: Option<&Arc<str>>,
@@ -32,13 +35,16 @@ pub(crate) trait Transport<B>: Sync {
         fresh: bool,
     ) -> impl Future<Output = Result<Self::Connection, ConnectError>> + Send;
 
-    /// Sends a request, and returns the response when its headers have arrived. `upload` observes a streamed body.
+    /// Sends a request, and returns the response when its headers have arrived. `upload` observes a
+    /// streamed body.
     fn send(
         &self,
         connection: &mut Self::Connection,
         request: BoxedRequest<B>,
         upload: Option<&Upload<B>>,
-    ) -> impl Future<Output = Result<Response<<Self::Connection as Connection>::Body>, SendFailure<B>>> + Send;
+    ) -> impl Future<
+        Output = Result<Response<<Self::Connection as Connection>::Body>, SendFailure<B>>,
+    > + Send;
 }
 
 /// A connection that is held until the response has ended.

@@ -1,7 +1,8 @@
-//! The state that the HTTP calls of one service share in addition to its balancer: connections, latencies and the
-//! concurrency limit.
+//! The state that the HTTP calls of one service share in addition to its balancer: connections,
+//! latencies and the concurrency limit.
 //!
-//! A service that is called by its name has one [`Upstream`]; rules that lead to other services add one for each.
+//! A service that is called by its name has one [`Upstream`]; rules that lead to other services add
+//! one for each.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -37,7 +38,12 @@ impl<P> Upstream<P> {
     /// Returns the listed endpoints once for each snapshot, so that the pool can forget the others.
     pub(super) fn changed_endpoints(&self, balancer: &Balancer) -> Option<HashSet<EndpointKey>> {
         let snapshot = balancer.snapshot();
-        (self.generation.swap(snapshot.generation(), Relaxed) != snapshot.generation())
-            .then(|| snapshot.members().iter().map(|member| member.stats().key()).collect())
+        (self.generation.swap(snapshot.generation(), Relaxed) != snapshot.generation()).then(|| {
+            snapshot
+                .members()
+                .iter()
+                .map(|member| member.stats().key())
+                .collect()
+        })
     }
 }

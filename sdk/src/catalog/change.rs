@@ -1,7 +1,7 @@
 //! The difference of two snapshots.
 //!
-//! Pure. Nothing has to apply a change, since the newest snapshot is always available; a subscriber that missed one
-//! compares the two snapshots that it has.
+//! Pure. Nothing has to apply a change, since the newest snapshot is always available; a subscriber
+//! that missed one compares the two snapshots that it has.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -64,7 +64,9 @@ mod tests {
     use crate::endpoint::Endpoint;
 
     fn snapshot(before: &Snapshot, rows: &BTreeMap<u8, u8>) -> Snapshot {
-        let rows = rows.iter().map(|(id, weight)| Endpoint::new(&id.to_string(), "h", 1).weighted((*weight).into(), 1));
+        let rows = rows.iter().map(|(id, weight)| {
+            Endpoint::new(&id.to_string(), "h", 1).weighted((*weight).into(), 1)
+        });
         before.next(rows, 1)
     }
 

@@ -1,4 +1,5 @@
-//! Arrays of numbers by position: the values that policies read without following a pointer to each endpoint.
+//! Arrays of numbers by position: the values that policies read without following a pointer to each
+//! endpoint.
 //!
 //! Successive snapshots share an array until one of its numbers changes. Used by `snapshot` only.
 
@@ -21,7 +22,8 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// Returns the effective weights; 0 for endpoints that are not eligible, and at vacant positions.
+    /// Returns the effective weights; 0 for endpoints that are not eligible, and at vacant
+    /// positions.
     #[inline]
     pub(super) fn weights(&self) -> &[u32] {
         &self.weights

@@ -33,7 +33,9 @@ impl<'a> Members<'a> {
     /// Returns the endpoint at a rank in that order.
     #[must_use]
     pub fn get(&self, rank: usize) -> Option<&'a Arc<Member>> {
-        self.order.get(rank).and_then(|at| self.chunks.get(*at as usize))
+        self.order
+            .get(rank)
+            .and_then(|at| self.chunks.get(*at as usize))
     }
 
     /// Iterates in that order.

@@ -1,7 +1,8 @@
-//! The application's copy of the registry, one immutable [`Snapshot`] per service, and what changed between two.
+//! The application's copy of the registry, one immutable [`Snapshot`] per service, and what changed
+//! between two.
 //!
-//! Holds data only: `watch` fetches it and keeps it in a file, `balance` picks among the endpoints. [`Catalog::fixed`]
-//! replaces a registry in tests and where the endpoints are known beforehand.
+//! Holds data only: `watch` fetches it and keeps it in a file, `balance` picks among the endpoints.
+//! [`Catalog::fixed`] replaces a registry in tests and where the endpoints are known beforehand.
 
 mod change;
 mod chunk;

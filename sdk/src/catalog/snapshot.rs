@@ -1,10 +1,11 @@
 //! The endpoints of one service at one index: a value that never changes once it is built.
 //!
-//! An endpoint keeps its position, a small number, as long as it is known; arrays by position hold what policies read.
-//! They are cut into chunks that successors share, so that one changed row costs one chunk and a few copied arrays of
-//! numbers, however many endpoints there are. Statistics are passed on to the next snapshot. A snapshot decides which
-//! endpoints are eligible according to the registry (health and weight); ejections are checked at the pick. Built off
-//! the request path; read by `balance`.
+//! An endpoint keeps its position, a small number, as long as it is known; arrays by position hold
+//! what policies read. They are cut into chunks that successors share, so that one changed row
+//! costs one chunk and a few copied arrays of numbers, however many endpoints there are. Statistics
+//! are passed on to the next snapshot. A snapshot decides which endpoints are eligible according to
+//! the registry (health and weight); ejections are checked at the pick. Built off the request path;
+//! read by `balance`.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -12,9 +13,12 @@ use std::sync::Arc;
 use super::chunk::{Chunks, Member};
 use super::columns::Columns;
 use super::members::Members;
-use crate::endpoint::{Clock, Ejection, EjectionState, Endpoint, EndpointLoad, EndpointStats, LoadTable, ProbePool};
+use crate::endpoint::{
+    Clock, Ejection, EjectionState, Endpoint, EndpointLoad, EndpointStats, LoadTable, ProbePool,
+};
 
-/// The number of vacant positions that is always tolerated; above it, a set that has shrunk to half is renumbered.
+/// The number of vacant positions that is always tolerated; above it, a set that has shrunk to half
+/// is renumbered.
 const VACANT_MIN: usize = 64;
 
 /// Holds the endpoints of one service at one index.
@@ -29,8 +33,8 @@ pub struct Snapshot {
     /// Vacant positions, in order.
     vacant: Arc<[u32]>,
     columns: Columns,
-    /// Positions of the eligible endpoints, in order. Empty when that is every position, so that the usual case costs
-    /// no memory read.
+    /// Positions of the eligible endpoints, in order. Empty when that is every position, so that
+    /// the usual case costs no memory read.
     eligible: Box<[u32]>,
     eligible_len: u32,
     ejections: Arc<EjectionState>,
@@ -39,7 +43,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Builds the snapshot before the first response: no endpoint, index 0, default ejection, process clock.
+    /// Builds the snapshot before the first response: no endpoint, index 0, default ejection,
+    /// process clock.
     #[must_use]
     pub fn empty(service: &str) -> Self {
         Self::empty_with(service, Ejection::default(), Clock::process())
@@ -65,8 +70,9 @@ impl Snapshot {
         }
     }
 
-    /// Builds the successor from all rows of a response. An endpoint with the same id, node and address keeps its
-    /// statistics; one with another address starts with new ones. Of two rows with one identity the later one counts.
+    /// Builds the successor from all rows of a response. An endpoint with the same id, node and
+    /// address keeps its statistics; one with another address starts with new ones. Of two rows
+    /// with one identity the later one counts.
     #[must_use]
     pub fn next(&self, rows: impl IntoIterator<Item = Endpoint>, index: u64) -> Self {
         let mut rows: Vec<Endpoint> = rows.into_iter().collect();
@@ -77,14 +83,19 @@ impl Snapshot {
         let mut old = self.order.iter().copied().peekable();
         let mut rows = rows.into_iter().peekable();
         while let Some(row) = rows.next() {
-            if rows.peek().is_some_and(|later| later.identity() == row.identity()) {
+            if rows
+                .peek()
+                .is_some_and(|later| later.identity() == row.identity())
+            {
                 continue;
             }
             while let Some(before) = old.next_if(|at| self.compare(*at, row.identity()).is_lt()) {
                 gone.push(before);
             }
             let before = old.next_if(|at| self.compare(*at, row.identity()).is_eq());
-            let same = before.and_then(|at| self.member(at as usize)).is_some_and(|member| *member.endpoint() == row);
+            let same = before
+                .and_then(|at| self.member(at as usize))
+                .is_some_and(|member| *member.endpoint() == row);
             if !same {
                 put.push((before, row));
             }
@@ -93,28 +104,39 @@ impl Snapshot {
         self.succeed(put, &gone, index)
     }
 
-    /// Builds the successor from a change: rows that are new or differ, and the identities (id and node) of endpoints
-    /// that left. Costs little compared with [`Self::next`]: one chunk per changed row, and copies of arrays of
-    /// numbers.
+    /// Builds the successor from a change: rows that are new or differ, and the identities (id and
+    /// node) of endpoints that left. Costs little compared with [`Self::next`]: one chunk per
+    /// changed row, and copies of arrays of numbers.
     #[must_use]
-    pub fn changed(&self, put: impl IntoIterator<Item = Endpoint>, gone: &[(&str, &str)], index: u64) -> Self {
+    pub fn changed(
+        &self,
+        put: impl IntoIterator<Item = Endpoint>,
+        gone: &[(&str, &str)],
+        index: u64,
+    ) -> Self {
         let mut put: Vec<Endpoint> = put.into_iter().collect();
         put.sort_by(|a, b| a.identity().cmp(&b.identity()));
         put.reverse();
         // Of two rows with one identity keeps the later one, which now comes first.
         put.dedup_by(|earlier, later| earlier.identity() == later.identity());
         put.reverse();
-        let mut gone: Vec<u32> = gone.iter().filter_map(|identity| self.position(*identity)).collect();
+        let mut gone: Vec<u32> = gone
+            .iter()
+            .filter_map(|identity| self.position(*identity))
+            .collect();
         gone.sort_unstable();
         gone.dedup();
-        let put: Vec<_> = put.into_iter().map(|row| (self.position(row.identity()), row)).collect();
+        let put: Vec<_> = put
+            .into_iter()
+            .map(|row| (self.position(row.identity()), row))
+            .collect();
         // An endpoint that is both put and removed stays.
         gone.retain(|at| put.iter().all(|(before, _)| *before != Some(*at)));
         self.succeed(put, &gone, index)
     }
 
-    /// `put` is in the order of identities, with the position of the endpoint that each row replaces; no identity
-    /// occurs twice.
+    /// `put` is in the order of identities, with the position of the endpoint that each row
+    /// replaces; no identity occurs twice.
     fn succeed(&self, put: Vec<(Option<u32>, Endpoint)>, gone: &[u32], index: u64) -> Self {
         let mut chunks = self.chunks.clone();
         let mut loads = self.loads.clone();
@@ -126,7 +148,9 @@ impl Snapshot {
             columns.clear(*at as usize);
         }
         for (before, row) in put {
-            let at = before.or_else(|| vacant.pop()).unwrap_or(columns.len() as u32);
+            let at = before
+                .or_else(|| vacant.pop())
+                .unwrap_or(columns.len() as u32);
             assert!(at < u32::MAX, "endpoints are numbered by 32 bits");
             let member = self.heir(before, row, &mut loads);
             columns.set(at as usize, &member);
@@ -135,8 +159,8 @@ impl Snapshot {
             }
             chunks.set(at as usize, Some(member));
         }
-        // Positions of endpoints that left are reused by the next snapshot at the earliest: here a position names one
-        // endpoint.
+        // Positions of endpoints that left are reused by the next snapshot at the earliest: here a
+        // position names one endpoint.
         vacant.extend(gone);
         vacant.sort_unstable_by(|a, b| b.cmp(a));
         let order = self.reorder(&come, gone);
@@ -145,7 +169,11 @@ impl Snapshot {
             let sparse = std::mem::take(&mut chunks);
             let empty = Columns::default();
             let mut columns = empty.draft();
-            for (at, member) in order.iter().filter_map(|at| sparse.get(*at as usize)).enumerate() {
+            for (at, member) in order
+                .iter()
+                .filter_map(|at| sparse.get(*at as usize))
+                .enumerate()
+            {
                 chunks.set(at, Some(Arc::clone(member)));
                 columns.set(at, member);
             }
@@ -167,7 +195,11 @@ impl Snapshot {
         let eligible = if eligible_len == weights.len() {
             Box::default()
         } else {
-            (0u32..).zip(weights).filter(|(_, weight)| **weight > 0).map(|(at, _)| at).collect()
+            (0u32..)
+                .zip(weights)
+                .filter(|(_, weight)| **weight > 0)
+                .map(|(at, _)| at)
+                .collect()
         };
         self.ejections.set_eligible(eligible_len as u32);
         Self {
@@ -189,14 +221,17 @@ impl Snapshot {
     /// Returns the new member for `row`, given the position that held its identity before.
     fn heir(&self, before: Option<u32>, row: Endpoint, loads: &mut LoadTable) -> Arc<Member> {
         let stats = match before.and_then(|at| self.member(at as usize)) {
-            Some(before) if before.endpoint().authority() == row.authority() => Arc::clone(before.stats()),
+            Some(before) if before.endpoint().authority() == row.authority() => {
+                Arc::clone(before.stats())
+            }
             _ => Arc::new(EndpointStats::new(loads)),
         };
         stats.set_suspect(row.is_suspect);
         Member::new(row, stats)
     }
 
-    /// Returns the order of identities without the endpoints that left and with those that joined, which are sorted.
+    /// Returns the order of identities without the endpoints that left and with those that joined,
+    /// which are sorted.
     fn reorder(&self, come: &[(u32, Arc<Member>)], gone: &[u32]) -> Arc<[u32]> {
         if come.is_empty() && gone.is_empty() {
             return Arc::clone(&self.order);
@@ -204,7 +239,8 @@ impl Snapshot {
         let mut order = Vec::with_capacity(self.order.len() + come.len());
         let mut rest = &*self.order;
         for (at, member) in come {
-            let cut = rest.partition_point(|old| self.compare(*old, member.endpoint().identity()).is_lt());
+            let cut = rest
+                .partition_point(|old| self.compare(*old, member.endpoint().identity()).is_lt());
             order.extend_from_slice(&rest[..cut]);
             order.push(*at);
             rest = &rest[cut..];
@@ -220,12 +256,17 @@ impl Snapshot {
     }
 
     fn compare(&self, position: u32, identity: (&str, &str)) -> Ordering {
-        let own = self.member(position as usize).map_or(("", ""), |member| member.endpoint().identity());
+        let own = self
+            .member(position as usize)
+            .map_or(("", ""), |member| member.endpoint().identity());
         own.cmp(&identity)
     }
 
     fn position(&self, identity: (&str, &str)) -> Option<u32> {
-        let rank = self.order.binary_search_by(|at| self.compare(*at, identity)).ok()?;
+        let rank = self
+            .order
+            .binary_search_by(|at| self.compare(*at, identity))
+            .ok()?;
         self.order.get(rank).copied()
     }
 
@@ -235,13 +276,15 @@ impl Snapshot {
         &self.service
     }
 
-    /// Returns the registry's index of the response, which may go back when the registry lost its data.
+    /// Returns the registry's index of the response, which may go back when the registry lost its
+    /// data.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// Returns the number of this snapshot in this process's succession of snapshots; it only grows.
+    /// Returns the number of this snapshot in this process's succession of snapshots; it only
+    /// grows.
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.generation
@@ -250,7 +293,10 @@ impl Snapshot {
     /// Returns every endpoint, sorted by id and node, the critical and drained ones included.
     #[must_use]
     pub fn members(&self) -> Members<'_> {
-        Members { order: &self.order, chunks: &self.chunks }
+        Members {
+            order: &self.order,
+            chunks: &self.chunks,
+        }
     }
 
     /// Returns the endpoint at a position, if there is one.
@@ -263,7 +309,8 @@ impl Snapshot {
     /// Finds an endpoint by its identity.
     #[must_use]
     pub fn find(&self, id: &str, node: &str) -> Option<&Arc<Member>> {
-        self.position((id, node)).and_then(|position| self.member(position as usize))
+        self.position((id, node))
+            .and_then(|position| self.member(position as usize))
     }
 
     /// Returns the statistics of the endpoint at `position`, if there is one.
@@ -279,7 +326,8 @@ impl Snapshot {
         self.loads.get(self.columns.cell(position)?)
     }
 
-    /// Returns the effective weight at each position: 0 for critical and drained endpoints, and at vacant positions.
+    /// Returns the effective weight at each position: 0 for critical and drained endpoints, and at
+    /// vacant positions.
     #[inline]
     #[must_use]
     pub fn weights(&self) -> &[u32] {
@@ -306,7 +354,8 @@ impl Snapshot {
         self.eligible_len
     }
 
-    /// Returns the position of the `nth` eligible endpoint; `nth` must be below [`Self::eligible_len`].
+    /// Returns the position of the `nth` eligible endpoint; `nth` must be below
+    /// [`Self::eligible_len`].
     #[inline]
     #[must_use]
     pub fn eligible_at(&self, nth: u32) -> usize {
@@ -320,7 +369,8 @@ impl Snapshot {
     pub fn eligible(&self) -> impl Iterator<Item = (u32, &Arc<Member>)> {
         (0..self.eligible_len).filter_map(|nth| {
             let position = self.eligible_at(nth);
-            self.member(position).map(|member| (position as u32, member))
+            self.member(position)
+                .map(|member| (position as u32, member))
         })
     }
 
@@ -331,7 +381,9 @@ impl Snapshot {
             return 0;
         }
         let now = self.ejections.clock().coarse();
-        self.eligible().filter(|(_, member)| member.stats().is_ejected(now)).count()
+        self.eligible()
+            .filter(|(_, member)| member.stats().is_ejected(now))
+            .count()
     }
 
     /// Returns the UDP port for probes by position, 0 for none; empty when no endpoint has one.
@@ -345,7 +397,8 @@ impl Snapshot {
     /// Returns the position of an endpoint, if it is here.
     #[must_use]
     pub fn position_of(&self, endpoint: &Endpoint) -> Option<usize> {
-        self.position(endpoint.identity()).map(|position| position as usize)
+        self.position(endpoint.identity())
+            .map(|position| position as usize)
     }
 
     /// Returns the probe results of the service; passed on from snapshot to snapshot.

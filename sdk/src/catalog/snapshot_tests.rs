@@ -15,7 +15,12 @@ fn row(id: &str) -> Endpoint {
 fn all_clients_agree_on_the_order() {
     let first = Snapshot::empty("web").next([row("b"), row("a"), row("c")], 1);
     let second = Snapshot::empty("web").next([row("c"), row("b"), row("a")], 1);
-    let ids = |s: &Snapshot| -> Vec<String> { s.members().iter().map(|m| m.endpoint().id().to_owned()).collect() };
+    let ids = |s: &Snapshot| -> Vec<String> {
+        s.members()
+            .iter()
+            .map(|m| m.endpoint().id().to_owned())
+            .collect()
+    };
     assert_eq!(ids(&first), ["a", "b", "c"]);
     assert_eq!(ids(&first), ids(&second));
 }
@@ -26,8 +31,15 @@ fn statistics_follow_the_instance_and_not_the_position() {
     old.find("b", "").unwrap().stats().load().begin();
     let new = old.next([row("a"), row("b").weighted(7, 1), row("c")], 2);
     assert_eq!(new.find("b", "").unwrap().stats().in_flight(), 1);
-    assert_eq!(new.find("b", "").unwrap().endpoint().weight_effective(), 7, "the row is new");
-    assert!(Arc::ptr_eq(old.find("c", "").unwrap(), new.find("c", "").unwrap()), "an equal row is not copied");
+    assert_eq!(
+        new.find("b", "").unwrap().endpoint().weight_effective(),
+        7,
+        "the row is new"
+    );
+    assert!(
+        Arc::ptr_eq(old.find("c", "").unwrap(), new.find("c", "").unwrap()),
+        "an equal row is not copied"
+    );
     let moved = new.next([Endpoint::new("b", "10.0.0.9", 80)], 3);
     assert_eq!(moved.find("b", "").unwrap().stats().in_flight(), 0);
     assert_eq!(moved.generation(), 3);
@@ -35,10 +47,22 @@ fn statistics_follow_the_instance_and_not_the_position() {
 
 #[test]
 fn one_identity_appears_once_and_the_later_row_wins() {
-    let rows = [row("a"), row("a").weighted(5, 1), row("a").on_node("n2"), row("a").weighted(9, 1)];
+    let rows = [
+        row("a"),
+        row("a").weighted(5, 1),
+        row("a").on_node("n2"),
+        row("a").weighted(9, 1),
+    ];
     let snapshot = Snapshot::empty("web").next(rows, 1);
     assert_eq!(snapshot.members().len(), 2);
-    assert_eq!(snapshot.find("a", "").unwrap().endpoint().weight_effective(), 9);
+    assert_eq!(
+        snapshot
+            .find("a", "")
+            .unwrap()
+            .endpoint()
+            .weight_effective(),
+        9
+    );
 }
 
 #[test]
@@ -61,20 +85,30 @@ fn a_position_stays_with_its_endpoint() {
     let first = Snapshot::empty("web").next([row("b"), row("d"), row("f")], 1);
     let at = |snapshot: &Snapshot, id: &str| snapshot.position((id, "")).unwrap();
     let second = first.next([row("a"), row("d"), row("f"), row("g")], 2);
-    assert_eq!((at(&first, "d"), at(&first, "f")), (at(&second, "d"), at(&second, "f")));
-    let ids: Vec<&str> = second.members().iter().map(|member| member.endpoint().id()).collect();
+    assert_eq!(
+        (at(&first, "d"), at(&first, "f")),
+        (at(&second, "d"), at(&second, "f"))
+    );
+    let ids: Vec<&str> = second
+        .members()
+        .iter()
+        .map(|member| member.endpoint().id())
+        .collect();
     assert_eq!(ids, ["a", "d", "f", "g"]);
 }
 
 #[test]
 fn a_slot_is_what_the_registry_says() {
     let snapshot = Snapshot::empty("web").next([row("a"), row("b").in_slot(7)], 1);
-    assert_eq!((snapshot.slot(0), snapshot.slot(1), snapshot.slot(9)), (None, Some(7), None));
+    assert_eq!(
+        (snapshot.slot(0), snapshot.slot(1), snapshot.slot(9)),
+        (None, Some(7), None)
+    );
 }
 
 proptest! {
-    /// Whether updates are whole responses or changes, the successor equals a snapshot built from the same rows, and
-    /// endpoints that stayed keep their statistics.
+    /// Whether updates are whole responses or changes, the successor equals a snapshot built from
+    /// the same rows, and endpoints that stayed keep their statistics.
     #[test]
     fn changes_add_up(steps in proptest::collection::vec((any::<bool>(), proptest::collection::btree_map(0u16..300, 0u32..3, 0..250)), 1..8)) {
         let mut rows: BTreeMap<u16, u32> = BTreeMap::new();

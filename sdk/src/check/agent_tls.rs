@@ -1,4 +1,5 @@
-//! The CAs and the certificate that a control node lends to its checks. They may be replaced while checks run.
+//! The CAs and the certificate that a control node lends to its checks. They may be replaced while
+//! checks run.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use super::tls::TlsClients;
 
 type Roots = Arc<[CertificateDer<'static>]>;
 
-/// Returns the present CAs and certificate. The CAs are a new allocation whenever either has changed.
+/// Returns the present CAs and certificate. The CAs are a new allocation whenever either has
+/// changed.
 pub(super) type Source = Box<dyn Fn() -> (Roots, Arc<dyn ResolvesClientCert>) + Send + Sync>;
 
 /// The source, and the settings that were last built from it.
@@ -22,7 +24,10 @@ pub(crate) struct AgentTls {
 
 impl AgentTls {
     pub(super) fn new(source: Source) -> AgentTls {
-        AgentTls { source, built: Mutex::default() }
+        AgentTls {
+            source,
+            built: Mutex::default(),
+        }
     }
 
     /// The settings for a new connection.

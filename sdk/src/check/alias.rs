@@ -1,5 +1,5 @@
-//! The status of a check that mirrors another instance: the checks of that instance and of its node, taken together.
-//! Pure. The caller repeats it when one of these checks changes.
+//! The status of a check that mirrors another instance: the checks of that instance and of its
+//! node, taken together. Pure. The caller repeats it when one of these checks changes.
 
 use callboard_proto::CheckStatus;
 
@@ -25,15 +25,23 @@ pub fn follow<'a>(checks: impl IntoIterator<Item = Aliased<'a>>) -> (CheckStatus
     }
     match worst {
         None => (CheckStatus::Passing, "No checks found.".into()),
-        Some(check) if check.status == CheckStatus::Passing => (CheckStatus::Passing, "All checks passing.".into()),
-        Some(check) => (check.status, format!("Aliased check {:?} failing: {}", check.name, check.output)),
+        Some(check) if check.status == CheckStatus::Passing => {
+            (CheckStatus::Passing, "All checks passing.".into())
+        }
+        Some(check) => (
+            check.status,
+            format!("Aliased check {:?} failing: {}", check.name, check.output),
+        ),
     }
 }
 
 /// Returns the result while the mirrored instance is not registered.
 #[must_use]
 pub fn missing(instance: &str, node: &str) -> (CheckStatus, String) {
-    (CheckStatus::Critical, format!("Service {instance} could not be found on node {node}"))
+    (
+        CheckStatus::Critical,
+        format!("Service {instance} could not be found on node {node}"),
+    )
 }
 
 #[cfg(test)]
@@ -43,7 +51,11 @@ mod tests {
     use super::*;
 
     fn check(checks: &[(&str, CheckStatus, &str)], status: CheckStatus, output: &str) {
-        let aliased = checks.iter().map(|&(name, status, output)| Aliased { name, status, output });
+        let aliased = checks.iter().map(|&(name, status, output)| Aliased {
+            name,
+            status,
+            output,
+        });
         assert_eq!(follow(aliased), (status, output.to_owned()));
     }
 
@@ -51,9 +63,20 @@ mod tests {
     fn the_worst_check_counts() {
         check(&[], Passing, "No checks found.");
         check(&[("a", Passing, "fine")], Passing, "All checks passing.");
-        check(&[("a", Passing, ""), ("b", Warning, "slow")], Warning, "Aliased check \"b\" failing: slow");
-        let three = [("a", Warning, "slow"), ("b", Critical, "down"), ("c", Critical, "too")];
+        check(
+            &[("a", Passing, ""), ("b", Warning, "slow")],
+            Warning,
+            "Aliased check \"b\" failing: slow",
+        );
+        let three = [
+            ("a", Warning, "slow"),
+            ("b", Critical, "down"),
+            ("c", Critical, "too"),
+        ];
         check(&three, Critical, "Aliased check \"b\" failing: down");
-        assert_eq!(missing("web1", "n1").1, "Service web1 could not be found on node n1");
+        assert_eq!(
+            missing("web1", "n1").1,
+            "Service web1 could not be found on node n1"
+        );
     }
 }

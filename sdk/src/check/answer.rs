@@ -15,11 +15,18 @@ pub(crate) struct Answer {
 
 impl Answer {
     pub(crate) fn new(status: CheckStatus, output: String) -> Answer {
-        Answer { status, output, received: true }
+        Answer {
+            status,
+            output,
+            received: true,
+        }
     }
 
     /// Marks the status as concluded from silence, so that the elapsed time is not a latency.
     pub(crate) fn silent(self) -> Answer {
-        Answer { received: false, ..self }
+        Answer {
+            received: false,
+            ..self
+        }
     }
 }

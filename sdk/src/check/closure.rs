@@ -1,6 +1,7 @@
 //! A check that is an async function of the application.
 //!
-//! A panic in the function is a critical result, and the check continues. In the registry such a check has a TTL.
+//! A panic in the function is a critical result, and the check continues. In the registry such a
+//! check has a TTL.
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -19,7 +20,8 @@ type Run = dyn Fn() -> Pin<Box<dyn Future<Output = Answer> + Send>> + Send + Syn
 pub struct Closure(Arc<Run>);
 
 impl Closure {
-    /// Builds a check that passes with `Ok` and is critical with `Err`, whose text becomes the output.
+    /// Builds a check that passes with `Ok` and is critical with `Err`, whose text becomes the
+    /// output.
     pub fn new<F, R, E>(check: F) -> Closure
     where
         F: Fn() -> R + Send + Sync + 'static,
@@ -49,10 +51,14 @@ impl Closure {
     /// Runs the function once.
     pub(crate) async fn run(&self) -> Answer {
         let panicked = || (CheckStatus::Critical, "the check panicked".to_owned());
-        let Ok(mut run) = catch_unwind(AssertUnwindSafe(|| (self.0)())) else { return panicked() };
-        // After a panic the future is dropped without being polled again, so its state cannot be observed.
+        let Ok(mut run) = catch_unwind(AssertUnwindSafe(|| (self.0)())) else {
+            return panicked();
+        };
+        // After a panic the future is dropped without being polled again, so its state cannot be
+        // observed.
         poll_fn(move |cx| {
-            catch_unwind(AssertUnwindSafe(|| run.as_mut().poll(cx))).unwrap_or_else(|_| Poll::Ready(panicked()))
+            catch_unwind(AssertUnwindSafe(|| run.as_mut().poll(cx)))
+                .unwrap_or_else(|_| Poll::Ready(panicked()))
         })
         .await
     }
@@ -73,16 +79,25 @@ mod tests {
         let good = Closure::new(|| async { Ok::<(), String>(()) });
         assert_eq!(good.run().await, (CheckStatus::Passing, String::new()));
         let bad = Closure::new(|| async { Err("no database") });
-        assert_eq!(bad.run().await, (CheckStatus::Critical, "no database".into()));
+        assert_eq!(
+            bad.run().await,
+            (CheckStatus::Critical, "no database".into())
+        );
         let fair = Closure::graded(|| async { (CheckStatus::Warning, "queue is long".into()) });
-        assert_eq!(fair.run().await, (CheckStatus::Warning, "queue is long".into()));
+        assert_eq!(
+            fair.run().await,
+            (CheckStatus::Warning, "queue is long".into())
+        );
     }
 
     #[tokio::test]
     async fn a_panic_is_critical_and_the_check_continues() {
         let closure = Closure::graded(|| async { panic!("for the test") });
         for _ in 0..2 {
-            assert_eq!(closure.run().await, (CheckStatus::Critical, "the check panicked".into()));
+            assert_eq!(
+                closure.run().await,
+                (CheckStatus::Critical, "the check panicked".into())
+            );
         }
     }
 }

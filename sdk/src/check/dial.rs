@@ -1,7 +1,7 @@
 //! Network connections of probes: name resolution, TCP, and TLS on it.
 //!
-//! Decides in which order the addresses of a name are tried, and how the timeout is divided among them. Used by every
-//! network probe.
+//! Decides in which order the addresses of a name are tried, and how the timeout is divided among
+//! them. Used by every network probe.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,10 +33,13 @@ pub(crate) struct Network {
 pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
-/// Returns the addresses of `host:port` in the system's order. As in Go, a missing host stands for this machine.
+/// Returns the addresses of `host:port` in the system's order. As in Go, a missing host stands for
+/// this machine.
 pub(crate) async fn resolve(address: &str, deadline: Instant) -> Result<Vec<SocketAddr>, Fault> {
     let Some((host, port)) = address.rsplit_once(':') else {
-        return Err(Fault(format!("{address} has no port; the target of a check is host:port")));
+        return Err(Fault(format!(
+            "{address} has no port; the target of a check is host:port"
+        )));
     };
     let local = host.is_empty().then(|| format!("localhost:{port}"));
     let found = match timeout_at(deadline, lookup_host(local.as_deref().unwrap_or(address))).await {
@@ -50,8 +53,8 @@ pub(crate) async fn resolve(address: &str, deadline: Instant) -> Result<Vec<Sock
     Ok(found)
 }
 
-/// Connects to the first reachable address of `host:port`. Each address gets its share of the remaining time, so that
-/// one that drops packets does not hide another that would respond.
+/// Connects to the first reachable address of `host:port`. Each address gets its share of the
+/// remaining time, so that one that drops packets does not hide another that would respond.
 pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStream, Fault> {
     let addresses = resolve(address, deadline).await?;
     let mut faults = Vec::new();
@@ -79,8 +82,18 @@ pub(crate) async fn open(
 ) -> Result<Box<dyn Io>, Fault> {
     #[cfg(unix)]
     if let (Some(path), None) = (&network.socket, tls) {
-        let failed = |error| Fault(format!("connecting to unix:{}: {}", path.display(), words(&error)));
-        return Ok(Box::new(tokio::net::UnixStream::connect(path).await.map_err(failed)?));
+        let failed = |error| {
+            Fault(format!(
+                "connecting to unix:{}: {}",
+                path.display(),
+                words(&error)
+            ))
+        };
+        return Ok(Box::new(
+            tokio::net::UnixStream::connect(path)
+                .await
+                .map_err(failed)?,
+        ));
     }
     let stream = connect(address, deadline).await?;
     // A probe is one small request; delaying it would increase the measured latency.
@@ -92,7 +105,11 @@ pub(crate) async fn open(
                 Some(agent) => agent.clients().await,
                 None => network.tls.clone(),
             };
-            Ok(Box::new(clients.handshake(stream, host_of(address), tls, alpn).await?))
+            Ok(Box::new(
+                clients
+                    .handshake(stream, host_of(address), tls, alpn)
+                    .await?,
+            ))
         }
     }
 }
@@ -100,7 +117,9 @@ pub(crate) async fn open(
 /// Returns the host of `host:port`, an IPv6 address without brackets.
 pub(crate) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+    host.strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'))
+        .unwrap_or(host)
 }
 
 #[cfg(test)]
@@ -122,7 +141,10 @@ mod tests {
 
     #[test]
     fn errors_are_formatted_as_phrases() {
-        assert_eq!(words(&io::Error::from_raw_os_error(2)), "no such file or directory");
+        assert_eq!(
+            words(&io::Error::from_raw_os_error(2)),
+            "no such file or directory"
+        );
         assert_eq!(words(&io::Error::other("Odd")), "odd");
     }
 
@@ -132,13 +154,20 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let deadline = Instant::now() + Duration::from_secs(10);
-        connect(&format!("localhost:{port}"), deadline).await.unwrap();
+        connect(&format!("localhost:{port}"), deadline)
+            .await
+            .unwrap();
         drop(listener);
         let Err(Fault(text)) = connect(&format!("127.0.0.1:{port}"), deadline).await else {
             panic!("no process listens")
         };
-        assert_eq!(text, format!("connecting to 127.0.0.1:{port}: connection refused"));
-        let Err(Fault(text)) = connect("no-port-here", deadline).await else { panic!("there is no port") };
+        assert_eq!(
+            text,
+            format!("connecting to 127.0.0.1:{port}: connection refused")
+        );
+        let Err(Fault(text)) = connect("no-port-here", deadline).await else {
+            panic!("there is no port")
+        };
         assert!(text.starts_with("no-port-here has no port"), "{text}");
     }
 }

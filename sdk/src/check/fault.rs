@@ -23,15 +23,23 @@ pub(crate) fn words(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error ").next().unwrap_or_default();
     let mut chars = text.chars();
-    chars.next().map(|first| first.to_ascii_lowercase()).into_iter().chain(chars).collect()
+    chars
+        .next()
+        .map(|first| first.to_ascii_lowercase())
+        .into_iter()
+        .chain(chars)
+        .collect()
 }
 
-/// Formats an error with its causes, outermost first. Many libraries omit the cause from their own text.
+/// Formats an error with its causes, outermost first. Many libraries omit the cause from their own
+/// text.
 pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let words = error.downcast_ref::<io::Error>().map_or_else(|| error.to_string(), words);
+        let words = error
+            .downcast_ref::<io::Error>()
+            .map_or_else(|| error.to_string(), words);
         if !text.contains(&words) {
             text = format!("{text}: {words}");
         }

@@ -1,4 +1,5 @@
-//! Probe: the standard gRPC health service (`grpc.health.v1.Health/Check`). Passing if it responds with SERVING.
+//! Probe: the standard gRPC health service (`grpc.health.v1.Health/Check`). Passing if it responds
+//! with SERVING.
 //!
 //! Its two messages have one field each, so they are encoded and decoded here (protobuf encoding:
 //! <https://protobuf.dev/programming-guides/encoding/>; framing and trailers:
@@ -28,24 +29,46 @@ pub(crate) async fn run(
 ) -> Result<Answer, Fault> {
     let target = target(address, service);
     let named = |fault: Fault| Fault(format!("gRPC check {target}: {fault}"));
-    let stream = open(network, address, tls, Alpn::H2, deadline).await.map_err(named)?;
+    let stream = open(network, address, tls, Alpn::H2, deadline)
+        .await
+        .map_err(named)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
-    let status = check_health(stream, scheme, address, service).await.map_err(named)?;
+    let status = check_health(stream, scheme, address, service)
+        .await
+        .map_err(named)?;
     Ok(match status {
-        Health::Serving => Answer::new(CheckStatus::Passing, format!("gRPC check {target}: success")),
-        other => Answer::new(CheckStatus::Critical, format!("gRPC check {target}: status {}", other.name())),
+        Health::Serving => Answer::new(
+            CheckStatus::Passing,
+            format!("gRPC check {target}: success"),
+        ),
+        other => Answer::new(
+            CheckStatus::Critical,
+            format!("gRPC check {target}: status {}", other.name()),
+        ),
     })
 }
 
 /// Returns the target as the check defines it.
 pub(crate) fn target(address: &str, service: &str) -> String {
-    if service.is_empty() { address.to_owned() } else { format!("{address}/{service}") }
+    if service.is_empty() {
+        address.to_owned()
+    } else {
+        format!("{address}/{service}")
+    }
 }
 
-async fn check_health(stream: Box<dyn Io>, scheme: &str, authority: &str, service: &str) -> Result<Health, Fault> {
+async fn check_health(
+    stream: Box<dyn Io>,
+    scheme: &str,
+    authority: &str,
+    service: &str,
+) -> Result<Health, Fault> {
     let broken = |error: h2::Error| Fault(chain(&error));
     let (sender, connection) = handshake(stream).await.map_err(broken)?;
-    let uri = Uri::builder().scheme(scheme).authority(authority).path_and_query("/grpc.health.v1.Health/Check");
+    let uri = Uri::builder()
+        .scheme(scheme)
+        .authority(authority)
+        .path_and_query("/grpc.health.v1.Health/Check");
     let request = Request::post(uri.build().map_err(|error| Fault(error.to_string()))?)
         .header("content-type", "application/grpc")
         .header("te", "trailers")
@@ -65,9 +88,12 @@ async fn check_health(stream: Box<dyn Io>, scheme: &str, authority: &str, servic
         while let Some(part) = body.data().await {
             let part = part.map_err(broken)?;
             if message.len() + part.len() > ANSWER_MAX {
-                return Err(Fault(format!("the response is longer than {ANSWER_MAX} bytes")));
+                return Err(Fault(format!(
+                    "the response is longer than {ANSWER_MAX} bytes"
+                )));
             }
-            // h2 does not enlarge the window automatically, and the initial one exceeds the accepted size.
+            // h2 does not enlarge the window automatically, and the initial one exceeds the
+            // accepted size.
             message.extend_from_slice(&part);
         }
         let trailers = body.trailers().await.map_err(broken)?;
@@ -86,7 +112,10 @@ fn outcome(headers: &HeaderMap) -> Result<(), Fault> {
         None => Err(Fault::new("the response has no grpc-status")),
         Some(code) => {
             let message = text("grpc-message").unwrap_or_default();
-            Err(Fault(format!("grpc-status {code}{}{message}", if message.is_empty() { "" } else { ": " })))
+            Err(Fault(format!(
+                "grpc-status {code}{}{message}",
+                if message.is_empty() { "" } else { ": " }
+            )))
         }
     }
 }
@@ -196,10 +225,18 @@ mod tests {
     fn responses_are_decoded() {
         assert_eq!(decode(&[0, 0, 0, 0, 2, 0x08, 1]), Some(Health::Serving));
         assert_eq!(decode(&[0, 0, 0, 0, 2, 0x08, 2]), Some(Health::NotServing));
-        assert_eq!(decode(&[0, 0, 0, 0, 0]), Some(Health::Unknown), "a zero is omitted from the message");
+        assert_eq!(
+            decode(&[0, 0, 0, 0, 0]),
+            Some(Health::Unknown),
+            "a zero is omitted from the message"
+        );
         let extra = [0, 0, 0, 0, 7, 0x12, 1, b'x', 0x08, 1, 0x18, 9];
         assert_eq!(decode(&extra), Some(Health::Serving));
-        assert_eq!(decode(&[1, 0, 0, 0, 2, 0x08, 1]), None, "compression was not requested");
+        assert_eq!(
+            decode(&[1, 0, 0, 0, 2, 0x08, 1]),
+            None,
+            "compression was not requested"
+        );
         assert_eq!(decode(&[0, 0, 0, 0, 3, 0x08, 1]), None);
     }
 

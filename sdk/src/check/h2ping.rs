@@ -17,12 +17,21 @@ pub(crate) async fn run(
     tls: Option<&Tls>,
     deadline: Instant,
 ) -> Result<Answer, Fault> {
-    let stream = open(network, address, tls, Alpn::H2, deadline).await.map_err(|fault| failed(&fault.0))?;
+    let stream = open(network, address, tls, Alpn::H2, deadline)
+        .await
+        .map_err(|fault| failed(&fault.0))?;
     // Without the sender the connection would close before the ping is acknowledged.
-    let (_sender, mut connection) = handshake(stream).await.map_err(|error| failed(&chain(&error)))?;
-    let Some(mut pinger) = connection.ping_pong() else { return Err(failed("no ping on this connection")) };
+    let (_sender, mut connection) = handshake(stream)
+        .await
+        .map_err(|error| failed(&chain(&error)))?;
+    let Some(mut pinger) = connection.ping_pong() else {
+        return Err(failed("no ping on this connection"));
+    };
     match drive(connection, pinger.ping(Ping::opaque())).await {
-        Ok(_) => Ok(Answer::new(CheckStatus::Passing, "HTTP2 ping was successful".into())),
+        Ok(_) => Ok(Answer::new(
+            CheckStatus::Passing,
+            "HTTP2 ping was successful".into(),
+        )),
         Err(error) => Err(failed(&chain(&error))),
     }
 }

@@ -1,9 +1,12 @@
 //! Probe: an HTTP request. 2xx passes, 429 is a warning, anything else is critical.
 //!
-//! Connections are never reused, because opening one is part of the check. `redirect` decides where redirects lead.
+//! Connections are never reused, because opening one is part of the check. `redirect` decides where
+//! redirects lead.
 
 use ::http::header::{ACCEPT, AUTHORIZATION, CONNECTION, HOST, LOCATION};
-use ::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use ::http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
+};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -38,7 +41,11 @@ pub(crate) async fn run(
     let named = |fault: Fault| Fault(format!("HTTP {} {}: {fault}", probe.method, probe.url));
     let mut hop = Hop::first(probe).map_err(named)?;
     for _ in 0..=REDIRECTS_MAX {
-        match hop.send(network, probe, output_max, deadline).await.map_err(named)? {
+        match hop
+            .send(network, probe, output_max, deadline)
+            .await
+            .map_err(named)?
+        {
             Next::Done { status, line, body } => {
                 let output = format!("HTTP {} {}: {line} Output: {body}", probe.method, probe.url);
                 return Ok(Answer::new(grade(status), output));
@@ -46,7 +53,9 @@ pub(crate) async fn run(
             Next::Follow(next) => hop = *next,
         }
     }
-    Err(named(Fault(format!("stopped after {REDIRECTS_MAX} redirects"))))
+    Err(named(Fault(format!(
+        "stopped after {REDIRECTS_MAX} redirects"
+    ))))
 }
 
 fn grade(status: StatusCode) -> CheckStatus {
@@ -66,22 +75,31 @@ struct Hop {
 }
 
 enum Next {
-    Done { status: StatusCode, line: String, body: String },
+    Done {
+        status: StatusCode,
+        line: String,
+        body: String,
+    },
     Follow(Box<Hop>),
 }
 
 impl Hop {
     fn first(probe: &HttpProbe) -> Result<Hop, Fault> {
-        let uri = redirect::parse(&probe.url).map_err(|error| Fault(format!("not a URL: {error}")))?;
-        let method = Method::from_bytes(probe.method.as_bytes()).map_err(|error| Fault(error.to_string()))?;
+        let uri =
+            redirect::parse(&probe.url).map_err(|error| Fault(format!("not a URL: {error}")))?;
+        let method = Method::from_bytes(probe.method.as_bytes())
+            .map_err(|error| Fault(error.to_string()))?;
         let mut headers = HeaderMap::new();
         for (name, value) in &probe.header {
-            let pair = (HeaderName::try_from(&**name).ok()).zip(HeaderValue::try_from(&**value).ok());
+            let pair =
+                (HeaderName::try_from(&**name).ok()).zip(HeaderValue::try_from(&**value).ok());
             let (name, value) = pair.ok_or_else(|| Fault(format!("not a header: {name:?}")))?;
             headers.append(name, value);
         }
         let default = |headers: &mut HeaderMap, name, value| {
-            headers.entry(name).or_insert(HeaderValue::from_static(value));
+            headers
+                .entry(name)
+                .or_insert(HeaderValue::from_static(value));
         };
         default(&mut headers, header::USER_AGENT, USER_AGENT);
         default(&mut headers, ACCEPT, "text/plain, text/*, */*");
@@ -90,7 +108,12 @@ impl Hop {
         if let Some(login) = login(&uri) {
             headers.entry(AUTHORIZATION).or_insert(login);
         }
-        Ok(Hop { uri, method, headers, body: Bytes::copy_from_slice(probe.body.as_bytes()) })
+        Ok(Hop {
+            uri,
+            method,
+            headers,
+            body: Bytes::copy_from_slice(probe.body.as_bytes()),
+        })
     }
 
     async fn send(
@@ -100,7 +123,10 @@ impl Hop {
         output_max: usize,
         deadline: Instant,
     ) -> Result<Next, Fault> {
-        let host = self.uri.host().ok_or_else(|| Fault::new("the URL has no host"))?;
+        let host = self
+            .uri
+            .host()
+            .ok_or_else(|| Fault::new("the URL has no host"))?;
         let (tls, port) = match self.uri.scheme_str() {
             Some("http") => (None, 80),
             Some("https") => (Some(&probe.tls), 443),
@@ -119,7 +145,10 @@ impl Hop {
             .map_err(|error| Fault(chain(&error)))?;
         let request = self.request(host)?;
         let exchange = async {
-            let response = sender.send_request(request).await.map_err(|error| Fault(chain(&error)))?;
+            let response = sender
+                .send_request(request)
+                .await
+                .map_err(|error| Fault(chain(&error)))?;
             if probe.follow_redirects
                 && redirect::is_redirect(response.status())
                 && let Some(location) = response.headers().get(LOCATION)
@@ -128,22 +157,35 @@ impl Hop {
                 return Ok((response.status(), Err(location)));
             }
             let line = status_line(&response);
-            Ok((response.status(), Ok((line, read(response.into_body(), output_max, deadline).await))))
+            Ok((
+                response.status(),
+                Ok((line, read(response.into_body(), output_max, deadline).await)),
+            ))
         };
         match drive(connection, exchange).await? {
             (status, Ok((line, body))) => Ok(Next::Done { status, line, body }),
-            (status, Err(location)) => self.follow(status, &location).map(|hop| Next::Follow(Box::new(hop))),
+            (status, Err(location)) => self
+                .follow(status, &location)
+                .map(|hop| Next::Follow(Box::new(hop))),
         }
     }
 
     fn request(&self, host: &str) -> Result<Request<Full<Bytes>>, Fault> {
-        let path = self.uri.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string);
+        let path = self
+            .uri
+            .path_and_query()
+            .map_or_else(|| "/".to_owned(), ToString::to_string);
         let mut request = Request::new(Full::new(self.body.clone()));
-        *request.uri_mut() = path.parse().map_err(|error| Fault(format!("not a path: {error}")))?;
+        *request.uri_mut() = path
+            .parse()
+            .map_err(|error| Fault(format!("not a path: {error}")))?;
         request.method_mut().clone_from(&self.method);
         request.headers_mut().clone_from(&self.headers);
         if !self.headers.contains_key(HOST) {
-            let host = self.uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+            let host = self
+                .uri
+                .port()
+                .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
             let host = HeaderValue::try_from(host).map_err(|error| Fault(error.to_string()))?;
             request.headers_mut().insert(HOST, host);
         }
@@ -161,9 +203,15 @@ impl Hop {
         if next.host() != self.uri.host() {
             // `Host` named the first server, and secrets were meant for it.
             self.headers.remove(HOST);
-            let secrets: Vec<HeaderName> =
-                self.headers.keys().filter(|name| redirect::is_secret(name.as_str())).cloned().collect();
-            secrets.iter().for_each(|name| drop(self.headers.remove(name)));
+            let secrets: Vec<HeaderName> = self
+                .headers
+                .keys()
+                .filter(|name| redirect::is_secret(name.as_str()))
+                .cloned()
+                .collect();
+            secrets
+                .iter()
+                .for_each(|name| drop(self.headers.remove(name)));
         }
         self.uri = next;
         Ok(self)
@@ -175,8 +223,13 @@ fn login(uri: &Uri) -> Option<HeaderValue> {
     let (login, _) = uri.authority()?.as_str().rsplit_once('@')?;
     let login: Vec<u8> = percent_encoding::percent_decode_str(login).collect();
     let has_password = login.contains(&b':');
-    let login = if has_password { login } else { [login, b":".to_vec()].concat() };
-    let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(login))).ok()?;
+    let login = if has_password {
+        login
+    } else {
+        [login, b":".to_vec()].concat()
+    };
+    let mut value =
+        HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(login))).ok()?;
     value.set_sensitive(true);
     Some(value)
 }
@@ -186,24 +239,29 @@ fn status_line(response: &Response<Incoming>) -> String {
     let status = response.status();
     let own = response.extensions().get::<ReasonPhrase>();
     let words = own.map(|words| String::from_utf8_lossy(words.as_bytes()).into_owned());
-    let words = words.or_else(|| status.canonical_reason().map(str::to_owned)).unwrap_or_default();
+    let words = words
+        .or_else(|| status.canonical_reason().map(str::to_owned))
+        .unwrap_or_default();
     format!("{} {words}", status.as_u16()).trim_end().to_owned()
 }
 
-/// Reads the beginning of a body. If the body is incomplete, or does not end in time, the status still counts: some
-/// health URLs respond with a stream of events.
+/// Reads the beginning of a body. If the body is incomplete, or does not end in time, the status
+/// still counts: some health URLs respond with a stream of events.
 async fn read(mut body: Incoming, max: usize, deadline: Instant) -> String {
     let now = Instant::now();
     // Stop before the deadline of the whole run, which would make the check critical.
     let until = now + deadline.saturating_duration_since(now).mul_f64(0.9);
     let mut kept = Vec::new();
     while kept.len() < max {
-        let Ok(Some(Ok(frame))) = timeout_at(until, body.frame()).await else { break };
+        let Ok(Some(Ok(frame))) = timeout_at(until, body.frame()).await else {
+            break;
+        };
         if let Some(data) = frame.data_ref() {
             kept.extend_from_slice(&data[..data.len().min(max - kept.len())]);
         }
     }
-    // An incomplete character at the end is dropped; invalid bytes elsewhere are shown as replacement characters.
+    // An incomplete character at the end is dropped; invalid bytes elsewhere are shown as
+    // replacement characters.
     if let Err(error) = std::str::from_utf8(&kept)
         && error.error_len().is_none()
     {

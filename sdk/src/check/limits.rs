@@ -1,8 +1,8 @@
 //! Service-quality limits: an instance can respond and still be too slow or fail too often.
 //!
-//! Decides which metrics exceed their limits and how that worsens the status; limits never improve it. Pure: latencies
-//! and metrics are arguments, in seconds, bytes, cores, requests per second and shares. Used by the runner for each
-//! run, and by control nodes for the metrics of heartbeats.
+//! Decides which metrics exceed their limits and how that worsens the status; limits never improve
+//! it. Pure: latencies and metrics are arguments, in seconds, bytes, cores, requests per second and
+//! shares. Used by the runner for each run, and by control nodes for the metrics of heartbeats.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -24,7 +24,10 @@ impl Window {
     /// Builds an empty window over the given number of runs, 1 to [`WINDOW_MAX`].
     #[must_use]
     pub fn new(runs: u32) -> Window {
-        Window { last: VecDeque::new(), size: runs.clamp(1, WINDOW_MAX) as usize }
+        Window {
+            last: VecDeque::new(),
+            size: runs.clamp(1, WINDOW_MAX) as usize,
+        }
     }
 
     /// Adds the latency of a run in seconds, and drops the oldest one when the window is full.
@@ -35,8 +38,8 @@ impl Window {
         self.last.push_back(latency);
     }
 
-    /// Returns the percentile by nearest rank: the smallest latency that at least `percentile` % of the runs did not
-    /// exceed; none without a run.
+    /// Returns the percentile by nearest rank: the smallest latency that at least `percentile` % of
+    /// the runs did not exceed; none without a run.
     #[must_use]
     pub fn percentile(&self, percentile: f64) -> Option<f64> {
         let runs = self.last.len();
@@ -72,7 +75,8 @@ impl Quality {
         &self.limits
     }
 
-    /// Adds the latency of a run in seconds. A run without a response has no latency; its status counts.
+    /// Adds the latency of a run in seconds. A run without a response has no latency; its status
+    /// counts.
     pub fn observe(&mut self, latency: f64) {
         if self.limits.latency.is_some() {
             self.window.push(latency);
@@ -86,26 +90,54 @@ impl Quality {
     pub fn breaches(&self, figures: &Figures) -> Vec<Breach> {
         let latency = self.limits.latency.and_then(|limit| {
             let value = self.window.percentile(limit.percentile)?;
-            Breach::of(Figure::Latency { percentile: limit.percentile }, Some(value), Some(limit.limit))
+            Breach::of(
+                Figure::Latency {
+                    percentile: limit.percentile,
+                },
+                Some(value),
+                Some(limit.limit),
+            )
         });
         let plain = [
             Breach::of(Figure::Memory, figures.memory, self.limits.memory),
             Breach::of(Figure::Cpu, figures.cpu, self.limits.cpu),
-            Breach::of(Figure::Throughput, figures.throughput, self.limits.throughput_min),
-            Breach::of(Figure::ErrorRate, figures.error_rate, self.limits.error_rate),
+            Breach::of(
+                Figure::Throughput,
+                figures.throughput,
+                self.limits.throughput_min,
+            ),
+            Breach::of(
+                Figure::ErrorRate,
+                figures.error_rate,
+                self.limits.error_rate,
+            ),
         ];
-        latency.into_iter().chain(plain.into_iter().flatten()).collect()
+        latency
+            .into_iter()
+            .chain(plain.into_iter().flatten())
+            .collect()
     }
 
-    /// Worsens a result by the limits. The output then begins with a line that names each metric and its limit, such as
-    /// `latency p99 312ms > 200ms (critical)`.
+    /// Worsens a result by the limits. The output then begins with a line that names each metric
+    /// and its limit, such as `latency p99 312ms > 200ms (critical)`.
     #[must_use]
-    pub fn judge(&self, figures: &Figures, status: CheckStatus, output: String) -> (CheckStatus, String) {
+    pub fn judge(
+        &self,
+        figures: &Figures,
+        status: CheckStatus,
+        output: String,
+    ) -> (CheckStatus, String) {
         let breaches = self.breaches(figures);
-        let Some(worst) = breaches.iter().map(|breach| breach.status).max() else { return (status, output) };
+        let Some(worst) = breaches.iter().map(|breach| breach.status).max() else {
+            return (status, output);
+        };
         let lines: Vec<String> = breaches.iter().map(Breach::to_string).collect();
         let lines = lines.join("; ");
-        let output = if output.is_empty() { lines } else { format!("{lines}\n{output}") };
+        let output = if output.is_empty() {
+            lines
+        } else {
+            format!("{lines}\n{output}")
+        };
         (status.max(worst), output)
     }
 }
@@ -144,11 +176,30 @@ pub struct Breach {
 impl Breach {
     fn of(figure: Figure, value: Option<f64>, limit: Option<Limit>) -> Option<Breach> {
         let (value, limit) = (value?, limit?);
-        let past = |bound: &f64| if figure == Figure::Throughput { value < *bound } else { value > *bound };
-        let critical = limit.critical.filter(past).map(|limit| (limit, CheckStatus::Critical));
-        let warning = || limit.warning.filter(past).map(|limit| (limit, CheckStatus::Warning));
+        let past = |bound: &f64| {
+            if figure == Figure::Throughput {
+                value < *bound
+            } else {
+                value > *bound
+            }
+        };
+        let critical = limit
+            .critical
+            .filter(past)
+            .map(|limit| (limit, CheckStatus::Critical));
+        let warning = || {
+            limit
+                .warning
+                .filter(past)
+                .map(|limit| (limit, CheckStatus::Warning))
+        };
         let (limit, status) = critical.or_else(warning)?;
-        Some(Breach { figure, value, limit, status })
+        Some(Breach {
+            figure,
+            value,
+            limit,
+            status,
+        })
     }
 }
 
@@ -162,9 +213,22 @@ impl fmt::Display for Breach {
             Figure::ErrorRate => f.write_str("error rate")?,
         }
         // Enough digits to distinguish the two, so that "200ms > 200ms" never appears.
-        let texts = |digits| (shown(self.figure, self.value, digits), shown(self.figure, self.limit, digits));
-        let (value, limit) = [3, 6].map(texts).into_iter().find(|(one, two)| one != two).unwrap_or_else(|| texts(17));
-        let sign = if self.figure == Figure::Throughput { '<' } else { '>' };
+        let texts = |digits| {
+            (
+                shown(self.figure, self.value, digits),
+                shown(self.figure, self.limit, digits),
+            )
+        };
+        let (value, limit) = [3, 6]
+            .map(texts)
+            .into_iter()
+            .find(|(one, two)| one != two)
+            .unwrap_or_else(|| texts(17));
+        let sign = if self.figure == Figure::Throughput {
+            '<'
+        } else {
+            '>'
+        };
         write!(f, " {value} {sign} {limit} ({})", self.status)
     }
 }
@@ -172,23 +236,35 @@ impl fmt::Display for Breach {
 /// Formats a metric with its unit.
 fn shown(figure: Figure, value: f64, digits: usize) -> String {
     let scaled = |units: &[(f64, &str)]| {
-        let fits = units.iter().find(|(size, _)| value.abs() >= *size).or(units.last());
+        let fits = units
+            .iter()
+            .find(|(size, _)| value.abs() >= *size)
+            .or(units.last());
         let (size, unit) = fits.copied().unwrap_or((1.0, ""));
         format!("{}{unit}", significant(value / size, digits))
     };
     match figure {
         Figure::Latency { .. } => scaled(&[(1.0, "s"), (1e-3, "ms"), (1e-6, "µs")]),
-        Figure::Memory => scaled(&[(1_073_741_824.0, "GiB"), (1_048_576.0, "MiB"), (1024.0, "KiB"), (1.0, "B")]),
+        Figure::Memory => scaled(&[
+            (1_073_741_824.0, "GiB"),
+            (1_048_576.0, "MiB"),
+            (1024.0, "KiB"),
+            (1.0, "B"),
+        ]),
         Figure::Cpu => format!("{} cores", significant(value, digits)),
         Figure::Throughput => format!("{}/s", significant(value, digits)),
         Figure::ErrorRate => format!("{}%", significant(value * 100.0, digits)),
     }
 }
 
-/// Formats a number with this many significant digits, without trailing zeros. All digits before the decimal point
-/// stay.
+/// Formats a number with this many significant digits, without trailing zeros. All digits before
+/// the decimal point stay.
 fn significant(value: f64, digits: usize) -> String {
-    let before_point = if value.abs() < 1.0 { 1 } else { (value.abs().log10() as usize).saturating_add(1) };
+    let before_point = if value.abs() < 1.0 {
+        1
+    } else {
+        (value.abs().log10() as usize).saturating_add(1)
+    };
     let text = format!("{value:.*}", digits.saturating_sub(before_point));
     match text.contains('.') {
         true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
@@ -205,12 +281,19 @@ mod tests {
     use super::*;
 
     fn limit(warning: f64, critical: f64) -> Option<Limit> {
-        Some(Limit { warning: Some(warning), critical: Some(critical) })
+        Some(Limit {
+            warning: Some(warning),
+            critical: Some(critical),
+        })
     }
 
     fn limits() -> Limits {
         Limits {
-            latency: Some(LatencyLimit { percentile: 99.0, window: 3, limit: limit(0.1, 0.2).unwrap() }),
+            latency: Some(LatencyLimit {
+                percentile: 99.0,
+                window: 3,
+                limit: limit(0.1, 0.2).unwrap(),
+            }),
             memory: limit(256e6, 512.0 * 1_048_576.0),
             cpu: limit(1.0, 1.5),
             throughput_min: limit(10.0, 5.0),
@@ -222,8 +305,13 @@ mod tests {
     #[track_caller]
     fn check(latencies: &[f64], figures: Figures, status: CheckStatus, output: &str) {
         let mut quality = Quality::new(limits());
-        latencies.iter().for_each(|&latency| quality.observe(latency));
-        assert_eq!(quality.judge(&figures, Passing, String::new()), (status, output.to_owned()));
+        latencies
+            .iter()
+            .for_each(|&latency| quality.observe(latency));
+        assert_eq!(
+            quality.judge(&figures, Passing, String::new()),
+            (status, output.to_owned())
+        );
     }
 
     #[test]
@@ -231,25 +319,87 @@ mod tests {
         let none = Figures::default();
         check(&[], none, Passing, "");
         check(&[0.05], none, Passing, "");
-        check(&[0.312, 0.1], none, Critical, "latency p99 312ms > 200ms (critical)");
-        check(&[0.312, 0.15, 0.1, 0.1], none, Warning, "latency p99 150ms > 100ms (warning)");
-        check(&[0.2001], none, Critical, "latency p99 200.1ms > 200ms (critical)");
-        check(&[1.5], none, Critical, "latency p99 1.5s > 200ms (critical)");
-        let memory = Figures { memory: Some(600.0 * 1_048_576.0), ..none };
+        check(
+            &[0.312, 0.1],
+            none,
+            Critical,
+            "latency p99 312ms > 200ms (critical)",
+        );
+        check(
+            &[0.312, 0.15, 0.1, 0.1],
+            none,
+            Warning,
+            "latency p99 150ms > 100ms (warning)",
+        );
+        check(
+            &[0.2001],
+            none,
+            Critical,
+            "latency p99 200.1ms > 200ms (critical)",
+        );
+        check(
+            &[1.5],
+            none,
+            Critical,
+            "latency p99 1.5s > 200ms (critical)",
+        );
+        let memory = Figures {
+            memory: Some(600.0 * 1_048_576.0),
+            ..none
+        };
         check(&[], memory, Critical, "memory 600MiB > 512MiB (critical)");
-        check(&[], Figures { cpu: Some(1.25), ..none }, Warning, "cpu 1.25 cores > 1 cores (warning)");
-        check(&[], Figures { throughput: Some(7.0), ..none }, Warning, "throughput 7/s < 10/s (warning)");
-        check(&[], Figures { error_rate: Some(0.123), ..none }, Critical, "error rate 12.3% > 5% (critical)");
-        let two = Figures { throughput: Some(0.0), error_rate: Some(0.02), ..none };
-        check(&[], two, Critical, "throughput 0/s < 5/s (critical); error rate 2% > 1% (warning)");
+        check(
+            &[],
+            Figures {
+                cpu: Some(1.25),
+                ..none
+            },
+            Warning,
+            "cpu 1.25 cores > 1 cores (warning)",
+        );
+        check(
+            &[],
+            Figures {
+                throughput: Some(7.0),
+                ..none
+            },
+            Warning,
+            "throughput 7/s < 10/s (warning)",
+        );
+        check(
+            &[],
+            Figures {
+                error_rate: Some(0.123),
+                ..none
+            },
+            Critical,
+            "error rate 12.3% > 5% (critical)",
+        );
+        let two = Figures {
+            throughput: Some(0.0),
+            error_rate: Some(0.02),
+            ..none
+        };
+        check(
+            &[],
+            two,
+            Critical,
+            "throughput 0/s < 5/s (critical); error rate 2% > 1% (warning)",
+        );
     }
 
     #[test]
     fn the_output_of_the_probe_is_kept() {
         let quality = Quality::new(limits());
-        let slow = Figures { error_rate: Some(1.0), ..Figures::default() };
+        let slow = Figures {
+            error_rate: Some(1.0),
+            ..Figures::default()
+        };
         let (status, output) = quality.judge(&slow, Warning, "HTTP GET".into());
-        assert_eq!((status, output.as_str()), (Critical, "error rate 100% > 5% (critical)\nHTTP GET"));
+        assert_eq!(
+            (status, output.as_str()),
+            (Critical, "error rate 100% > 5% (critical)\nHTTP GET")
+        );
     }
 
     proptest! {

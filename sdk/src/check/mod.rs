@@ -1,14 +1,15 @@
 //! Health probes: how a check determines the health of something, and when its status changes.
 //!
-//! A `runner` runs the check of a definition periodically; [`probe`](fn@probe) runs one once. Parts:
+//! A `runner` runs the check of a definition periodically; [`probe`](fn@probe) runs one once.
+//! Parts:
 //!
-//! - pure: `schedule` (when a check runs, and how many results in a row count), `limits` (service quality), `alias`, `ttl`,
-//!   `output` and `redirect`;
+//! - pure: `schedule` (when a check runs, and how many results in a row count), `limits` (service
+//!   quality), `alias`, `ttl`, `output` and `redirect`;
 //! - one file per kind: `http`, `tcp`, `udp`, `grpc`, `h2ping`, `script` and `closure`;
 //! - below them: `dial` (addresses, connections), `tls`, `http2`, and `process` (memory and CPU).
 //!
-//! Knows neither the registry nor its client: control nodes, sidecars and applications decide what happens with a
-//! result.
+//! Knows neither the registry nor its client: control nodes, sidecars and applications decide what
+//! happens with a result.
 
 mod agent_tls;
 #[doc(hidden)]
@@ -48,7 +49,8 @@ mod probe_tests;
 
 pub use probe::{Context, Report, probe};
 
-// Internals, public for the other crates of this workspace and for programs written for earlier releases.
+// Internals, public for the other crates of this workspace and for programs written for earlier
+// releases.
 #[doc(hidden)]
 pub use self::{
     closure::Closure,

@@ -1,7 +1,8 @@
 //! The limit on open files: raised for this process, and unchanged for the programs that it starts.
 //!
-//! Programs that use `select`, or close every possible descriptor, fail or slow down under a high limit. Safe Rust runs
-//! no code between `fork` and `exec`, so a child starts as this binary, lowers its limit, and then becomes the program.
+//! Programs that use `select`, or close every possible descriptor, fail or slow down under a high
+//! limit. Safe Rust runs no code between `fork` and `exec`, so a child starts as this binary,
+//! lowers its limit, and then becomes the program.
 
 use std::ffi::OsStr;
 use std::io::{self, Write as _};
@@ -25,13 +26,19 @@ const NOT_EXECUTED: u8 = 126;
 /// The soft limit at the start, if it was raised.
 static ORIGINAL: OnceLock<u64> = OnceLock::new();
 
-/// Raises the soft limit to the hard one, and returns the limit in effect; none if there is no limit. The binary's
-/// `main` must begin with [`launch`].
+/// Raises the soft limit to the hard one, and returns the limit in effect; none if there is no
+/// limit. The binary's `main` must begin with [`launch`].
 pub fn raise() -> Option<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let Some(original) = current.filter(|_| current != maximum) else { return current };
+    let Some(original) = current.filter(|_| current != maximum) else {
+        return current;
+    };
     if let Err(error) = set_soft_limit(maximum) {
-        warn!(error = &error as &dyn std::error::Error, limit = original, "could not raise the limit on open files");
+        warn!(
+            error = &error as &dyn std::error::Error,
+            limit = original,
+            "could not raise the limit on open files"
+        );
         return current;
     }
     ORIGINAL.get_or_init(|| original);
@@ -42,15 +49,22 @@ pub fn raise() -> Option<u64> {
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let program = program.as_ref();
     // A missing program is started directly, so that the caller gets the error of the system.
-    let original = ORIGINAL.get().filter(|_| is_executable(program) && Path::new(THIS_BINARY).exists());
-    let Some(original) = original else { return Command::new(program) };
+    let original = ORIGINAL
+        .get()
+        .filter(|_| is_executable(program) && Path::new(THIS_BINARY).exists());
+    let Some(original) = original else {
+        return Command::new(program);
+    };
     let mut command = Command::new(THIS_BINARY);
-    command.arg0(LAUNCHER).arg(original.to_string()).arg(program);
+    command
+        .arg0(LAUNCHER)
+        .arg(original.to_string())
+        .arg(program);
     command
 }
 
-/// Becomes the program if this process was started by [`command`], and returns an exit code if that fails. Returns none
-/// in every other process.
+/// Becomes the program if this process was started by [`command`], and returns an exit code if that
+/// fails. Returns none in every other process.
 #[must_use]
 pub fn launch() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
@@ -66,11 +80,20 @@ pub fn launch() -> Option<ExitCode> {
 }
 
 fn set_soft_limit(current: Option<u64>) -> io::Result<()> {
-    Ok(setrlimit(Resource::Nofile, Rlimit { current, ..getrlimit(Resource::Nofile) })?)
+    Ok(setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current,
+            ..getrlimit(Resource::Nofile)
+        },
+    )?)
 }
 
 fn is_executable(program: &OsStr) -> bool {
-    let runs = |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+    let runs = |path: &Path| {
+        path.metadata()
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
     if program.as_encoded_bytes().contains(&b'/') {
         return runs(Path::new(program));
     }

@@ -22,7 +22,11 @@ pub(crate) struct Tail {
 impl Tail {
     /// Builds the buffer for a stream of which at most `max` bytes are kept.
     pub(crate) fn new(max: usize) -> Tail {
-        Tail { kept: VecDeque::new(), max, total: 0 }
+        Tail {
+            kept: VecDeque::new(),
+            max,
+            total: 0,
+        }
     }
 
     /// Adds the next bytes of the stream.
@@ -34,18 +38,28 @@ impl Tail {
         self.kept.extend(bytes);
     }
 
-    /// Returns the end of the stream as text. If bytes were dropped, the first line says how many were kept.
+    /// Returns the end of the stream as text. If bytes were dropped, the first line says how many
+    /// were kept.
     pub(crate) fn into_text(self) -> String {
         let kept = self.kept.len();
         let cut = self.total > kept as u64;
         let mut bytes = Vec::from(self.kept);
         if cut {
             // The cut may have split a character, of which at most three bytes can remain.
-            let torn = bytes.iter().take(3).take_while(|byte| (*byte & 0xC0) == 0x80).count();
+            let torn = bytes
+                .iter()
+                .take(3)
+                .take_while(|byte| (*byte & 0xC0) == 0x80)
+                .count();
             bytes.drain(..torn);
         }
-        let text = String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into());
-        if cut { format!("Captured {kept} of {} bytes\n...\n{text}", self.total) } else { text }
+        let text = String::from_utf8(bytes)
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into());
+        if cut {
+            format!("Captured {kept} of {} bytes\n...\n{text}", self.total)
+        } else {
+            text
+        }
     }
 }
 

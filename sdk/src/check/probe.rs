@@ -1,7 +1,7 @@
 //! One run of a check: from a definition to a report.
 //!
-//! Selects the probe of the definition, and applies its timeout and output limit. The runner decides what the result
-//! means for the status over time.
+//! Selects the probe of the definition, and applies its timeout and output limit. The runner
+//! decides what the result means for the status over time.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -44,19 +44,32 @@ impl Context {
     /// Also trusts these certificates (DER).
     #[must_use]
     pub fn trusting(roots: impl IntoIterator<Item = Vec<u8>>) -> Context {
-        let network = Network { tls: Arc::new(TlsClients::trusting(roots)), ..Network::default() };
-        Context { network, hidden: &[] }
+        let network = Network {
+            tls: Arc::new(TlsClients::trusting(roots)),
+            ..Network::default()
+        };
+        Context {
+            network,
+            hidden: &[],
+        }
     }
 
     /// Also trusts the CAs of a control node, and presents its certificate.
     #[doc(hidden)]
     #[must_use]
     pub fn with_agent_tls(source: Source) -> Context {
-        let network = Network { agent_tls: Some(Arc::new(AgentTls::new(source))), ..Network::default() };
-        Context { network, hidden: &[] }
+        let network = Network {
+            agent_tls: Some(Arc::new(AgentTls::new(source))),
+            ..Network::default()
+        };
+        Context {
+            network,
+            hidden: &[],
+        }
     }
 
-    /// Connects HTTP, TCP, gRPC and HTTP/2 checks without TLS to a Unix socket, whatever address they name.
+    /// Connects HTTP, TCP, gRPC and HTTP/2 checks without TLS to a Unix socket, whatever address
+    /// they name.
     #[cfg(unix)]
     #[must_use]
     pub fn unix_socket(mut self, path: &std::path::Path) -> Context {
@@ -93,16 +106,21 @@ pub fn timeout(definition: &CheckDefinition) -> Duration {
     }
 }
 
-/// Runs a check once, within its timeout. Dropping the future cancels the run; a script is killed with its process
-/// group.
+/// Runs a check once, within its timeout. Dropping the future cancels the run; a script is killed
+/// with its process group.
 ///
 /// TTL and alias checks are not run; their report is critical and says so.
 pub async fn probe(definition: &CheckDefinition, context: &Context) -> Report {
     let started = Instant::now();
-    report(start(definition, context, started).await, started, definition.output_max)
+    report(
+        start(definition, context, started).await,
+        started,
+        definition.output_max,
+    )
 }
 
-/// The future is boxed, so that the tasks of idle checks stay small and the probes are compiled only in this crate.
+/// The future is boxed, so that the tasks of idle checks stay small and the probes are compiled
+/// only in this crate.
 fn start<'a>(
     definition: &'a CheckDefinition,
     context: &'a Context,
@@ -128,10 +146,20 @@ pub(crate) async fn call(definition: &CheckDefinition, closure: &Closure) -> Rep
 
 fn report(result: Result<Answer, Fault>, started: Instant, max: usize) -> Report {
     match result {
-        Ok(Answer { status, output, received }) => {
-            Report { status, output, latency: received.then(|| started.elapsed()) }
-        }
-        Err(Fault(text)) => Report { status: CheckStatus::Critical, output: clip(text, max), latency: None },
+        Ok(Answer {
+            status,
+            output,
+            received,
+        }) => Report {
+            status,
+            output,
+            latency: received.then(|| started.elapsed()),
+        },
+        Err(Fault(text)) => Report {
+            status: CheckStatus::Critical,
+            output: clip(text, max),
+            latency: None,
+        },
     }
 }
 
@@ -148,24 +176,42 @@ async fn run(
         Probe::Http(request) => timeout_at(deadline, http::run(network, request, max, deadline))
             .await
             .unwrap_or_else(late(format!("HTTP {} {}", request.method, request.url))),
-        Probe::Tcp { address, tls: wrapped } => {
+        Probe::Tcp {
+            address,
+            tls: wrapped,
+        } => {
             let what = if wrapped.is_some() { "TCP+TLS" } else { "TCP" };
-            timeout_at(deadline, tcp::run(network, address, wrapped.as_ref(), deadline))
-                .await
-                .unwrap_or_else(late(format!("{what} connect {address}")))
+            timeout_at(
+                deadline,
+                tcp::run(network, address, wrapped.as_ref(), deadline),
+            )
+            .await
+            .unwrap_or_else(late(format!("{what} connect {address}")))
         }
         // A UDP probe passes when the timeout is reached.
         Probe::Udp { address } => udp::run(address, deadline).await,
-        Probe::Grpc { address, service, tls: wrapped } => {
-            timeout_at(deadline, grpc::run(network, address, service, wrapped.as_ref(), deadline))
-                .await
-                .unwrap_or_else(late(format!("gRPC check {}", grpc::target(address, service))))
-        }
-        Probe::H2Ping { address, tls: wrapped } => {
-            timeout_at(deadline, h2ping::run(network, address, wrapped.as_ref(), deadline))
-                .await
-                .unwrap_or_else(|_| Err(h2ping::failed(&timed_out(limit))))
-        }
+        Probe::Grpc {
+            address,
+            service,
+            tls: wrapped,
+        } => timeout_at(
+            deadline,
+            grpc::run(network, address, service, wrapped.as_ref(), deadline),
+        )
+        .await
+        .unwrap_or_else(late(format!(
+            "gRPC check {}",
+            grpc::target(address, service)
+        ))),
+        Probe::H2Ping {
+            address,
+            tls: wrapped,
+        } => timeout_at(
+            deadline,
+            h2ping::run(network, address, wrapped.as_ref(), deadline),
+        )
+        .await
+        .unwrap_or_else(|_| Err(h2ping::failed(&timed_out(limit)))),
         Probe::Script { .. } | Probe::Ttl { .. } | Probe::Alias { .. } => {
             Err(Fault(format!("a {} check cannot be run", probe.kind())))
         }
@@ -187,6 +233,11 @@ async fn script(
 }
 
 #[cfg(not(unix))]
-async fn script(_: &[callboard_proto::text::Text], _: &[&str], _: usize, _: Duration) -> Result<Answer, Fault> {
+async fn script(
+    _: &[callboard_proto::text::Text],
+    _: &[&str],
+    _: usize,
+    _: Duration,
+) -> Result<Answer, Fault> {
     Err(Fault::new("script checks are not supported here"))
 }

@@ -1,7 +1,8 @@
 //! The memory and CPU usage of a process, and which process listens on a port.
 //!
-//! Reads `/proc`, so it supports Linux only; elsewhere every function returns an error, which appears in the check's
-//! output. Used by the runner when a check limits memory or CPU and the application does not report them.
+//! Reads `/proc`, so it supports Linux only; elsewhere every function returns an error, which
+//! appears in the check's output. Used by the runner when a check limits memory or CPU and the
+//! application does not report them.
 
 use std::time::Instant;
 
@@ -69,10 +70,15 @@ impl ProcessMonitor {
     /// Monitors the given process, or else the one that listens on the port.
     #[must_use]
     pub fn new(pid: Option<u32>, port: Option<u16>) -> ProcessMonitor {
-        ProcessMonitor { pid, port, last: None }
+        ProcessMonitor {
+            pid,
+            port,
+            last: None,
+        }
     }
 
-    /// Reads the process at `now`. Reads files, so it must not run on the thread of an async runtime.
+    /// Reads the process at `now`. Reads files, so it must not run on the thread of an async
+    /// runtime.
     ///
     /// # Errors
     /// When the process does not exist or cannot be read. The next reading searches for it again.
@@ -88,10 +94,14 @@ impl ProcessMonitor {
         let cpu = last.and_then(|(last_pid, before, at)| {
             let seconds = now.saturating_duration_since(at).as_secs_f64();
             let same = last_pid == pid && before.started == reading.started;
-            (same && seconds > 0.0).then(|| (reading.cpu_seconds - before.cpu_seconds).max(0.0) / seconds)
+            (same && seconds > 0.0)
+                .then(|| (reading.cpu_seconds - before.cpu_seconds).max(0.0) / seconds)
         });
         self.last = Some((pid, reading, now));
-        Ok(Usage { memory: reading.memory, cpu })
+        Ok(Usage {
+            memory: reading.memory,
+            cpu,
+        })
     }
 
     fn find(&self) -> Result<(u32, Reading), ProcessError> {
@@ -120,9 +130,15 @@ mod linux {
     /// # Errors
     /// When it has ended, or its files cannot be read or parsed.
     pub fn read(pid: u32) -> Result<Reading, ProcessError> {
-        let failed = |error: ProcError| ProcessError::Read { pid, reason: error.to_string() };
+        let failed = |error: ProcError| ProcessError::Read {
+            pid,
+            reason: error.to_string(),
+        };
         let process = Process::new(pid.cast_signed()).map_err(failed)?;
-        let (stat, pages) = (process.stat().map_err(failed)?, process.statm().map_err(failed)?);
+        let (stat, pages) = (
+            process.stat().map_err(failed)?,
+            process.statm().map_err(failed)?,
+        );
         Ok(Reading {
             memory: pages.resident as f64 * procfs::page_size() as f64,
             cpu_seconds: (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64,
@@ -138,22 +154,32 @@ mod linux {
         // A kernel without IPv6 has only the first table.
         let tables = [procfs::net::tcp(), procfs::net::tcp6()];
         let rows = tables.into_iter().flatten().flatten();
-        let listening = rows.filter(|row| row.state == TcpState::Listen && row.local_address.port() == port);
+        let listening =
+            rows.filter(|row| row.state == TcpState::Listen && row.local_address.port() == port);
         let sockets: HashSet<u64> = listening.map(|row| row.inode).collect();
         let not_found = ProcessError::NobodyListens(port);
         if sockets.is_empty() {
             return Err(not_found);
         }
         let processes = procfs::process::all_processes().map_err(|_| ProcessError::NotSupported)?;
-        let holders = processes.flatten().filter(|process| holds(process, &sockets));
-        holders.map(|process| process.pid.cast_unsigned()).min().ok_or(not_found)
+        let holders = processes
+            .flatten()
+            .filter(|process| holds(process, &sockets));
+        holders
+            .map(|process| process.pid.cast_unsigned())
+            .min()
+            .ok_or(not_found)
     }
 
-    /// Returns whether a process has one of these sockets open. Processes of other users cannot be read and count as
-    /// not having it.
+    /// Returns whether a process has one of these sockets open. Processes of other users cannot be
+    /// read and count as not having it.
     fn holds(process: &Process, sockets: &HashSet<u64>) -> bool {
-        let Ok(files) = process.fd() else { return false };
-        files.flatten().any(|file| matches!(file.target, FDTarget::Socket(inode) if sockets.contains(&inode)))
+        let Ok(files) = process.fd() else {
+            return false;
+        };
+        files
+            .flatten()
+            .any(|file| matches!(file.target, FDTarget::Socket(inode) if sockets.contains(&inode)))
     }
 }
 
@@ -204,8 +230,17 @@ mod tests {
         let bound = tokio::net::TcpSocket::new_v4().unwrap();
         bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let port = bound.local_addr().unwrap().port();
-        assert!(matches!(super::listener(port), Err(ProcessError::NobodyListens(_))));
-        assert!(matches!(ProcessMonitor::new(None, None).read(start), Err(ProcessError::Unnamed)));
-        assert!(matches!(ProcessMonitor::new(Some(u32::MAX), None).read(start), Err(ProcessError::Read { .. })));
+        assert!(matches!(
+            super::listener(port),
+            Err(ProcessError::NobodyListens(_))
+        ));
+        assert!(matches!(
+            ProcessMonitor::new(None, None).read(start),
+            Err(ProcessError::Unnamed)
+        ));
+        assert!(matches!(
+            ProcessMonitor::new(Some(u32::MAX), None).read(start),
+            Err(ProcessError::Read { .. })
+        ));
     }
 }

@@ -1,7 +1,7 @@
 //! Where a redirect leads, and with which request.
 //!
-//! Decides the next URL (RFC 3986, section 5.2), whether method and body are kept (RFC 9110, section 15.4), and which
-//! headers are not sent to another host. Pure. Used by the HTTP probe.
+//! Decides the next URL (RFC 3986, section 5.2), whether method and body are kept (RFC 9110,
+//! section 15.4), and which headers are not sent to another host. Pure. Used by the HTTP probe.
 
 use http::{Method, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -26,7 +26,9 @@ pub(crate) fn method_after(status: StatusCode, method: &Method) -> Option<Method
 /// Returns whether a header contains credentials for the first host only.
 pub(crate) fn is_secret(header: &str) -> bool {
     const SECRETS: [&str; 4] = ["authorization", "www-authenticate", "cookie", "cookie2"];
-    SECRETS.iter().any(|secret| secret.eq_ignore_ascii_case(header))
+    SECRETS
+        .iter()
+        .any(|secret| secret.eq_ignore_ascii_case(header))
 }
 
 /// Resolves a `Location` against the requested URL; none if the result is not a URL.
@@ -47,7 +49,10 @@ pub(crate) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
             "" => (base.path().to_owned(), query.or(base.query())),
             path if path.starts_with('/') => (without_dots(path), query),
             path => {
-                let folder = base.path().rsplit_once('/').map_or("", |(folder, _)| folder);
+                let folder = base
+                    .path()
+                    .rsplit_once('/')
+                    .map_or("", |(folder, _)| folder);
                 (without_dots(&format!("{folder}/{path}")), query)
             }
         };
@@ -61,15 +66,30 @@ pub(crate) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
 /// Parses a URL after escaping what a request line cannot contain, such as spaces.
 pub(crate) fn parse(url: &str) -> Result<Uri, http::uri::InvalidUri> {
     const QUERY: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
-    const PATH: &AsciiSet = &QUERY.add(b'`').add(b'{').add(b'}').add(b'|').add(b'^').add(b'\\');
+    const PATH: &AsciiSet = &QUERY
+        .add(b'`')
+        .add(b'{')
+        .add(b'}')
+        .add(b'|')
+        .add(b'^')
+        .add(b'\\');
     let (path, query) = url.split_at(url.find('?').unwrap_or(url.len()));
-    format!("{}{}", utf8_percent_encode(path, PATH), utf8_percent_encode(query, QUERY)).parse()
+    format!(
+        "{}{}",
+        utf8_percent_encode(path, PATH),
+        utf8_percent_encode(query, QUERY)
+    )
+    .parse()
 }
 
 fn has_scheme(location: &str) -> bool {
-    let Some((scheme, _)) = location.split_once(':') else { return false };
+    let Some((scheme, _)) = location.split_once(':') else {
+        return false;
+    };
     scheme.starts_with(|c: char| c.is_ascii_alphabetic())
-        && scheme.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.'))
+        && scheme
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.'))
 }
 
 /// Removes `.` and `..` from an absolute path (RFC 3986, section 5.2.4).
@@ -102,7 +122,13 @@ mod tests {
     #[track_caller]
     fn check(location: &str, expected: &str) {
         let base: Uri = "http://a:81/b/c/d?q".parse().unwrap();
-        assert_eq!(resolve(&base, location).map(|uri| uri.to_string()).unwrap_or_default(), expected, "{location}");
+        assert_eq!(
+            resolve(&base, location)
+                .map(|uri| uri.to_string())
+                .unwrap_or_default(),
+            expected,
+            "{location}"
+        );
     }
 
     #[test]

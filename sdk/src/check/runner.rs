@@ -1,9 +1,9 @@
 //! Runs one check periodically and reports its status.
 //!
-//! There is one task per check. `schedule` decides when it runs and what several results in a row mean, `limits`
-//! applies first, so that a metric beyond its limit counts like any other bad result. Runs of one check never overlap:
-//! the interval starts at the end of a run. Used by control nodes, sidecars and applications, which receive the results
-//! in a sink.
+//! There is one task per check. `schedule` decides when it runs and what several results in a row
+//! mean, `limits` applies first, so that a metric beyond its limit counts like any other bad
+//! result. Runs of one check never overlap: the interval starts at the end of a run. Used by
+//! control nodes, sidecars and applications, which receive the results in a sink.
 
 use std::time::{Duration, Instant};
 
@@ -72,15 +72,20 @@ impl Runner {
     ///
     /// # Errors
     /// For TTL and alias checks, which are not run.
-    pub fn new(definition: CheckDefinition, context: Context, status: CheckStatus) -> Result<Runner, NotRun> {
+    pub fn new(
+        definition: CheckDefinition,
+        context: Context,
+        status: CheckStatus,
+    ) -> Result<Runner, NotRun> {
         match definition.probe {
             Probe::Ttl { .. } | Probe::Alias { .. } => Err(NotRun(definition.probe.kind())),
             _ => Ok(Runner::of(definition, Work::Probe(context), status)),
         }
     }
 
-    /// Builds a runner for a function of the application. The definition provides interval, timeout, thresholds and
-    /// limits; its probe, usually a TTL, is only what the registry shows.
+    /// Builds a runner for a function of the application. The definition provides interval,
+    /// timeout, thresholds and limits; its probe, usually a TTL, is only what the registry
+    /// shows.
     #[must_use]
     pub fn closure(definition: CheckDefinition, closure: Closure, status: CheckStatus) -> Runner {
         Runner::of(definition, Work::Closure(closure), status)
@@ -90,12 +95,22 @@ impl Runner {
         let debounce = Debounce::new(definition.thresholds);
         let quality = Quality::new(definition.limits.clone());
         let limits = quality.limits();
-        let monitor = (limits.memory.is_some() || limits.cpu.is_some()).then(|| ProcessMonitor::new(limits.pid, None));
-        Runner { definition, work, status, output: Text::from(""), debounce, quality, monitor, figures: None }
+        let monitor = (limits.memory.is_some() || limits.cpu.is_some())
+            .then(|| ProcessMonitor::new(limits.pid, None));
+        Runner {
+            definition,
+            work,
+            status,
+            output: Text::from(""),
+            debounce,
+            quality,
+            monitor,
+            figures: None,
+        }
     }
 
-    /// Sets the port of the instance, if it runs on this machine. When memory or CPU are limited and the definition
-    /// names no process, the process that listens on this port is measured.
+    /// Sets the port of the instance, if it runs on this machine. When memory or CPU are limited
+    /// and the definition names no process, the process that listens on this port is measured.
     #[must_use]
     pub fn with_port(mut self, port: u16) -> Runner {
         let pid = self.definition.limits.pid;
@@ -103,8 +118,8 @@ impl Runner {
         self
     }
 
-    /// Sets the metrics that the application reports. The latest ones apply at each run, and take precedence over
-    /// metrics read from the process.
+    /// Sets the metrics that the application reports. The latest ones apply at each run, and take
+    /// precedence over metrics read from the process.
     #[must_use]
     pub fn with_figures(mut self, figures: watch::Receiver<Figures>) -> Runner {
         self.figures = Some(figures);
@@ -118,8 +133,9 @@ impl Runner {
         self
     }
 
-    /// Runs the check until `end`, and passes a verdict to `sink` after each run, even if nothing changed, because it
-    /// can serve as a heartbeat. `sink` must not block. A run in progress at `end` is cancelled, and its script killed.
+    /// Runs the check until `end`, and passes a verdict to `sink` after each run, even if nothing
+    /// changed, because it can serve as a heartbeat. `sink` must not block. A run in progress
+    /// at `end` is cancelled, and its script killed.
     pub async fn run(mut self, mut sink: impl FnMut(Verdict), end: CancellationToken) {
         let mut wait = first_delay(self.definition.interval, fastrand::f64());
         loop {
@@ -139,7 +155,11 @@ impl Runner {
 
     /// Runs the check once.
     async fn once(&mut self) -> Verdict {
-        let Report { status, output, latency } = match &self.work {
+        let Report {
+            status,
+            output,
+            latency,
+        } = match &self.work {
             Work::Probe(context) => probe(&self.definition, context).await,
             Work::Closure(closure) => call(&self.definition, closure).await,
         };
@@ -152,12 +172,19 @@ impl Runner {
             let gap = if output.is_empty() { "" } else { "\n" };
             output = format!("{output}{gap}memory and CPU are unknown: {why}");
         }
-        Verdict { news: self.take(status, output), status: self.status, output: self.output.clone(), latency }
+        Verdict {
+            news: self.take(status, output),
+            status: self.status,
+            output: self.output.clone(),
+            latency,
+        }
     }
 
     /// Applies one result and returns what it changed.
     fn take(&mut self, result: CheckStatus, output: String) -> News {
-        let Step::Publish(status) = self.debounce.step(result) else { return News::Nothing };
+        let Step::Publish(status) = self.debounce.step(result) else {
+            return News::Nothing;
+        };
         let news = match (status == self.status, *output == *self.output) {
             (false, _) => News::Status,
             (true, false) => News::Output,
@@ -170,21 +197,29 @@ impl Runner {
 
     /// Returns the current metrics of the instance, and why some are unknown.
     async fn figures(&mut self) -> (Figures, Option<ProcessError>) {
-        let mut figures = self.figures.as_ref().map(|figures| *figures.borrow()).unwrap_or_default();
+        let mut figures = self
+            .figures
+            .as_ref()
+            .map(|figures| *figures.borrow())
+            .unwrap_or_default();
         let limits = self.quality.limits();
-        let wanting =
-            (limits.memory.is_some() && figures.memory.is_none()) || (limits.cpu.is_some() && figures.cpu.is_none());
+        let wanting = (limits.memory.is_some() && figures.memory.is_none())
+            || (limits.cpu.is_some() && figures.cpu.is_none());
         if !wanting {
             return (figures, None);
         }
-        let Some(mut monitor) = self.monitor.take() else { return (figures, None) };
+        let Some(mut monitor) = self.monitor.take() else {
+            return (figures, None);
+        };
         // Reads many files of /proc while it searches for a listener.
         let read = tokio::task::spawn_blocking(move || {
             let usage = monitor.read(Instant::now());
             (monitor, usage)
         });
         // Fails only when the runtime shuts down.
-        let Ok((monitor, usage)) = read.await else { return (figures, None) };
+        let Ok((monitor, usage)) = read.await else {
+            return (figures, None);
+        };
         self.monitor = Some(monitor);
         match usage {
             Ok(Usage { memory, cpu }) => {

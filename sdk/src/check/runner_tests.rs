@@ -1,5 +1,5 @@
-//! The runner by example: what is reported and when, and the effect of limits and thresholds. Uses tokio's paused
-//! clock, which advances to the next timer when all tasks wait.
+//! The runner by example: what is reported and when, and the effect of limits and thresholds. Uses
+//! tokio's paused clock, which advances to the next timer when all tasks wait.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,9 @@ use super::*;
 
 fn definition() -> CheckDefinition {
     CheckDefinition {
-        probe: Probe::Ttl { ttl: Duration::from_secs(30) },
+        probe: Probe::Ttl {
+            ttl: Duration::from_secs(30),
+        },
         interval: Duration::from_secs(10),
         timeout: Duration::ZERO,
         thresholds: Thresholds::default(),
@@ -59,23 +61,36 @@ async fn verdicts(runner: Runner, count: usize) -> Vec<(Verdict, tokio::time::In
 #[tokio::test(start_paused = true)]
 async fn a_check_runs_at_once_and_then_at_its_interval() {
     let start = tokio::time::Instant::now();
-    let heard = verdicts(Runner::closure(definition(), script(vec![fine(); 4]), Critical), 4).await;
+    let heard = verdicts(
+        Runner::closure(definition(), script(vec![fine(); 4]), Critical),
+        4,
+    )
+    .await;
     let times: Vec<Duration> = heard.iter().map(|(_, at)| *at - start).collect();
     // Tokio's timers count in milliseconds.
     assert!(times[0] <= Duration::from_secs(10));
     for pair in times.windows(2) {
         let gap = pair[1] - pair[0];
-        assert!((Duration::from_secs(10)..Duration::from_millis(10_002)).contains(&gap), "{gap:?}");
+        assert!(
+            (Duration::from_secs(10)..Duration::from_millis(10_002)).contains(&gap),
+            "{gap:?}"
+        );
     }
     let news: Vec<News> = heard.iter().map(|(verdict, _)| verdict.news).collect();
-    assert_eq!(news, [News::Status, News::Nothing, News::Nothing, News::Nothing]);
+    assert_eq!(
+        news,
+        [News::Status, News::Nothing, News::Nothing, News::Nothing]
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_check_of_one_second_has_run_soon_after_its_registration() {
     for _ in 0..50 {
         let start = tokio::time::Instant::now();
-        let every_second = CheckDefinition { interval: Duration::from_secs(1), ..definition() };
+        let every_second = CheckDefinition {
+            interval: Duration::from_secs(1),
+            ..definition()
+        };
         let heard = verdicts(Runner::closure(every_second, script([fine()]), Critical), 1).await;
         assert!(heard[0].1 - start <= Duration::from_millis(501));
     }
@@ -83,13 +98,34 @@ async fn a_check_of_one_second_has_run_soon_after_its_registration() {
 
 #[tokio::test(start_paused = true)]
 async fn a_status_changes_after_results_in_a_row() {
-    let thresholds = Thresholds { passing: 2, warning: 2, critical: 3 };
+    let thresholds = Thresholds {
+        passing: 2,
+        warning: 2,
+        critical: 3,
+    };
     let bad = |text: &str| (Critical, text.to_owned());
-    let answers = [fine(), bad("1"), bad("2"), bad("3"), bad("4"), fine(), fine()];
-    let runner = Runner::closure(CheckDefinition { thresholds, ..definition() }, script(answers), Passing);
+    let answers = [
+        fine(),
+        bad("1"),
+        bad("2"),
+        bad("3"),
+        bad("4"),
+        fine(),
+        fine(),
+    ];
+    let runner = Runner::closure(
+        CheckDefinition {
+            thresholds,
+            ..definition()
+        },
+        script(answers),
+        Passing,
+    );
     let heard = verdicts(runner, 7).await;
-    let told: Vec<(CheckStatus, &str, News)> =
-        heard.iter().map(|(verdict, _)| (verdict.status, &*verdict.output, verdict.news)).collect();
+    let told: Vec<(CheckStatus, &str, News)> = heard
+        .iter()
+        .map(|(verdict, _)| (verdict.status, &*verdict.output, verdict.news))
+        .collect();
     let expected = [
         (Passing, "", News::Nothing),
         (Passing, "", News::Nothing),
@@ -112,28 +148,76 @@ async fn a_run_that_never_ends_is_timed_out() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_check_is_worsened_by_its_limit() {
-    let limit = Limit { warning: Some(0.5), critical: Some(60.0) };
-    let latency = Some(LatencyLimit { percentile: 100.0, window: 1, limit });
-    let limits = Limits { latency, ..Limits::default() };
+    let limit = Limit {
+        warning: Some(0.5),
+        critical: Some(60.0),
+    };
+    let latency = Some(LatencyLimit {
+        percentile: 100.0,
+        window: 1,
+        limit,
+    });
+    let limits = Limits {
+        latency,
+        ..Limits::default()
+    };
     let slow = Closure::new(|| async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         Ok::<(), String>(())
     });
-    let runner = Runner::closure(CheckDefinition { limits, ..definition() }, slow, Passing);
+    let runner = Runner::closure(
+        CheckDefinition {
+            limits,
+            ..definition()
+        },
+        slow,
+        Passing,
+    );
     let (verdict, _) = verdicts(runner, 1).await.remove(0);
     assert_eq!(verdict.status, Warning);
-    assert!(verdict.output.starts_with("latency p100 2"), "{}", verdict.output);
-    assert!(verdict.output.ends_with("s > 500ms (warning)"), "{}", verdict.output);
-    assert!(verdict.latency.is_some_and(|latency| latency >= Duration::from_secs(2)));
+    assert!(
+        verdict.output.starts_with("latency p100 2"),
+        "{}",
+        verdict.output
+    );
+    assert!(
+        verdict.output.ends_with("s > 500ms (warning)"),
+        "{}",
+        verdict.output
+    );
+    assert!(
+        verdict
+            .latency
+            .is_some_and(|latency| latency >= Duration::from_secs(2))
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn reported_figures_count_at_the_next_run() {
-    let over = |bound| Some(Limit { warning: None, critical: Some(bound) });
-    let limits = Limits { error_rate: over(0.1), memory: over(1e9), ..Limits::default() };
-    let (figures, reported) = watch::channel(Figures { memory: Some(1.0), ..Figures::default() });
-    let runner = Runner::closure(CheckDefinition { limits, ..definition() }, script(vec![fine(); 2]), Passing)
-        .with_figures(reported);
+    let over = |bound| {
+        Some(Limit {
+            warning: None,
+            critical: Some(bound),
+        })
+    };
+    let limits = Limits {
+        error_rate: over(0.1),
+        memory: over(1e9),
+        ..Limits::default()
+    };
+    let (figures, reported) = watch::channel(Figures {
+        memory: Some(1.0),
+        ..Figures::default()
+    });
+    let runner = Runner::closure(
+        CheckDefinition {
+            limits,
+            ..definition()
+        },
+        script(vec![fine(); 2]),
+        Passing,
+    )
+    .with_figures(reported);
     let mut runner = Box::pin(async move {
         let mut runner = runner;
         let first = runner.once().await;
@@ -142,22 +226,40 @@ async fn reported_figures_count_at_the_next_run() {
     });
     let (first, second) = runner.as_mut().await;
     assert_eq!((first.status, &*first.output), (Passing, ""));
-    assert_eq!((second.status, &*second.output), (Critical, "error rate 50% > 10% (critical)"));
+    assert_eq!(
+        (second.status, &*second.output),
+        (Critical, "error rate 50% > 10% (critical)")
+    );
 }
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn the_memory_of_the_listener_is_limited() {
-    let limit = Some(Limit { warning: Some(1.0), critical: None });
-    let limits = Limits { memory: limit, ..Limits::default() };
+    let limit = Some(Limit {
+        warning: Some(1.0),
+        critical: None,
+    });
+    let limits = Limits {
+        memory: limit,
+        ..Limits::default()
+    };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let definition = CheckDefinition { limits, ..definition() };
+    let definition = CheckDefinition {
+        limits,
+        ..definition()
+    };
     let mut here = Runner::closure(definition.clone(), script([fine()]), Passing).with_port(port);
     let verdict = here.once().await;
     assert_eq!(verdict.status, Warning);
-    assert!(verdict.output.starts_with("memory ") && verdict.output.ends_with("> 1B (warning)"), "{}", verdict.output);
-    let verdict = Runner::closure(definition, script([fine()]), Passing).once().await;
+    assert!(
+        verdict.output.starts_with("memory ") && verdict.output.ends_with("> 1B (warning)"),
+        "{}",
+        verdict.output
+    );
+    let verdict = Runner::closure(definition, script([fine()]), Passing)
+        .once()
+        .await;
     let expected = "memory and CPU are unknown: neither a process nor a port is configured";
     assert_eq!((verdict.status, &*verdict.output), (Passing, expected));
 }
@@ -174,9 +276,16 @@ async fn a_thousand_checks_run_in_one_thread() {
     let end = CancellationToken::new();
     let tasks: Vec<_> = (0..1000)
         .map(|check: usize| {
-            let runner = Runner::closure(definition(), Closure::new(|| async { Ok::<(), String>(()) }), Critical);
+            let runner = Runner::closure(
+                definition(),
+                Closure::new(|| async { Ok::<(), String>(()) }),
+                Critical,
+            );
             let sink = sink.clone();
-            tokio::spawn(runner.run(move |verdict: Verdict| sink.send((check, verdict.news)).unwrap(), end.clone()))
+            tokio::spawn(runner.run(
+                move |verdict: Verdict| sink.send((check, verdict.news)).unwrap(),
+                end.clone(),
+            ))
         })
         .collect();
     let mut passed = vec![0; 1000];
@@ -184,7 +293,10 @@ async fn a_thousand_checks_run_in_one_thread() {
         let (check, _) = source.recv().await.unwrap();
         passed[check] += 1;
     }
-    assert!(passed.iter().all(|&runs| (4..=6).contains(&runs)), "every check runs");
+    assert!(
+        passed.iter().all(|&runs| (4..=6).contains(&runs)),
+        "every check runs"
+    );
     end.cancel();
     for task in tasks {
         task.await.unwrap();

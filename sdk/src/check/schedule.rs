@@ -1,29 +1,38 @@
 //! When a check runs, and when a result changes its status.
 //!
-//! Decides the delay before the first run, the interval, how many results in a row change a status, and when a critical
-//! instance is deregistered. Pure: random numbers and times are arguments. Used by the runner and the control node.
+//! Decides the delay before the first run, the interval, how many results in a row change a status,
+//! and when a critical instance is deregistered. Pure: random numbers and times are arguments. Used
+//! by the runner and the control node.
 
 use std::time::{Duration, Instant};
 
 use callboard_proto::CheckStatus;
 use callboard_proto::definition::{INTERVAL_MIN, REAP_AFTER_MIN, Thresholds};
 
-/// The maximum first delay of a check with the shortest interval. It must have run within 1.5 s of its registration,
-/// which leaves a second for the run.
+/// The maximum first delay of a check with the shortest interval. It must have run within 1.5 s of
+/// its registration, which leaves a second for the run.
 const FIRST_DELAY_OF_SHORTEST: Duration = Duration::from_millis(500);
 
-/// Returns a random delay in `[0, interval)` before the first run, so that checks registered together do not always run
-/// together.
+/// Returns a random delay in `[0, interval)` before the first run, so that checks registered
+/// together do not always run together.
 ///
 /// `random` is a uniform random number in `[0, 1)`; other values are clamped.
 #[must_use]
 pub fn first_delay(interval: Duration, random: f64) -> Duration {
     let interval = interval.max(INTERVAL_MIN);
-    let spread = if interval == INTERVAL_MIN { FIRST_DELAY_OF_SHORTEST } else { interval };
+    let spread = if interval == INTERVAL_MIN {
+        FIRST_DELAY_OF_SHORTEST
+    } else {
+        interval
+    };
     // NaN stays NaN in `clamp`; `max` converts it to zero.
     let random = random.clamp(0.0, 1.0).max(0.0);
     let delay = spread.mul_f64(random);
-    if delay < spread { delay } else { spread - Duration::from_nanos(1) }
+    if delay < spread {
+        delay
+    } else {
+        spread - Duration::from_nanos(1)
+    }
 }
 
 /// Returns the time from the end of one run to the start of the next.
@@ -55,7 +64,11 @@ impl Debounce {
     /// Starts counting.
     #[must_use]
     pub fn new(thresholds: Thresholds) -> Debounce {
-        Debounce { thresholds, successes: thresholds.passing, failures: thresholds.critical }
+        Debounce {
+            thresholds,
+            successes: thresholds.passing,
+            failures: thresholds.critical,
+        }
     }
 
     /// Applies one result.
@@ -64,7 +77,11 @@ impl Debounce {
             CheckStatus::Passing | CheckStatus::Warning => {
                 self.failures = 0;
                 self.successes = self.successes.saturating_add(1);
-                if self.successes >= self.thresholds.passing { Step::Publish(result) } else { Step::Hold }
+                if self.successes >= self.thresholds.passing {
+                    Step::Publish(result)
+                } else {
+                    Step::Hold
+                }
             }
             CheckStatus::Critical => {
                 self.successes = 0;
@@ -92,7 +109,10 @@ impl Reap {
     /// Starts with the status at `now`. Times below a minute are raised to a minute.
     #[must_use]
     pub fn new(after: Duration, status: CheckStatus, now: Instant) -> Reap {
-        let mut reap = Reap { after: after.max(REAP_AFTER_MIN), critical_since: None };
+        let mut reap = Reap {
+            after: after.max(REAP_AFTER_MIN),
+            critical_since: None,
+        };
         reap.note(status, now);
         reap
     }
@@ -108,7 +128,8 @@ impl Reap {
     /// Returns whether the check has been critical for longer than the limit.
     #[must_use]
     pub fn is_due(&self, now: Instant) -> bool {
-        self.critical_since.is_some_and(|since| now.saturating_duration_since(since) > self.after)
+        self.critical_since
+            .is_some_and(|since| now.saturating_duration_since(since) > self.after)
     }
 }
 
@@ -121,12 +142,19 @@ mod tests {
 
     fn steps(thresholds: Thresholds, results: &[CheckStatus]) -> Vec<Step> {
         let mut debounce = Debounce::new(thresholds);
-        results.iter().map(|&result| debounce.step(result)).collect()
+        results
+            .iter()
+            .map(|&result| debounce.step(result))
+            .collect()
     }
 
     #[test]
     fn the_first_result_takes_effect_at_once() {
-        let thresholds = Thresholds { passing: 5, warning: 2, critical: 5 };
+        let thresholds = Thresholds {
+            passing: 5,
+            warning: 2,
+            critical: 5,
+        };
         for result in [Passing, Warning, Critical] {
             assert_eq!(steps(thresholds, &[result]), [Step::Publish(result)]);
         }
@@ -134,8 +162,14 @@ mod tests {
 
     #[test]
     fn results_in_a_row_change_the_status() {
-        let thresholds = Thresholds { passing: 2, warning: 2, critical: 3 };
-        let results = [Passing, Critical, Critical, Critical, Critical, Passing, Critical, Passing, Warning];
+        let thresholds = Thresholds {
+            passing: 2,
+            warning: 2,
+            critical: 3,
+        };
+        let results = [
+            Passing, Critical, Critical, Critical, Critical, Passing, Critical, Passing, Warning,
+        ];
         let expected = [
             Step::Publish(Passing),
             Step::Hold,
@@ -154,7 +188,11 @@ mod tests {
     fn zero_and_one_both_mean_the_first() {
         let results = [Passing, Critical, Warning, Critical, Passing];
         for n in [0, 1] {
-            let thresholds = Thresholds { passing: n, warning: n, critical: n };
+            let thresholds = Thresholds {
+                passing: n,
+                warning: n,
+                critical: n,
+            };
             assert_eq!(steps(thresholds, &results), results.map(Step::Publish));
         }
     }
@@ -164,10 +202,16 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut reap = Reap::new(Duration::from_secs(10), Critical, start);
-        assert!(!reap.is_due(at(60)), "ten seconds are raised to a minute, and a minute is not longer than it");
+        assert!(
+            !reap.is_due(at(60)),
+            "ten seconds are raised to a minute, and a minute is not longer than it"
+        );
         assert!(reap.is_due(at(61)));
         reap.note(Critical, at(50));
-        assert!(reap.is_due(at(61)), "a second critical result does not restart the time");
+        assert!(
+            reap.is_due(at(61)),
+            "a second critical result does not restart the time"
+        );
         reap.note(Warning, at(62));
         assert!(!reap.is_due(at(1000)));
         reap.note(Critical, at(1000));

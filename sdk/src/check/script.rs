@@ -1,8 +1,8 @@
 //! Probe: a program. Exit code 0 passes, 1 is a warning, anything else is critical.
 //!
-//! The program is started without a shell, in its own process group, with stdout and stderr in one pipe so that they
-//! stay in order. At the timeout, or when the future is dropped, the whole group is killed. Processes that the program
-//! leaves running when it exits normally are not killed.
+//! The program is started without a shell, in its own process group, with stdout and stderr in one
+//! pipe so that they stay in order. At the timeout, or when the future is dropped, the whole group
+//! is killed. Processes that the program leaves running when it exits normally are not killed.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -26,8 +26,15 @@ use super::output::Tail;
 const LEFT_IN_PIPE_MAX: usize = 1 << 20;
 
 /// Runs a program without the environment variables `hidden`.
-pub(crate) async fn run(args: &[Text], hidden: &[&str], output_max: usize, limit: Duration) -> Result<Answer, Fault> {
-    let Some((program, _)) = args.split_first() else { return Err(Fault::new("the script has no program")) };
+pub(crate) async fn run(
+    args: &[Text],
+    hidden: &[&str],
+    output_max: usize,
+    limit: Duration,
+) -> Result<Answer, Fault> {
+    let Some((program, _)) = args.split_first() else {
+        return Err(Fault::new("the script has no program"));
+    };
     let failed = |error: io::Error| Fault(format!("running {program}: {}", words(&error)));
     let (mut group, mut pipe) = start(args, hidden).map_err(failed)?;
     let mut tail = Tail::new(output_max);
@@ -35,7 +42,10 @@ pub(crate) async fn run(args: &[Text], hidden: &[&str], output_max: usize, limit
         group.kill();
         // Collects the killed process, so that the next run starts after its end.
         group.child.wait().await.map_err(failed)?;
-        return Err(Fault(format!("Timed out ({}) running check", GoDuration::from(limit))));
+        return Err(Fault(format!(
+            "Timed out ({}) running check",
+            GoDuration::from(limit)
+        )));
     };
     let status = status.map_err(failed)?;
     drain(&pipe, &mut tail);
@@ -53,16 +63,23 @@ fn grade(status: ExitStatus) -> CheckStatus {
 
 fn start(args: &[Text], hidden: &[&str]) -> io::Result<(Group, Receiver)> {
     let (reader, writer) = io::pipe()?;
-    // Register the pipe before the program starts, because afterwards an error would leave it running unobserved.
+    // Register the pipe before the program starts, because afterwards an error would leave it
+    // running unobserved.
     let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
     let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
     let mut command = super::open_files::command(args[0]);
-    command.args(&args[1..]).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0);
+    command
+        .args(&args[1..])
+        .stdin(Stdio::null())
+        .stdout(writer.try_clone()?)
+        .stderr(writer)
+        .process_group(0);
     for name in hidden {
         command.env_remove(name);
     }
     let child = command.spawn()?;
-    // Dropping `command` closes this process's copies of the writing end, without which the pipe would never end.
+    // Dropping `command` closes this process's copies of the writing end, without which the pipe
+    // would never end.
     Ok((Group { child }, pipe))
 }
 
@@ -87,10 +104,13 @@ impl Group {
         }
     }
 
-    /// Kills the script and its process group. Does nothing after the process was collected, because its PID may have
-    /// been reused.
+    /// Kills the script and its process group. Does nothing after the process was collected,
+    /// because its PID may have been reused.
     fn kill(&self) {
-        let pid = self.child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
+        let pid = self
+            .child
+            .id()
+            .and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         if let Some(pid) = pid {
             // Fails only if the group no longer exists.
             let _ = kill_process_group(pid, Signal::KILL);
@@ -108,7 +128,8 @@ impl Drop for Group {
 fn drain(pipe: &Receiver, tail: &mut Tail) {
     let mut buffer = [0; 4096];
     let mut taken = 0;
-    // Reads the descriptor directly, which never blocks, because tokio may not know yet that there is data.
+    // Reads the descriptor directly, which never blocks, because tokio may not know yet that there
+    // is data.
     while taken < LEFT_IN_PIPE_MAX {
         match rustix::io::read(pipe, &mut buffer) {
             Ok(read) if read > 0 => {

@@ -1,4 +1,5 @@
-//! Scripts by example, with real processes: exit codes, output, and that no process outlives its time.
+//! Scripts by example, with real processes: exit codes, output, and that no process outlives its
+//! time.
 
 use std::fs::File;
 use std::io::Read;
@@ -15,7 +16,9 @@ use crate::check::{Context, Report, probe};
 
 fn definition(args: &[&str], timeout: Duration, output_max: usize) -> CheckDefinition {
     CheckDefinition {
-        probe: Probe::Script { args: args.iter().map(|&arg| arg.into()).collect() },
+        probe: Probe::Script {
+            args: args.iter().map(|&arg| arg.into()).collect(),
+        },
         interval: Duration::from_secs(10),
         timeout,
         thresholds: Thresholds::default(),
@@ -26,7 +29,11 @@ fn definition(args: &[&str], timeout: Duration, output_max: usize) -> CheckDefin
 }
 
 async fn sh(script: &str, timeout: Duration) -> Report {
-    probe(&definition(&["sh", "-c", script], timeout, 64), &Context::new()).await
+    probe(
+        &definition(&["sh", "-c", script], timeout, 64),
+        &Context::new(),
+    )
+    .await
 }
 
 #[track_caller]
@@ -37,30 +44,58 @@ fn is(report: Report, status: CheckStatus, output: &str) {
 #[tokio::test]
 async fn the_exit_code_is_the_status() {
     is(sh("echo fine", Duration::ZERO).await, Passing, "fine\n");
-    is(sh("echo out; echo err >&2; echo out; exit 1", Duration::ZERO).await, Warning, "out\nerr\nout\n");
+    is(
+        sh("echo out; echo err >&2; echo out; exit 1", Duration::ZERO).await,
+        Warning,
+        "out\nerr\nout\n",
+    );
     is(sh("exit 2", Duration::ZERO).await, Critical, "");
     is(sh("kill -9 $$", Duration::ZERO).await, Critical, "");
     // A script that closes its output may still take its time to end.
-    is(sh("exec >&- 2>&-; exit 1", Duration::ZERO).await, Warning, "");
+    is(
+        sh("exec >&- 2>&-; exit 1", Duration::ZERO).await,
+        Warning,
+        "",
+    );
     let absent = definition(&["/nonexistent/program"], Duration::ZERO, 64);
     let expected = "running /nonexistent/program: no such file or directory";
     is(probe(&absent, &Context::new()).await, Critical, expected);
-    is(probe(&definition(&[], Duration::ZERO, 64), &Context::new()).await, Critical, "the script has no program");
+    is(
+        probe(&definition(&[], Duration::ZERO, 64), &Context::new()).await,
+        Critical,
+        "the script has no program",
+    );
 }
 
 #[tokio::test]
 async fn the_end_of_a_long_output_is_kept() {
-    let report = sh("i=0; while [ $i -lt 3000 ]; do echo line-$i; i=$((i+1)); done", Duration::ZERO).await;
+    let report = sh(
+        "i=0; while [ $i -lt 3000 ]; do echo line-$i; i=$((i+1)); done",
+        Duration::ZERO,
+    )
+    .await;
     let total: usize = (0..3000).map(|i: usize| format!("line-{i}\n").len()).sum();
-    assert!(report.output.starts_with(&format!("Captured 64 of {total} bytes\n...\n")), "{}", report.output);
+    assert!(
+        report
+            .output
+            .starts_with(&format!("Captured 64 of {total} bytes\n...\n")),
+        "{}",
+        report.output
+    );
     assert!(report.output.ends_with("line-2998\nline-2999\n"));
 }
 
-/// A named pipe that every process of a script keeps open for writing. Its reader sees the end only when all of them
-/// have ended.
+/// A named pipe that every process of a script keeps open for writing. Its reader sees the end only
+/// when all of them have ended.
 fn lifeline(folder: &Path) -> String {
     let path = folder.join("lifeline");
-    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
+    assert!(
+        Command::new("mkfifo")
+            .arg(&path)
+            .status()
+            .unwrap()
+            .success()
+    );
     path.to_str().unwrap().to_owned()
 }
 
@@ -69,7 +104,8 @@ fn forking(lifeline: &str) -> String {
     format!("exec 3>{lifeline}; (printf a >&3; exec sleep 1000) & printf b >&3; sleep 1000")
 }
 
-/// Waits on a thread until script and child run. Tokio's paused clock does not advance in the meantime.
+/// Waits on a thread until script and child run. Tokio's paused clock does not advance in the
+/// meantime.
 fn both_run(lifeline: String) -> JoinHandle<File> {
     spawn_blocking(move || {
         let mut reader = File::open(lifeline).unwrap();
@@ -80,7 +116,9 @@ fn both_run(lifeline: String) -> JoinHandle<File> {
 
 /// Returns when no process has the lifeline open.
 async fn all_are_gone(mut lifeline: File) {
-    let rest = spawn_blocking(move || lifeline.read_to_end(&mut Vec::new()).unwrap()).await.unwrap();
+    let rest = spawn_blocking(move || lifeline.read_to_end(&mut Vec::new()).unwrap())
+        .await
+        .unwrap();
     assert_eq!(rest, 0);
 }
 
@@ -89,7 +127,11 @@ async fn a_timeout_ends_the_script_and_its_children() {
     let folder = tempfile::tempdir().unwrap();
     let path = lifeline(folder.path());
     let running = both_run(path.clone());
-    is(sh(&forking(&path), Duration::ZERO).await, Critical, "Timed out (30s) running check");
+    is(
+        sh(&forking(&path), Duration::ZERO).await,
+        Critical,
+        "Timed out (30s) running check",
+    );
     all_are_gone(running.await.unwrap()).await;
 }
 
@@ -109,10 +151,14 @@ async fn a_cancelled_run_ends_with_its_children() {
 async fn a_child_left_behind_does_not_hold_up_the_result() {
     let folder = tempfile::tempdir().unwrap();
     let path = lifeline(folder.path());
-    // Open both ends at the same time, so that neither opening nor reading waits: the child reads until this one
-    // closes.
+    // Open both ends at the same time, so that neither opening nor reading waits: the child reads
+    // until this one closes.
     let held = File::options().read(true).write(true).open(&path).unwrap();
     let script = format!("echo started; exec 3<{path}; (read line <&3) & exit 0");
-    is(sh(&script, Duration::from_secs(1000)).await, Passing, "started\n");
+    is(
+        sh(&script, Duration::from_secs(1000)).await,
+        Passing,
+        "started\n",
+    );
     drop(held);
 }

@@ -23,7 +23,10 @@ pub(crate) async fn run(
                 // Closes the TLS session properly, to avoid an error in the server's log.
                 let _ = stream.shutdown().await;
             }
-            Ok(Answer::new(CheckStatus::Passing, format!("{what} connect {address}: Success")))
+            Ok(Answer::new(
+                CheckStatus::Passing,
+                format!("{what} connect {address}: Success"),
+            ))
         }
         Err(fault) => Err(Fault(format!("{what} connect {address}: {fault}"))),
     }

@@ -1,7 +1,7 @@
 //! TLS connections of probes: which certificates are trusted, and which protocol is negotiated.
 //!
-//! The settings are built once per process and shared by all checks. Sessions are never resumed, because a resumed
-//! session skips the certificate, which is part of the check.
+//! The settings are built once per process and shared by all checks. Sessions are never resumed,
+//! because a resumed session skips the certificate, which is part of the check.
 
 use std::fmt;
 use std::sync::Arc;
@@ -45,7 +45,11 @@ impl Configs {
             config.alpn_protocols = vec![protocol.to_vec()];
             Arc::new(config)
         };
-        Configs { http1: with(b"http/1.1"), h2: with(b"h2"), any: Arc::new(any) }
+        Configs {
+            http1: with(b"http/1.1"),
+            h2: with(b"h2"),
+            any: Arc::new(any),
+        }
     }
 
     fn get(&self, alpn: Alpn) -> Arc<ClientConfig> {
@@ -71,7 +75,10 @@ pub(crate) struct TlsClients {
 impl TlsClients {
     /// Trusts these certificates (DER) in addition to the platform's root certificates.
     pub(crate) fn trusting(roots: impl IntoIterator<Item = Vec<u8>>) -> TlsClients {
-        TlsClients { roots: roots.into_iter().map(CertificateDer::from).collect(), ..TlsClients::default() }
+        TlsClients {
+            roots: roots.into_iter().map(CertificateDer::from).collect(),
+            ..TlsClients::default()
+        }
     }
 
     /// Performs the TLS handshake on a connection to `host`.
@@ -82,17 +89,32 @@ impl TlsClients {
         tls: &Tls,
         alpn: Alpn,
     ) -> Result<TlsStream<TcpStream>, Fault> {
-        let name = if tls.server_name.is_empty() { host } else { &tls.server_name };
-        let server = ServerName::try_from(name.to_owned())
-            .map_err(|_| Fault(format!("TLS: {name:?} is neither a DNS name nor an IP address")))?;
+        let name = if tls.server_name.is_empty() {
+            host
+        } else {
+            &tls.server_name
+        };
+        let server = ServerName::try_from(name.to_owned()).map_err(|_| {
+            Fault(format!(
+                "TLS: {name:?} is neither a DNS name nor an IP address"
+            ))
+        })?;
         let config = self.config(tls.skip_verify, alpn).await?;
         let wrapped = TlsConnector::from(config).connect(server, stream).await;
-        wrapped.map_err(|error| Fault(format!("TLS with {name}: {}{}", words(&error), hint(&error))))
+        wrapped.map_err(|error| {
+            Fault(format!(
+                "TLS with {name}: {}{}",
+                words(&error),
+                hint(&error)
+            ))
+        })
     }
 
     async fn config(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, Fault> {
         let configs = if skip_verify {
-            self.unverified.get_or_try_init(async || client(Verifier::new(None)).map(Configs::new)).await
+            self.unverified
+                .get_or_try_init(async || client(Verifier::new(None)).map(Configs::new))
+                .await
         } else {
             let roots = || self.roots.clone();
             let build = async || {
@@ -102,7 +124,9 @@ impl TlsClients {
                     move || verified(roots)
                 })
                 .await;
-                built.map_err(|_| Fault::new("TLS: loading the trusted roots failed"))?.map(Configs::new)
+                built
+                    .map_err(|_| Fault::new("TLS: loading the trusted roots failed"))?
+                    .map(Configs::new)
             };
             self.verified.get_or_try_init(build).await
         };
@@ -116,7 +140,9 @@ impl TlsClients {
 
 impl fmt::Debug for TlsClients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsClients").field("roots", &self.roots.len()).finish_non_exhaustive()
+        f.debug_struct("TlsClients")
+            .field("roots", &self.roots.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -126,17 +152,27 @@ fn verified(mut roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Fau
 }
 
 fn client(verifier: Verifier) -> Result<ClientConfig, Fault> {
-    let builder = versions(ring::default_provider()).map_err(|error| Fault(format!("TLS: {error}")))?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+    let builder =
+        versions(ring::default_provider()).map_err(|error| Fault(format!("TLS: {error}")))?;
+    Ok(builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth())
 }
 
-/// Says what a server must offer if it ended the handshake, because servers do not tell what they missed.
+/// Says what a server must offer if it ended the handshake, because servers do not tell what they
+/// missed.
 fn hint(error: &std::io::Error) -> &'static str {
     use rustls::AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion};
     use rustls::Error::{AlertReceived, PeerIncompatible};
     match error.get_ref().and_then(|error| error.downcast_ref()) {
-        None | Some(PeerIncompatible(_) | AlertReceived(HandshakeFailure | InsufficientSecurity | ProtocolVersion)) => {
-            "; the server must offer TLS 1.2 or 1.3 and an ECDHE cipher with AES-GCM or ChaCha20, without a P-521 key"
+        None
+        | Some(
+            PeerIncompatible(_)
+            | AlertReceived(HandshakeFailure | InsufficientSecurity | ProtocolVersion),
+        ) => {
+            "; the server must offer TLS 1.2 or 1.3 and an ECDHE cipher with AES-GCM or ChaCha20, \
+             without a P-521 key"
         }
         Some(_) => "",
     }

@@ -1,4 +1,5 @@
-//! The output of a TTL check without a heartbeat. The control node and the sidecar keep the deadlines.
+//! The output of a TTL check without a heartbeat. The control node and the sidecar keep the
+//! deadlines.
 
 use callboard_proto::check::TTL_EXPIRED;
 
@@ -19,6 +20,9 @@ mod tests {
     #[test]
     fn expiry_keeps_the_last_output() {
         assert_eq!(expired(""), "TTL expired");
-        assert_eq!(expired("disk 91%"), "TTL expired (last output before timeout follows): disk 91%");
+        assert_eq!(
+            expired("disk 91%"),
+            "TTL expired (last output before timeout follows): disk 91%"
+        );
     }
 }

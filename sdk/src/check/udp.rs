@@ -1,5 +1,6 @@
-//! Probe: a UDP datagram. Passing if there is any reply, and also if there is none until the timeout, because most UDP
-//! services ignore unknown datagrams. Only a refusal (closed port, unknown host) is critical.
+//! Probe: a UDP datagram. Passing if there is any reply, and also if there is none until the
+//! timeout, because most UDP services ignore unknown datagrams. Only a refusal (closed port,
+//! unknown host) is critical.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -20,7 +21,10 @@ pub(crate) async fn run(address: &str, deadline: Instant) -> Result<Answer, Faul
     for to in resolve(address, deadline).await.map_err(named)? {
         match exchange(to, deadline).await {
             Ok(replied) => {
-                let answer = Answer::new(CheckStatus::Passing, format!("UDP connect {address}: Success"));
+                let answer = Answer::new(
+                    CheckStatus::Passing,
+                    format!("UDP connect {address}: Success"),
+                );
                 return Ok(if replied { answer } else { answer.silent() });
             }
             Err(error) => faults.push(format!("asking {to}: {}", words(&error))),

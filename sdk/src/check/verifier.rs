@@ -1,5 +1,6 @@
-//! Verifies the certificates of checked services, including home-made ones that Consul accepts and webpki does not:
-//! those of version 1, those marked as a CA, and those that have their host only as the common name.
+//! Verifies the certificates of checked services, including home-made ones that Consul accepts and
+//! webpki does not: those of version 1, those marked as a CA, and those that have their host only
+//! as the common name.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -23,7 +24,11 @@ impl Verifier {
         let mut store = RootCertStore::empty();
         // A certificate that cannot be read is not trusted; the handshake reports what is missing.
         store.add_parsable_certificates(roots.iter().flatten().cloned());
-        Verifier { roots, store, algorithms: ring::default_provider().signature_verification_algorithms }
+        Verifier {
+            roots,
+            store,
+            algorithms: ring::default_provider().signature_verification_algorithms,
+        }
     }
 }
 
@@ -36,11 +41,17 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
+        let Some(roots) = &self.roots else {
+            return Ok(ServerCertVerified::assertion());
+        };
         let leaf = parse(der)?;
         // webpki refuses unknown critical extensions when it parses.
         let is_old = leaf.version() == X509Version::V1 && leaf.extensions().is_empty();
-        let modern = if is_old { None } else { Some(ParsedCertificate::try_from(der)?) };
+        let modern = if is_old {
+            None
+        } else {
+            Some(ParsedCertificate::try_from(der)?)
+        };
         match &modern {
             _ if roots.contains(der) => check_use(&leaf, now)?,
             Some(modern) if !leaf.is_ca() => {
@@ -56,7 +67,9 @@ impl ServerCertVerifier for Verifier {
             _ => return Err(CertificateError::UnknownIssuer.into()),
         }
         // Name constraints do not cover the common name, so it counts only where there can be none.
-        if !(has_only_common_name(&leaf, name) && (roots.contains(der) || is_issued_by_root(&leaf, roots))) {
+        if !(has_only_common_name(&leaf, name)
+            && (roots.contains(der) || is_issued_by_root(&leaf, roots)))
+        {
             verify_server_name(&modern.ok_or(CertificateError::NotValidForName)?, name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -69,11 +82,19 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = public_key(der)?;
-        let key = webpki::RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        let key = webpki::RawPublicKeyEntity::try_from(&key)
+            .map_err(|_| CertificateError::BadEncoding)?;
         // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
-        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let schemes = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
-        match algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok()) {
+        match algorithms.any(|algorithm| {
+            key.verify_signature(*algorithm, message, signed.signature())
+                .is_ok()
+        }) {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
@@ -94,10 +115,13 @@ impl ServerCertVerifier for Verifier {
 }
 
 fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
-    X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding)
+    X509Certificate::from_der(der)
+        .map(|(_, parsed)| parsed)
+        .map_err(|_| CertificateError::BadEncoding)
 }
 
-/// Returns the key of a certificate. A short one is named here, because ring would only report a bad signature.
+/// Returns the key of a certificate. A short one is named here, because ring would only report a
+/// bad signature.
 fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Error> {
     let key = parse(der)?.tbs_certificate.subject_pki;
     match key.parsed() {
@@ -111,27 +135,38 @@ fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Error> {
 
 /// Whether a trusted CA without name constraints has signed the certificate itself.
 fn is_issued_by_root(leaf: &X509Certificate<'_>, roots: &[CertificateDer<'_>]) -> bool {
-    roots.iter().filter_map(|root| parse(root).ok()).any(|root| {
-        root.subject() == leaf.issuer()
-            && (root.is_ca() || root.version() == X509Version::V1)
-            && matches!(root.name_constraints(), Ok(None))
-            && leaf.verify_signature(Some(root.public_key())).is_ok()
-    })
+    roots
+        .iter()
+        .filter_map(|root| parse(root).ok())
+        .any(|root| {
+            root.subject() == leaf.issuer()
+                && (root.is_ca() || root.version() == X509Version::V1)
+                && matches!(root.name_constraints(), Ok(None))
+                && leaf.verify_signature(Some(root.public_key())).is_ok()
+        })
 }
 
 /// Checks that a server may use the certificate now.
 fn check_use(leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let now = now.as_secs().cast_signed();
-    match leaf.extended_key_usage().map_err(|_| CertificateError::BadEncoding)? {
+    match leaf
+        .extended_key_usage()
+        .map_err(|_| CertificateError::BadEncoding)?
+    {
         _ if now < leaf.validity().not_before.timestamp() => Err(CertificateError::NotValidYet),
         _ if now > leaf.validity().not_after.timestamp() => Err(CertificateError::Expired),
-        Some(usage) if !usage.value.server_auth && !usage.value.any => Err(CertificateError::InvalidPurpose),
+        Some(usage) if !usage.value.server_auth && !usage.value.any => {
+            Err(CertificateError::InvalidPurpose)
+        }
         _ => Ok(()),
     }
 }
 
 fn has_only_common_name(leaf: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
-    let mut names = leaf.subject().iter_common_name().filter_map(|common| common.as_str().ok());
+    let mut names = leaf
+        .subject()
+        .iter_common_name()
+        .filter_map(|common| common.as_str().ok());
     matches!(leaf.subject_alternative_name(), Ok(None))
         && names.any(|common| common.eq_ignore_ascii_case(&name.to_str()))
 }

@@ -1,7 +1,7 @@
 //! The agent and the cluster: `/v1/agent/…` and `/v1/status/…`, each request sent once.
 //!
-//! Each request names this process's node, if the client has one. To keep a registration correct use
-//! [`Client::register`].
+//! Each request names this process's node, if the client has one. To keep a registration correct
+//! use [`Client::register`].
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ impl Client {
     /// Returns the agent's configuration and member entry.
     ///
     /// # Errors
-    /// As for every request: server unreachable, request refused, or a response that cannot be decoded.
+    /// As for every request: server unreachable, request refused, or a response that cannot be
+    /// decoded.
     pub async fn agent_self(&self) -> Result<Value, Error> {
         self.api().get("/v1/agent/self").await
     }
@@ -58,7 +59,8 @@ impl Client {
     /// [`Error::Status`] with 400 names the invalid field.
     pub async fn agent_service_register(&self, service: &ServiceRequest) -> Result<(), Error> {
         let api = self.api();
-        api.put_json(&api.agent_target("/v1/agent/service/register"), service).await
+        api.put_json(&api.agent_target("/v1/agent/service/register"), service)
+            .await
     }
 
     /// Deregisters a service from the node by its ID.
@@ -67,16 +69,29 @@ impl Client {
     /// [`Error::Status`] with 404 when it is unknown.
     pub async fn agent_service_deregister(&self, id: &str) -> Result<(), Error> {
         let api = self.api();
-        api.put(&api.agent_target(&format!("/v1/agent/service/deregister/{}", escape(id))), Bytes::new()).await
+        api.put(
+            &api.agent_target(&format!("/v1/agent/service/deregister/{}", escape(id))),
+            Bytes::new(),
+        )
+        .await
     }
 
     /// Enables or disables maintenance mode for a service of the node.
     ///
     /// # Errors
     /// [`Error::Status`] with 404 when the service is unknown.
-    pub async fn agent_service_maintenance(&self, id: &str, on: bool, reason: &str) -> Result<(), Error> {
+    pub async fn agent_service_maintenance(
+        &self,
+        id: &str,
+        on: bool,
+        reason: &str,
+    ) -> Result<(), Error> {
         let api = self.api();
-        let path = format!("/v1/agent/service/maintenance/{}?enable={on}&reason={}", escape(id), escape(reason));
+        let path = format!(
+            "/v1/agent/service/maintenance/{}?enable={on}&reason={}",
+            escape(id),
+            escape(reason)
+        );
         api.put(&api.agent_target(&path), Bytes::new()).await
     }
 
@@ -86,17 +101,22 @@ impl Client {
     /// As for every request.
     pub async fn agent_maintenance(&self, on: bool, reason: &str) -> Result<(), Error> {
         let api = self.api();
-        let path = format!("/v1/agent/maintenance?enable={on}&reason={}", escape(reason));
+        let path = format!(
+            "/v1/agent/maintenance?enable={on}&reason={}",
+            escape(reason)
+        );
         api.put(&api.agent_target(&path), Bytes::new()).await
     }
 
     /// Registers a check on the node.
     ///
     /// # Errors
-    /// [`Error::Status`] with 400 names the invalid field; 404 means that the check's service is unknown.
+    /// [`Error::Status`] with 400 names the invalid field; 404 means that the check's service is
+    /// unknown.
     pub async fn agent_check_register(&self, check: &CheckRequest) -> Result<(), Error> {
         let api = self.api();
-        api.put_json(&api.agent_target("/v1/agent/check/register"), check).await
+        api.put_json(&api.agent_target("/v1/agent/check/register"), check)
+            .await
     }
 
     /// Deregisters a check from the node.
@@ -105,7 +125,11 @@ impl Client {
     /// [`Error::Status`] with 404 when it is unknown.
     pub async fn agent_check_deregister(&self, id: &str) -> Result<(), Error> {
         let api = self.api();
-        api.put(&api.agent_target(&format!("/v1/agent/check/deregister/{}", escape(id))), Bytes::new()).await
+        api.put(
+            &api.agent_target(&format!("/v1/agent/check/deregister/{}", escape(id))),
+            Bytes::new(),
+        )
+        .await
     }
 
     /// Updates a TTL check, which counts as a heartbeat.
@@ -120,8 +144,16 @@ impl Client {
         figures: Option<Figures>,
     ) -> Result<(), Error> {
         let api = self.api();
-        let update = CheckUpdate { status: status.as_str().to_owned(), output: output.to_owned(), figures };
-        api.put_json(&api.agent_target(&format!("/v1/agent/check/update/{}", escape(id))), &update).await
+        let update = CheckUpdate {
+            status: status.as_str().to_owned(),
+            output: output.to_owned(),
+            figures,
+        };
+        api.put_json(
+            &api.agent_target(&format!("/v1/agent/check/update/{}", escape(id))),
+            &update,
+        )
+        .await
     }
 
     /// Returns the address of the leader; empty when there is none.

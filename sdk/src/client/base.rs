@@ -1,7 +1,7 @@
 //! The state that all parts of a client share, and that background tasks may hold.
 //!
-//! It holds nothing that was started for a caller (watches, heartbeats, rules); [`super::Client`] does. So a background
-//! task can hold it without keeping alive the guard that ends the task.
+//! It holds nothing that was started for a caller (watches, heartbeats, rules); [`super::Client`]
+//! does. So a background task can hold it without keeping alive the guard that ends the task.
 
 use std::sync::Arc;
 
@@ -17,7 +17,9 @@ use crate::load::ProbeBudget;
 use crate::net::Resolver;
 use crate::net::{Address, Tasks};
 use crate::registry::login::Login;
-use crate::registry::{Api, ApiSettings, RegistryHandle, RegistrySettings, Transport, TransportSettings};
+use crate::registry::{
+    Api, ApiSettings, RegistryHandle, RegistrySettings, Transport, TransportSettings,
+};
 use crate::retry::RetryBudget;
 #[cfg(feature = "dns")]
 use crate::watch::DnsSource;
@@ -48,8 +50,16 @@ impl Base {
     pub(super) fn new(config: ClientBuilder) -> Result<Self, Error> {
         let servers = config.check()?;
         let dialer = config.dialer_to(&servers)?;
-        let token = config.token.as_deref().map(|text| secret("token", text)).transpose()?;
-        let authorization = config.authorization.as_deref().map(|text| secret("authorization", text)).transpose()?;
+        let token = config
+            .token
+            .as_deref()
+            .map(|text| secret("token", text))
+            .transpose()?;
+        let authorization = config
+            .authorization
+            .as_deref()
+            .map(|text| secret("authorization", text))
+            .transpose()?;
         let encrypted = servers.iter().any(Address::is_https);
         let transport = TransportSettings {
             servers,
@@ -64,11 +74,17 @@ impl Base {
         };
         let mut tasks = Tasks::default();
         if config.watch_thread.unwrap_or(config.dialer.is_network()) {
-            let failed =
-                |error| Error::Config { setting: "watch_thread", reason: format!("could not be started: {error}") };
+            let failed = |error| Error::Config {
+                setting: "watch_thread",
+                reason: format!("could not be started: {error}"),
+            };
             tasks = tasks.on_new_thread("callboard-watch").map_err(failed)?;
         }
-        let login = config.login.as_ref().map(|(method, file)| Login::new(method, file).map(Arc::new)).transpose()?;
+        let login = config
+            .login
+            .as_ref()
+            .map(|(method, file)| Login::new(method, file).map(Arc::new))
+            .transpose()?;
         let requests = Transport::new(transport.clone())?
             .with_tokens(config.token_file.clone(), login.clone())
             .driven_by(tasks.clone());
@@ -89,7 +105,10 @@ impl Base {
             registry: RegistryHandle::new(api, settings, tasks),
             transport,
             login,
-            identity: Arc::new(CallerIdentity { name: Arc::clone(&traffic.caller), ..CallerIdentity::default() }),
+            identity: Arc::new(CallerIdentity {
+                name: Arc::clone(&traffic.caller),
+                ..CallerIdentity::default()
+            }),
             traffic,
             config,
             probe_budget: Arc::new(ProbeBudget::new(PROBES_MAX, Clock::process())),
@@ -100,7 +119,10 @@ impl Base {
     /// Returns the cache file with a name, if there is a cache.
     pub(super) fn store(&self, name: &str) -> Option<Store> {
         let datacenter = self.config.datacenter.as_deref().unwrap_or_default();
-        self.config.cache_dir.as_deref().map(|folder| Store::new(folder, datacenter, name))
+        self.config
+            .cache_dir
+            .as_deref()
+            .map(|folder| Store::new(folder, datacenter, name))
     }
 }
 
@@ -115,7 +137,10 @@ pub(super) fn api_settings(config: &ClientBuilder) -> ApiSettings {
 /// Builds a header value that is never logged.
 pub(super) fn secret(setting: &'static str, text: &str) -> Result<HeaderValue, Error> {
     let reason = "contains characters that are not allowed in a header";
-    let mut value = HeaderValue::from_str(text).map_err(|_| Error::Config { setting, reason: reason.into() })?;
+    let mut value = HeaderValue::from_str(text).map_err(|_| Error::Config {
+        setting,
+        reason: reason.into(),
+    })?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -1,4 +1,5 @@
-//! User events: `/v1/event/…`. Events are delivered to the nodes that match and are not stored in the registry.
+//! User events: `/v1/event/…`. Events are delivered to the nodes that match and are not stored in
+//! the registry.
 
 use std::fmt::Write as _;
 
@@ -27,7 +28,8 @@ impl Client {
     /// Fires an event. Name and payload together may have about 500 bytes.
     ///
     /// # Errors
-    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the event may have been fired.
+    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the event may have
+    /// been fired.
     pub async fn event_fire(
         &self,
         name: &str,
@@ -36,27 +38,37 @@ impl Client {
     ) -> Result<UserEvent, Error> {
         let api = self.api();
         let mut path = format!("/v1/event/fire/{}?", escape(name));
-        for (name, value) in [("node", &filter.node), ("service", &filter.service), ("tag", &filter.tag)] {
+        for (name, value) in [
+            ("node", &filter.node),
+            ("service", &filter.service),
+            ("tag", &filter.tag),
+        ] {
             if !value.is_empty() {
                 let _ = write!(path, "&{name}={}", escape(value));
             }
         }
         let target = api.target(path.trim_end_matches('?'), &ReadOptions::default());
-        let (doing, response) = api.call(&Method::PUT, &target, payload.into(), Idempotency::Unsafe).await?;
+        let (doing, response) = api
+            .call(&Method::PUT, &target, payload.into(), Idempotency::Unsafe)
+            .await?;
         decode(&doing, &response.body)
     }
 
-    /// Lists the events that the server remembers, oldest first; only those with the given name, unless it is empty.
-    /// Two indexes can only be compared for equality.
+    /// Lists the events that the server remembers, oldest first; only those with the given name,
+    /// unless it is empty. Two indexes can only be compared for equality.
     ///
     /// # Errors
     /// As for every request.
-    pub async fn event_list(&self, name: &str, options: &ReadOptions) -> Result<Read<Vec<UserEvent>>, Error> {
+    pub async fn event_list(
+        &self,
+        name: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<Vec<UserEvent>>, Error> {
         self.api().read(&events_path(name), options).await
     }
 
-    /// Watches the events with a name, or all events if it is empty. Begins after the events that the server remembers
-    /// now.
+    /// Watches the events with a name, or all events if it is empty. Begins after the events that
+    /// the server remembers now.
     ///
     /// # Errors
     /// As for every request.
@@ -68,5 +80,9 @@ impl Client {
 }
 
 fn events_path(name: &str) -> String {
-    if name.is_empty() { "/v1/event/list".into() } else { format!("/v1/event/list?name={}", escape(name)) }
+    if name.is_empty() {
+        "/v1/event/list".into()
+    } else {
+        format!("/v1/event/list?name={}", escape(name))
+    }
 }

@@ -1,7 +1,7 @@
 //! Keys: `/v1/kv/…`.
 //!
-//! Conditional writes (`cas`, locks) are not sent twice: when the connection breaks after the request was sent, the
-//! caller receives the error and reads the key to learn the result.
+//! Conditional writes (`cas`, locks) are not sent twice: when the connection breaks after the
+//! request was sent, the caller receives the error and reads the key to learn the result.
 
 use std::fmt::Write as _;
 
@@ -17,8 +17,13 @@ impl Client {
     /// Reads a key; none when it does not exist.
     ///
     /// # Errors
-    /// As for every request: server unreachable, request refused, or a response that cannot be decoded.
-    pub async fn kv_get(&self, key: &str, options: &ReadOptions) -> Result<Read<Option<KvShown>>, Error> {
+    /// As for every request: server unreachable, request refused, or a response that cannot be
+    /// decoded.
+    pub async fn kv_get(
+        &self,
+        key: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<Option<KvShown>>, Error> {
         self.api().kv_get(key, options).await
     }
 
@@ -26,12 +31,16 @@ impl Client {
     ///
     /// # Errors
     /// As for every request.
-    pub async fn kv_list(&self, prefix: &str, options: &ReadOptions) -> Result<Read<Vec<KvShown>>, Error> {
+    pub async fn kv_list(
+        &self,
+        prefix: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<Vec<KvShown>>, Error> {
         self.api().kv_list(prefix, options).await
     }
 
-    /// Lists the names of all keys with a prefix. With a separator, names are cut after its first occurrence after the
-    /// prefix.
+    /// Lists the names of all keys with a prefix. With a separator, names are cut after its first
+    /// occurrence after the prefix.
     ///
     /// # Errors
     /// As for every request.
@@ -46,21 +55,31 @@ impl Client {
             let _ = write!(path, "&separator={}", escape(separator));
         }
         let found = self.api().kv_read(path, options).await?;
-        Ok(Read { value: found.value.unwrap_or_default(), meta: found.meta })
+        Ok(Read {
+            value: found.value.unwrap_or_default(),
+            meta: found.meta,
+        })
     }
 
     /// Writes a key; false when a condition of `how` did not hold.
     ///
     /// # Errors
-    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have been written.
-    pub async fn kv_put(&self, key: &str, value: impl Into<Bytes>, how: &KvPut) -> Result<bool, Error> {
+    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have
+    /// been written.
+    pub async fn kv_put(
+        &self,
+        key: &str,
+        value: impl Into<Bytes>,
+        how: &KvPut,
+    ) -> Result<bool, Error> {
         self.api().kv_put(key, value.into(), how).await
     }
 
     /// Deletes keys; false when the condition did not hold.
     ///
     /// # Errors
-    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the keys may have been deleted.
+    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the keys may have
+    /// been deleted.
     pub async fn kv_delete(&self, key: &str, what: KvRemove) -> Result<bool, Error> {
         self.api().kv_delete(key, what).await
     }

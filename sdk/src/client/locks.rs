@@ -15,8 +15,8 @@ impl Client {
         Election::new(self.registry(), key.into())
     }
 
-    /// Describes a semaphore with `limit` slots below a prefix. All clients that use it must give the same limit. Sends
-    /// nothing yet.
+    /// Describes a semaphore with `limit` slots below a prefix. All clients that use it must give
+    /// the same limit. Sends nothing yet.
     pub fn semaphore(&self, prefix: &str, limit: u32) -> Semaphore {
         Semaphore::new(self.registry(), prefix, limit)
     }
@@ -24,8 +24,8 @@ impl Client {
     /// Creates a session and renews it until its last handle is dropped.
     ///
     /// # Errors
-    /// [`Error::Config`] for a TTL out of range, [`Error::Bound`] when too many sessions, keys and entries are
-    /// followed, otherwise as every request. No session is renewed then.
+    /// [`Error::Config`] for a TTL out of range, [`Error::Bound`] when too many sessions, keys and
+    /// entries are followed, otherwise as every request. No session is renewed then.
     pub async fn session(&self, settings: &SessionSettings) -> Result<Session, Error> {
         Session::create(self.registry(), settings).await
     }

@@ -1,7 +1,8 @@
 //! The client: one handle to the registry, from which everything else is obtained.
 //!
-//! [`Client`] shares one connection to the registry, one watch per service and the background tasks, and ends them
-//! together. The requests of the HTTP API are methods of it, one file per part of the API.
+//! [`Client`] shares one connection to the registry, one watch per service and the background
+//! tasks, and ends them together. The requests of the HTTP API are methods of it, one file per part
+//! of the API.
 
 mod agent;
 mod base;

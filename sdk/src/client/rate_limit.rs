@@ -7,17 +7,25 @@ use crate::registration::Service;
 use crate::watch::last_good_file::Store;
 
 impl Client {
-    /// Follows the rate limits that the registry sets for each instance of a service. The paths of the service's HTTP
-    /// checks are exempt. [`crate::rate_limit`] has an example.
+    /// Follows the rate limits that the registry sets for each instance of a service. The paths of
+    /// the service's HTTP checks are exempt. [`crate::rate_limit`] has an example.
     ///
     /// # Errors
     /// As [`Self::watch_key`].
     pub fn rate_limiter(&self, service: &Service) -> Result<RateLimiter, Error> {
         let (config, name) = (&self.base.config, service.name());
         // A scope of its own keeps the file apart from that of the service's instances.
-        let scope = format!("{}/rate-limits", config.datacenter.as_deref().unwrap_or_default());
-        let store = config.cache_dir.as_deref().map(|directory| Store::new(directory, &scope, name));
+        let scope = format!(
+            "{}/rate-limits",
+            config.datacenter.as_deref().unwrap_or_default()
+        );
+        let store = config
+            .cache_dir
+            .as_deref()
+            .map(|directory| Store::new(directory, &scope, name));
         let limiter = RateLimiter::start(&self.registry(), name, store, self.clone())?;
-        Ok(service.checked_urls().fold(limiter, |limiter, url| limiter.health_path(url.path())))
+        Ok(service
+            .checked_urls()
+            .fold(limiter, |limiter, url| limiter.health_path(url.path())))
     }
 }

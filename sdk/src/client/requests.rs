@@ -21,13 +21,19 @@ impl Client {
         self.api().transport.servers()
     }
 
-    /// Sends a request to the registry; `target` is a path with its query, sent as it is. The response may have any
-    /// status. Only reads are sent to another server after a failure.
+    /// Sends a request to the registry; `target` is a path with its query, sent as it is. The
+    /// response may have any status. Only reads are sent to another server after a failure.
     ///
     /// # Errors
     /// When no complete response arrived.
-    pub async fn request(&self, method: Method, target: &str, body: impl Into<Bytes>) -> Result<ApiResponse, Error> {
-        self.request_within(method, target, body, self.api().request_timeout).await
+    pub async fn request(
+        &self,
+        method: Method,
+        target: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<ApiResponse, Error> {
+        self.request_within(method, target, body, self.api().request_timeout)
+            .await
     }
 
     /// Sends a request as [`Self::request`] with its own timeout, for blocking queries.
@@ -41,7 +47,10 @@ impl Client {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<ApiResponse, Error> {
-        self.api().transport.send(&method, target, &body.into(), Idempotency::Unsafe, timeout).await
+        self.api()
+            .transport
+            .send(&method, target, &body.into(), Idempotency::Unsafe, timeout)
+            .await
     }
 
     /// Sends a request as [`Self::request_within`], with another token than the client's.
@@ -57,11 +66,21 @@ impl Client {
         body: Bytes,
         timeout: Duration,
     ) -> Result<ApiResponse, Error> {
-        self.api().transport.send_as(&super::base::secret("token", token)?, &method, target, &body, timeout).await
+        self.api()
+            .transport
+            .send_as(
+                &super::base::secret("token", token)?,
+                &method,
+                target,
+                &body,
+                timeout,
+            )
+            .await
     }
 
-    /// Sends a request as [`Self::request`] and reads the body of the response chunk by chunk, however long it takes
-    /// and however large it is. The timeout applies to the response headers only.
+    /// Sends a request as [`Self::request`] and reads the body of the response chunk by chunk,
+    /// however long it takes and however large it is. The timeout applies to the response
+    /// headers only.
     ///
     /// # Errors
     /// When the response headers did not arrive in time.
@@ -72,19 +91,29 @@ impl Client {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<StreamedResponse, Error> {
-        self.api().transport.open(&method, target, &body.into(), timeout).await
+        self.api()
+            .transport
+            .open(&method, target, &body.into(), timeout)
+            .await
     }
 
-    /// Sends a PUT request as [`Self::request_within`], with a body that is read while it is sent, such as a snapshot.
+    /// Sends a PUT request as [`Self::request_within`], with a body that is read while it is sent,
+    /// such as a snapshot.
     ///
     /// # Errors
     /// When the body fails, or no complete response arrived in time.
-    pub async fn upload(&self, target: &str, body: impl RequestBody, timeout: Duration) -> Result<ApiResponse, Error> {
+    pub async fn upload(
+        &self,
+        target: &str,
+        body: impl RequestBody,
+        timeout: Duration,
+    ) -> Result<ApiResponse, Error> {
         self.api().transport.upload(target, body, timeout).await
     }
 
-    /// Opens a TCP connection to an endpoint of a service, with the default policy and one retry budget for all
-    /// services. For another policy, a hash key or other settings build a [`Connector`].
+    /// Opens a TCP connection to an endpoint of a service, with the default policy and one retry
+    /// budget for all services. For another policy, a hash key or other settings build a
+    /// [`Connector`].
     ///
     /// # Errors
     /// As [`Client::watch`], and [`Error::Call`] when no connection could be opened.

@@ -9,8 +9,8 @@ use crate::error::Error;
 use crate::request::{ServiceClient, Target};
 
 impl Client {
-    /// Returns the HTTP client of a service with default settings. Calling this again is cheap: the same connections
-    /// are used until [`Self::forget`] or the shutdown.
+    /// Returns the HTTP client of a service with default settings. Calling this again is cheap: the
+    /// same connections are used until [`Self::forget`] or the shutdown.
     ///
     /// # Errors
     /// As [`Self::watch`].
@@ -27,8 +27,9 @@ impl Client {
         Ok(services.entry(key).or_insert(service).clone())
     }
 
-    /// Returns an HTTP client of a service with its own settings and connections; keep it for many calls. If the policy
-    /// is not a hash policy, calls with a hash key use [`Policy::DX_HASH`], with connections and limits of their own.
+    /// Returns an HTTP client of a service with its own settings and connections; keep it for many
+    /// calls. If the policy is not a hash policy, calls with a hash key use
+    /// [`Policy::DX_HASH`], with connections and limits of their own.
     ///
     /// # Errors
     /// As [`Self::watch`].
@@ -39,13 +40,28 @@ impl Client {
         settings: HttpSettings,
     ) -> Result<ServiceClient, Error> {
         let (mut balancer, budget) = (balancer.into(), Arc::default());
-        let http = self.http_with(name, balancer.clone(), settings.clone(), Arc::clone(&budget))?;
+        let http = self.http_with(
+            name,
+            balancer.clone(),
+            settings.clone(),
+            Arc::clone(&budget),
+        )?;
         if balancer.policy.may_hash() {
             return Ok(http.into());
         }
         balancer.policy = Policy::DX_HASH;
         let (client, name) = (self.clone(), name.to_owned());
-        let hashed = move || client.http_with(&name, balancer.clone(), settings.clone(), Arc::clone(&budget));
-        Ok(ServiceClient(Arc::new(Target::new(http, Some(Box::new(hashed))))))
+        let hashed = move || {
+            client.http_with(
+                &name,
+                balancer.clone(),
+                settings.clone(),
+                Arc::clone(&budget),
+            )
+        };
+        Ok(ServiceClient(Arc::new(Target::new(
+            http,
+            Some(Box::new(hashed)),
+        ))))
     }
 }

@@ -17,8 +17,8 @@ impl Client {
         self.api().session_create(request).await
     }
 
-    /// Ends a session. Its keys are unlocked, or deleted if the session was created so. Succeeds for an unknown
-    /// session.
+    /// Ends a session. Its keys are unlocked, or deleted if the session was created so. Succeeds
+    /// for an unknown session.
     ///
     /// # Errors
     /// As for every request.
@@ -31,16 +31,28 @@ impl Client {
     /// # Errors
     /// As for every request.
     pub async fn session_renew(&self, id: &str) -> Result<Option<Session>, Error> {
-        self.api().session_renew(id, None, self.api().request_timeout).await
+        self.api()
+            .session_renew(id, None, self.api().request_timeout)
+            .await
     }
 
     /// Returns a session; none when it does not exist.
     ///
     /// # Errors
     /// As for every request.
-    pub async fn session_info(&self, id: &str, options: &ReadOptions) -> Result<Read<Option<Session>>, Error> {
-        let read: Read<Vec<Session>> = self.api().read(&format!("/v1/session/info/{}", escape(id)), options).await?;
-        Ok(Read { value: read.value.into_iter().next(), meta: read.meta })
+    pub async fn session_info(
+        &self,
+        id: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<Option<Session>>, Error> {
+        let read: Read<Vec<Session>> = self
+            .api()
+            .read(&format!("/v1/session/info/{}", escape(id)), options)
+            .await?;
+        Ok(Read {
+            value: read.value.into_iter().next(),
+            meta: read.meta,
+        })
     }
 
     /// Returns all sessions.

@@ -1,6 +1,7 @@
 //! Sends summaries of this client's calls to the registry, for the console and `callboard top`.
 //!
-//! A task reads the counters that calls keep anyway. It sends nothing while there are no calls, and nothing to Consul.
+//! A task reads the counters that calls keep anyway. It sends nothing while there are no calls, and
+//! nothing to Consul.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -9,7 +10,8 @@ use std::time::Duration;
 
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::traffic::{
-    Durations, ENDPOINTS_MAX, EndpointCalls, INTERVAL_MS, SERVICES_MAX, ServiceCalls, TrafficReceipt, TrafficSummary,
+    Durations, ENDPOINTS_MAX, EndpointCalls, INTERVAL_MS, SERVICES_MAX, ServiceCalls,
+    TrafficReceipt, TrafficSummary,
 };
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -45,43 +47,68 @@ struct Source {
     durations: Durations,
 }
 
-/// The counters of a service's endpoints at the last summary. Holds no endpoint, because one that has left counts
-/// as ejected until it is dropped.
+/// The counters of a service's endpoints at the last summary. Holds no endpoint, because one that
+/// has left counts as ejected until it is dropped.
 #[derive(Default)]
 struct Seen {
-    /// The service state that the endpoint keys belong to. Keys restart when the service is watched again.
+    /// The service state that the endpoint keys belong to. Keys restart when the service is
+    /// watched again.
     state: Weak<EjectionState>,
     endpoints: HashMap<EndpointKey, [u64; 6]>,
 }
 
 impl Traffic {
     pub(super) fn new(caller: Option<String>) -> Self {
-        Self { caller: Arc::new(caller.map(OnceLock::from).unwrap_or_default()), sources: Mutex::default() }
+        Self {
+            caller: Arc::new(caller.map(OnceLock::from).unwrap_or_default()),
+            sources: Mutex::default(),
+        }
     }
 
     /// Includes counters in the summaries for as long as they exist.
     pub(super) fn add(&self, service: &str, totals: Weak<dyn CallTotals>) {
         let mut sources = self.sources.lock();
         sources.retain(|source| source.totals.strong_count() > 0);
-        sources.push(Source { service: service.to_owned(), totals, without_endpoint: 0, durations: [0; 16] });
+        sources.push(Source {
+            service: service.to_owned(),
+            totals,
+            without_endpoint: 0,
+            durations: [0; 16],
+        });
     }
 
     /// Sends summaries until it is dropped.
-    pub(super) async fn run(self: Arc<Self>, api: Arc<Api>, snapshots: impl Fn() -> Vec<Arc<Snapshot>>) {
+    pub(super) async fn run(
+        self: Arc<Self>,
+        api: Arc<Api>,
+        snapshots: impl Fn() -> Vec<Arc<Snapshot>>,
+    ) {
         let process = format!("{:016x}", fastrand::u64(..));
-        let (mut seen, mut since, mut pause, mut was_idle) = (HashMap::new(), Instant::now(), INTERVAL_MS, true);
-        let bad_calls = || snapshots().iter().map(|snapshot| snapshot.ejections().bad_calls()).sum::<u64>();
+        let (mut seen, mut since, mut pause, mut was_idle) =
+            (HashMap::new(), Instant::now(), INTERVAL_MS, true);
+        let bad_calls = || {
+            snapshots()
+                .iter()
+                .map(|snapshot| snapshot.ejections().bad_calls())
+                .sum::<u64>()
+        };
         let (mut reported, mut was_calm) = (0, true);
         loop {
-            let due = Instant::now() + Duration::from_millis((pause - fastrand::u32(..pause / 10)).into());
-            // The first bad call is reported early, so that other callers are warned, unless the leader asks for less.
-            while Instant::now() < due && !(was_calm && pause == INTERVAL_MS && bad_calls() > reported) {
+            let due = Instant::now()
+                + Duration::from_millis((pause - fastrand::u32(..pause / 10)).into());
+            // The first bad call is reported early, so that other callers are warned, unless the
+            // leader asks for less.
+            while Instant::now() < due
+                && !(was_calm && pause == INTERVAL_MS && bad_calls() > reported)
+            {
                 tokio::time::sleep_until(due.min(Instant::now() + LOOK_EVERY)).await;
             }
             was_calm = increase(&mut reported, bad_calls()) == 0;
             let mut summary = self.summarize(&snapshots(), &mut seen);
             summary.process.clone_from(&process);
-            summary.period_ms = u32::try_from(since.elapsed().as_millis()).unwrap_or(u32::MAX).max(1);
+            summary.period_ms = u32::try_from(since.elapsed().as_millis())
+                .unwrap_or(u32::MAX)
+                .max(1);
             since = Instant::now();
             // One empty summary says that the calls have ended.
             let is_idle = summary.services.is_empty();
@@ -103,7 +130,11 @@ impl Traffic {
         }
     }
 
-    fn summarize(&self, snapshots: &[Arc<Snapshot>], seen: &mut HashMap<usize, Seen>) -> TrafficSummary {
+    fn summarize(
+        &self,
+        snapshots: &[Arc<Snapshot>],
+        seen: &mut HashMap<usize, Seen>,
+    ) -> TrafficSummary {
         let mut summary = TrafficSummary::default();
         summary.caller = self.caller.get().map_or(UNNAMED, String::as_str).to_owned();
         let mut before = std::mem::take(seen);
@@ -111,20 +142,32 @@ impl Traffic {
         // A service has two watches if it is called through the mesh.
         for snapshot in snapshots {
             let watch = Arc::as_ptr(snapshot.ejections()).addr();
-            let calls = services.entry(snapshot.service().to_ascii_lowercase()).or_default();
-            seen.entry(watch).or_insert(before.remove(&watch).unwrap_or_default()).advance(snapshot, calls);
+            let calls = services
+                .entry(snapshot.service().to_ascii_lowercase())
+                .or_default();
+            seen.entry(watch)
+                .or_insert(before.remove(&watch).unwrap_or_default())
+                .advance(snapshot, calls);
         }
         for mut calls in services.into_values() {
-            self.sources.lock().iter_mut().for_each(|source| source.advance(&mut calls));
+            self.sources
+                .lock()
+                .iter_mut()
+                .for_each(|source| source.advance(&mut calls));
             if calls.calls > 0 || calls.errors + calls.unanswered > 0 {
                 summary.services.push(calls);
             }
         }
-        summary.services.sort_unstable_by_key(|calls| Reverse(calls.calls));
+        summary
+            .services
+            .sort_unstable_by_key(|calls| Reverse(calls.calls));
         summary.omitted = summary.services.len().saturating_sub(SERVICES_MAX) as u32;
         summary.services.truncate(SERVICES_MAX);
         let each = ENDPOINTS_MAX / summary.services.len().max(1);
-        summary.services.iter_mut().for_each(|calls| calls.endpoints.truncate(each));
+        summary
+            .services
+            .iter_mut()
+            .for_each(|calls| calls.endpoints.truncate(each));
         summary
     }
 }
@@ -146,21 +189,33 @@ impl Source {
 }
 
 impl Seen {
-    /// Adds the calls since the last summary, with ejected endpoints first, then the failing and the most called.
+    /// Adds the calls since the last summary, with ejected endpoints first, then the failing and
+    /// the most called.
     fn advance(&mut self, snapshot: &Snapshot, service: &mut ServiceCalls) {
         let mut before = std::mem::take(&mut self.endpoints);
-        if !std::mem::replace(&mut self.state, Arc::downgrade(snapshot.ejections())).ptr_eq(&self.state) {
+        if !std::mem::replace(&mut self.state, Arc::downgrade(snapshot.ejections()))
+            .ptr_eq(&self.state)
+        {
             before.clear();
         }
         let mut listed = Vec::new();
         service.service = snapshot.service().to_string();
-        snapshot.ejections().failures.drain_into(&mut service.failures);
+        snapshot
+            .ejections()
+            .failures
+            .drain_into(&mut service.failures);
         for member in snapshot.members() {
             let (stats, mut row) = (member.stats(), EndpointCalls::default());
             row.ejected = stats.ejection_cause();
             if stats.calls() > 0 {
-                let [mut calls, mut errors, mut unanswered, mut refused, mut bad, mut timed] =
-                    before.get(&stats.key()).copied().unwrap_or_default();
+                let [
+                    mut calls,
+                    mut errors,
+                    mut unanswered,
+                    mut refused,
+                    mut bad,
+                    mut timed,
+                ] = before.get(&stats.key()).copied().unwrap_or_default();
                 let totals = stats.refused_and_bad();
                 // A refusal is a failure of the service, and no call to the instance.
                 let refusals = increase(&mut refused, totals.0);
@@ -169,20 +224,35 @@ impl Seen {
                 row.calls = increase(&mut calls, stats.calls()).saturating_sub(refusals);
                 row.errors = increase(&mut errors, stats.errors());
                 row.unanswered = increase(&mut unanswered, stats.unanswered());
-                row.bad = Some(increase(&mut bad, totals.1)).filter(|bad| *bad != row.errors + row.unanswered);
-                row.latency_us = stats.response_times().mean().filter(|_| row.calls > row.errors + row.unanswered);
+                row.bad = Some(increase(&mut bad, totals.1))
+                    .filter(|bad| *bad != row.errors + row.unanswered);
+                row.latency_us = stats
+                    .response_times()
+                    .mean()
+                    .filter(|_| row.calls > row.errors + row.unanswered);
                 row.typical_us = stats.response_times().typical_since(&mut timed);
-                self.endpoints.insert(stats.key(), [calls, errors, unanswered, refused, bad, timed]);
+                self.endpoints.insert(
+                    stats.key(),
+                    [calls, errors, unanswered, refused, bad, timed],
+                );
             }
             service.calls += row.calls;
             service.errors += row.errors;
             service.unanswered += row.unanswered;
-            if row.calls > 0 || row.errors + row.unanswered > 0 || row.bad.is_some() || row.ejected.is_some() {
+            if row.calls > 0
+                || row.errors + row.unanswered > 0
+                || row.bad.is_some()
+                || row.ejected.is_some()
+            {
                 listed.push((row, member.endpoint()));
             }
         }
         listed.sort_unstable_by_key(|(row, _)| {
-            (row.ejected.is_none(), Reverse(row.errors + row.unanswered), Reverse(row.calls))
+            (
+                row.ejected.is_none(),
+                Reverse(row.errors + row.unanswered),
+                Reverse(row.calls),
+            )
         });
         for (mut row, endpoint) in listed.into_iter().take(ENDPOINTS_MAX) {
             (row.id, row.node) = (endpoint.id().to_owned(), endpoint.node().to_owned());
@@ -196,8 +266,13 @@ fn increase(before: &mut u64, now: u64) -> u64 {
 }
 
 async fn send(api: &Api, summary: &TrafficSummary) -> Result<TrafficReceipt, Error> {
-    let (target, body) = (api.target("/v1/traffic", &ReadOptions::default()), encode("PUT /v1/traffic", summary)?);
-    let (doing, response) = api.call(&Method::PUT, &target, body, Idempotency::Safe).await?;
+    let (target, body) = (
+        api.target("/v1/traffic", &ReadOptions::default()),
+        encode("PUT /v1/traffic", summary)?,
+    );
+    let (doing, response) = api
+        .call(&Method::PUT, &target, body, Idempotency::Safe)
+        .await?;
     decode(&doing, &response.body)
 }
 
@@ -210,9 +285,13 @@ mod tests {
 
     /// A service whose endpoints were called once each.
     fn called(service: &str, endpoints: u16) -> Arc<Snapshot> {
-        let rows = (1..=endpoints).map(|port| Endpoint::new(&format!("e{port}"), "127.0.0.1", port));
+        let rows =
+            (1..=endpoints).map(|port| Endpoint::new(&format!("e{port}"), "127.0.0.1", port));
         let snapshot = Snapshot::empty(service).next(rows, 1);
-        snapshot.members().iter().for_each(|member| member.stats().load().begin());
+        snapshot
+            .members()
+            .iter()
+            .for_each(|member| member.stats().load().begin());
         Arc::new(snapshot)
     }
 
@@ -222,19 +301,34 @@ mod tests {
         assert_eq!(traffic.summarize(&web, &mut seen).services[0].calls, 3);
         assert_eq!(traffic.summarize(&web, &mut seen).services, []);
         let watched_again = [called("web", 3)];
-        assert_eq!(traffic.summarize(&watched_again, &mut seen).services[0].calls, 3);
+        assert_eq!(
+            traffic.summarize(&watched_again, &mut seen).services[0].calls,
+            3
+        );
     }
 
     #[test]
     fn a_summary_is_bounded_and_keeps_totals_and_ejections() {
-        let mut snapshots: Vec<_> = (0..SERVICES_MAX).map(|number| called(&format!("s{number}"), 3)).collect();
+        let mut snapshots: Vec<_> = (0..SERVICES_MAX)
+            .map(|number| called(&format!("s{number}"), 3))
+            .collect();
         let large = called("large", 1000);
         large.stats(900).unwrap().record(Outcome::ConnectFailed);
         snapshots.push(large);
         let summary = Traffic::default().summarize(&snapshots, &mut HashMap::new());
         assert_eq!((summary.services.len(), summary.omitted), (SERVICES_MAX, 1));
-        assert_eq!(summary.services.iter().map(|calls| calls.endpoints.len()).sum::<usize>(), ENDPOINTS_MAX);
+        assert_eq!(
+            summary
+                .services
+                .iter()
+                .map(|calls| calls.endpoints.len())
+                .sum::<usize>(),
+            ENDPOINTS_MAX
+        );
         let large = &summary.services[0];
-        assert_eq!((large.calls, large.errors, large.endpoints[0].ejected), (1000, 1, Some(EjectionCause::Connect)));
+        assert_eq!(
+            (large.calls, large.errors, large.endpoints[0].ejected),
+            (1000, 1, Some(EjectionCause::Connect))
+        );
     }
 }

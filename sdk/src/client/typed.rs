@@ -1,4 +1,5 @@
-//! Keys and config entries as values of the application: read, written and watched. JSON, unless a decoder is given.
+//! Keys and config entries as values of the application: read, written and watched. JSON, unless a
+//! decoder is given.
 
 use std::sync::Arc;
 
@@ -11,7 +12,9 @@ use serde::de::DeserializeOwned;
 use super::handle::Client;
 use crate::error::{Cause, Error};
 use crate::registry::{KvPut, Read, kv_path};
-use crate::watch::{BlockingQuery, Decoder, QueryLoop, Value, Values, WatchedValue, decoded, query_settings};
+use crate::watch::{
+    BlockingQuery, Decoder, QueryLoop, Value, Values, WatchedValue, decoded, query_settings,
+};
 
 /// How often [`Client::kv_update`] tries when other clients write at the same time.
 const UPDATES_MAX: usize = 64;
@@ -30,7 +33,10 @@ fn json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Cause> {
 }
 
 fn encoded<T: Serialize>(key: &str, value: &T) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(value).map_err(|error| Error::Decode { key: key.to_owned(), source: error.into() })
+    serde_json::to_vec(value).map_err(|error| Error::Decode {
+        key: key.to_owned(),
+        source: error.into(),
+    })
 }
 
 impl Client {
@@ -38,10 +44,18 @@ impl Client {
     ///
     /// # Errors
     /// As for every request, and [`Error::Decode`] when the value does not fit the type.
-    pub async fn kv_get_as<T: DeserializeOwned + 'static>(&self, key: &str) -> Result<Option<Versioned<T>>, Error> {
-        let Some(row) = self.kv_get(key, &ReadOptions::default()).await?.value else { return Ok(None) };
+    pub async fn kv_get_as<T: DeserializeOwned + 'static>(
+        &self,
+        key: &str,
+    ) -> Result<Option<Versioned<T>>, Error> {
+        let Some(row) = self.kv_get(key, &ReadOptions::default()).await?.value else {
+            return Ok(None);
+        };
         let decode: Decoder<T> = Box::new(json);
-        Ok(Some(Versioned { value: decoded(&row, &decode)?, index: row.modify_index }))
+        Ok(Some(Versioned {
+            value: decoded(&row, &decode)?,
+            index: row.modify_index,
+        }))
     }
 
     /// Writes a key as JSON, regardless of its current value.
@@ -49,25 +63,45 @@ impl Client {
     /// # Errors
     /// As for every request, and [`Error::Decode`] when the value cannot be encoded as JSON.
     pub async fn kv_put_as<T: Serialize>(&self, key: &str, value: &T) -> Result<(), Error> {
-        self.kv_put(key, encoded(key, value)?, &KvPut::default()).await.map(drop)
+        self.kv_put(key, encoded(key, value)?, &KvPut::default())
+            .await
+            .map(drop)
     }
 
-    /// Writes a key as JSON if it was last modified at this index; with index zero, if it does not exist. Returns false
-    /// when another client modified it.
+    /// Writes a key as JSON if it was last modified at this index; with index zero, if it does not
+    /// exist. Returns false when another client modified it.
     ///
     /// # Errors
-    /// As [`Self::kv_put_as`]. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have been written.
-    pub async fn kv_cas_as<T: Serialize>(&self, key: &str, value: &T, expected: Index) -> Result<bool, Error> {
-        self.kv_put(key, encoded(key, value)?, &KvPut { cas: Some(expected), ..KvPut::default() }).await
+    /// As [`Self::kv_put_as`]. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have
+    /// been written.
+    pub async fn kv_cas_as<T: Serialize>(
+        &self,
+        key: &str,
+        value: &T,
+        expected: Index,
+    ) -> Result<bool, Error> {
+        self.kv_put(
+            key,
+            encoded(key, value)?,
+            &KvPut {
+                cas: Some(expected),
+                ..KvPut::default()
+            },
+        )
+        .await
     }
 
-    /// Updates a key as JSON without losing the changes of other clients: reads it, calls `change`, writes the result
-    /// if the key was not modified in between, and otherwise starts again. Returns the written value. `change` may be
-    /// called several times.
+    /// Updates a key as JSON without losing the changes of other clients: reads it, calls `change`,
+    /// writes the result if the key was not modified in between, and otherwise starts again.
+    /// Returns the written value. `change` may be called several times.
     ///
     /// # Errors
     /// As [`Self::kv_cas_as`], and [`Error::Bound`] after 64 attempts; nothing was written then.
-    pub async fn kv_update<T>(&self, key: &str, mut change: impl FnMut(Option<T>) -> T) -> Result<T, Error>
+    pub async fn kv_update<T>(
+        &self,
+        key: &str,
+        mut change: impl FnMut(Option<T>) -> T,
+    ) -> Result<T, Error>
     where
         T: Serialize + DeserializeOwned + 'static,
     {
@@ -83,13 +117,17 @@ impl Client {
             let pause = self.registry().backoff(tries.min(5) as u32);
             tokio::time::sleep(pause).await;
         }
-        Err(Error::Bound { what: "attempts to update a key that other clients update", max: UPDATES_MAX })
+        Err(Error::Bound {
+            what: "attempts to update a key that other clients update",
+            max: UPDATES_MAX,
+        })
     }
 
     /// Watches a key whose value is JSON.
     ///
     /// # Errors
-    /// [`Error::Bound`] when too many keys, entries and sessions are followed, [`Error::Closed`] after a shutdown.
+    /// [`Error::Bound`] when too many keys, entries and sessions are followed, [`Error::Closed`]
+    /// after a shutdown.
     pub fn watch_key<T>(&self, key: &str) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
@@ -101,16 +139,27 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::watch_key`].
-    pub fn watch_key_with<T, D>(&self, key: &str, decode: D) -> Result<WatchedValue<Value<T>>, Error>
+    pub fn watch_key_with<T, D>(
+        &self,
+        key: &str,
+        decode: D,
+    ) -> Result<WatchedValue<Value<T>>, Error>
     where
         T: Send + Sync + 'static,
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
         let decode: Decoder<T> = Box::new(decode);
         let query = QueryLoop::row(&self.registry(), kv_path(key), self.query());
-        WatchedValue::start(&self.registry(), query, Value::unknown(), move |known: &Arc<Value<T>>, update| {
-            Value::next(known, update, |row: KvShown| (row.modify_index, decoded(&row, &decode)))
-        })
+        WatchedValue::start(
+            &self.registry(),
+            query,
+            Value::unknown(),
+            move |known: &Arc<Value<T>>, update| {
+                Value::next(known, update, |row: KvShown| {
+                    (row.modify_index, decoded(&row, &decode))
+                })
+            },
+        )
     }
 
     /// Watches all keys with a prefix, whose values are JSON.
@@ -128,20 +177,31 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::watch_key`].
-    pub fn watch_prefix_with<T, D>(&self, prefix: &str, decode: D) -> Result<WatchedValue<Values<T>>, Error>
+    pub fn watch_prefix_with<T, D>(
+        &self,
+        prefix: &str,
+        decode: D,
+    ) -> Result<WatchedValue<Values<T>>, Error>
     where
         T: Send + Sync + 'static,
         D: Fn(&[u8]) -> Result<T, Cause> + Send + Sync + 'static,
     {
         let decode: Decoder<T> = Box::new(decode);
-        let query = QueryLoop::json(&self.registry(), format!("{}?recurse", kv_path(prefix)), self.query());
-        WatchedValue::start(&self.registry(), query, Values::unknown(), move |known, update| {
-            Values::next(known, update, &decode)
-        })
+        let query = QueryLoop::json(
+            &self.registry(),
+            format!("{}?recurse", kv_path(prefix)),
+            self.query(),
+        );
+        WatchedValue::start(
+            &self.registry(),
+            query,
+            Values::unknown(),
+            move |known, update| Values::next(known, update, &decode),
+        )
     }
 
-    /// Watches a config entry, decoded from JSON: [`callboard_proto::api::config::ConfigShown`], or a type of the
-    /// application.
+    /// Watches a config entry, decoded from JSON: [`callboard_proto::api::config::ConfigShown`], or
+    /// a type of the application.
     ///
     /// # Errors
     /// As [`Self::watch_key`].
@@ -151,13 +211,24 @@ impl Client {
     {
         let query = QueryLoop::config_entry(&self.registry(), kind, name);
         let key = format!("{kind}/{name}");
-        WatchedValue::start(&self.registry(), query, Value::unknown(), move |known: &Arc<Value<T>>, update| {
-            Value::next(known, update, |entry: serde_json::Value| {
-                let index = Index(entry["ModifyIndex"].as_u64().unwrap_or_default());
-                let value = serde_json::from_value(entry);
-                (index, value.map_err(|error| Error::Decode { key: key.clone(), source: error.into() }))
-            })
-        })
+        WatchedValue::start(
+            &self.registry(),
+            query,
+            Value::unknown(),
+            move |known: &Arc<Value<T>>, update| {
+                Value::next(known, update, |entry: serde_json::Value| {
+                    let index = Index(entry["ModifyIndex"].as_u64().unwrap_or_default());
+                    let value = serde_json::from_value(entry);
+                    (
+                        index,
+                        value.map_err(|error| Error::Decode {
+                            key: key.clone(),
+                            source: error.into(),
+                        }),
+                    )
+                })
+            },
+        )
     }
 
     /// Returns the config entries of a kind.
@@ -169,7 +240,9 @@ impl Client {
         kind: &str,
         options: &ReadOptions,
     ) -> Result<Read<Vec<T>>, Error> {
-        self.api().read(&format!("/v1/config/{}", escape(kind)), options).await
+        self.api()
+            .read(&format!("/v1/config/{}", escape(kind)), options)
+            .await
     }
 
     fn query(&self) -> BlockingQuery {

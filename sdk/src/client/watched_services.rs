@@ -1,5 +1,5 @@
-//! The services that a client watches, and the balancers and counters over them. Each service has one handle,
-//! regardless of the number of callers.
+//! The services that a client watches, and the balancers and counters over them. Each service has
+//! one handle, regardless of the number of callers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -16,7 +16,8 @@ use crate::net::Dialer;
 use crate::peers::ClientGroup;
 use crate::watch::last_good_file::Store;
 use crate::watch::{
-    FallbackSource, Listing, Probing, ServiceLoop, ServiceState, WatchHandle, mesh_endpoints, named_port,
+    FallbackSource, Listing, Probing, ServiceLoop, ServiceState, WatchHandle, mesh_endpoints,
+    named_port,
 };
 
 /// Identifies a watch, with the lower-case name of its service.
@@ -28,10 +29,11 @@ pub(super) struct WatchedServices(Mutex<Services>);
 #[derive(Default)]
 struct Services {
     live: BTreeMap<Key, Weak<WatchHandle>>,
-    // Services that were watched lately. Their statistics stay for a while after the last handle is dropped.
+    // Services that were watched lately. Their statistics stay for a while after the last handle
+    // is dropped.
     recent: HashMap<Key, Arc<WatchHandle>>,
-    // Services with balancers. A balancer cannot report that it is dropped, so these are watched until they are
-    // forgotten.
+    // Services with balancers. A balancer cannot report that it is dropped, so these are watched
+    // until they are forgotten.
     kept: HashMap<Key, Arc<WatchHandle>>,
     // By service and policy. Kept after the last caller is gone, so that every call is reported.
     calls: HashMap<(Arc<str>, &'static str), Arc<CallStats>>,
@@ -48,7 +50,10 @@ impl WatchedServices {
         service: &str,
         listing: Listing,
     ) -> Result<(Key, Arc<WatchHandle>), Error> {
-        let service = ServiceName::parse(service).map_err(|source| Error::Name { doing: "watching", source })?;
+        let service = ServiceName::parse(service).map_err(|source| Error::Name {
+            doing: "watching",
+            source,
+        })?;
         let mut services = self.0.lock();
         // Checked under the lock, which a shutdown takes after it has closed the registry.
         base.registry.ensure_open()?;
@@ -59,7 +64,9 @@ impl WatchedServices {
     pub(super) fn listing_of(&self, balancer: &Balancer) -> Listing {
         let snapshot = balancer.snapshot();
         match self.find(&(Listing::Mesh, snapshot.service().to_ascii_lowercase())) {
-            Some(mesh) if Arc::ptr_eq(mesh.shared.newest().ejections(), snapshot.ejections()) => Listing::Mesh,
+            Some(mesh) if Arc::ptr_eq(mesh.shared.newest().ejections(), snapshot.ejections()) => {
+                Listing::Mesh
+            }
             _ => Listing::Plain,
         }
     }
@@ -71,18 +78,30 @@ impl WatchedServices {
 
     /// Returns the handles of all watches, those of the mesh last.
     pub(super) fn all(&self) -> Vec<Arc<WatchHandle>> {
-        self.0.lock().live.values().filter_map(Weak::upgrade).collect()
+        self.0
+            .lock()
+            .live
+            .values()
+            .filter_map(Weak::upgrade)
+            .collect()
     }
 
     /// Keeps a service watched for a while. Returns whether [`Self::expire`] has to end that.
     pub(super) fn keep_recent(&self, key: &Key, handle: &Arc<WatchHandle>) -> bool {
-        self.0.lock().recent.insert(key.clone(), Arc::clone(handle)).is_none()
+        self.0
+            .lock()
+            .recent
+            .insert(key.clone(), Arc::clone(handle))
+            .is_none()
     }
 
     /// Ends the watch of a service that nothing else uses. Returns whether it did.
     pub(super) fn expire(&self, key: &Key) -> bool {
         let services = &mut self.0.lock();
-        let unused = services.recent.get(key).is_none_or(|handle| Arc::strong_count(handle) == 1);
+        let unused = services
+            .recent
+            .get(key)
+            .is_none_or(|handle| Arc::strong_count(handle) == 1);
         if unused {
             services.recent.remove(key);
         }
@@ -106,10 +125,13 @@ impl WatchedServices {
         services.recent.clear();
     }
 
-    /// Returns the counters of the calls over a balancer. Above `watches_max` sets of counters, those without a caller
-    /// are dropped.
+    /// Returns the counters of the calls over a balancer. Above `watches_max` sets of counters,
+    /// those without a caller are dropped.
     pub(super) fn call_stats(&self, balancer: &Balancer, base: &Base) -> Arc<CallStats> {
-        let key = (Arc::clone(balancer.snapshot().service()), balancer.policy().name());
+        let key = (
+            Arc::clone(balancer.snapshot().service()),
+            balancer.policy().name(),
+        );
         let calls = &mut self.0.lock().calls;
         if calls.len() >= base.config.watches_max && !calls.contains_key(&key) {
             calls.retain(|_, stats| Arc::strong_count(stats) > 1);
@@ -124,11 +146,13 @@ impl WatchedServices {
     /// Returns the counters of all calls.
     pub(super) fn all_call_stats(&self) -> Vec<ServiceCallStats> {
         let calls = &self.0.lock().calls;
-        let with_names = calls.iter().map(|((service, policy), stats)| ServiceCallStats {
-            service: Arc::clone(service),
-            policy,
-            stats: Arc::clone(stats),
-        });
+        let with_names = calls
+            .iter()
+            .map(|((service, policy), stats)| ServiceCallStats {
+                service: Arc::clone(service),
+                policy,
+                stats: Arc::clone(stats),
+            });
         with_names.collect()
     }
 }
@@ -146,11 +170,19 @@ impl Services {
         }
         let handle = Arc::new(match (ports::split(&key.1), listing) {
             ((whole, Some(port)), _) => {
-                let whole = ServiceName::parse(whole).map_err(|source| Error::Name { doing: "watching", source })?;
+                let whole = ServiceName::parse(whole).map_err(|source| Error::Name {
+                    doing: "watching",
+                    source,
+                })?;
                 let (_, whole) = self.handle(base, &whole, listing)?;
                 self.make_room(base.config.watches_max)?;
                 let (handle, tasks) = (empty_handle(base, service), base.registry.tasks());
-                let follow = named_port::follow(Arc::clone(&handle.shared), whole, port.to_owned(), tasks.clone());
+                let follow = named_port::follow(
+                    Arc::clone(&handle.shared),
+                    whole,
+                    port.to_owned(),
+                    tasks.clone(),
+                );
                 tasks.spawn_until(&handle.ended, follow);
                 handle
             }
@@ -158,21 +190,35 @@ impl Services {
                 self.make_room(base.config.watches_max)?;
                 watch_instances(base, service, &key.1)
             }
-            (_, Listing::Mesh) => watch_mesh(base, service, self.handle(base, service, Listing::Plain)?.1),
+            (_, Listing::Mesh) => {
+                watch_mesh(base, service, self.handle(base, service, Listing::Plain)?.1)
+            }
         });
-        base.registry.tasks().spawn_until(&handle.ended, crate::watch::tick(Arc::clone(&handle.shared)));
+        base.registry.tasks().spawn_until(
+            &handle.ended,
+            crate::watch::tick(Arc::clone(&handle.shared)),
+        );
         self.live.insert(key.clone(), Arc::downgrade(&handle));
         Ok((key, handle))
     }
 
     /// A service counts once, because a watch of the mesh includes that of the instances.
     fn make_room(&mut self, max: usize) -> Result<(), Error> {
-        let is_full = |live: &BTreeMap<Key, _>| live.keys().filter(|key| key.0 == Listing::Plain).count() >= max;
+        let is_full = |live: &BTreeMap<Key, _>| {
+            live.keys().filter(|key| key.0 == Listing::Plain).count() >= max
+        };
         if is_full(&self.live) {
             self.recent.clear();
         }
         self.live.retain(|_, handle| handle.strong_count() > 0);
-        if is_full(&self.live) { Err(Error::Bound { what: "services watched at once", max }) } else { Ok(()) }
+        if is_full(&self.live) {
+            Err(Error::Bound {
+                what: "services watched at once",
+                max,
+            })
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -183,42 +229,93 @@ fn watch_instances(base: &Base, service: &ServiceName, key: &str) -> WatchHandle
     let fallback = FallbackSource::new(service.clone(), store.clone(), listed);
     #[cfg(feature = "dns")]
     let fallback = fallback.with_dns(base.dns.clone());
-    base.registry.tasks().spawn_until(&handle.ended, service_loop(base, service, &handle, store).run(fallback));
+    base.registry.tasks().spawn_until(
+        &handle.ended,
+        service_loop(base, service, &handle, store).run(fallback),
+    );
     handle
 }
 
 /// Starts the tasks that watch the endpoints of a service in the mesh. They end with the handle.
 fn watch_mesh(base: &Base, service: &ServiceName, instances: Arc<WatchHandle>) -> WatchHandle {
     let (connect, joined) = (empty_handle(base, service), empty_handle(base, service));
-    let (store, tasks) = (base.store(&format!("mesh/endpoints/{service}")), base.registry.tasks());
-    let fallback = FallbackSource::new(service.clone(), store.clone(), Vec::new()).accepting_empty();
-    tasks.spawn_until(&connect.ended, service_loop(base, service, &connect, store).connect().run(fallback));
+    let (store, tasks) = (
+        base.store(&format!("mesh/endpoints/{service}")),
+        base.registry.tasks(),
+    );
+    let fallback =
+        FallbackSource::new(service.clone(), store.clone(), Vec::new()).accepting_empty();
+    tasks.spawn_until(
+        &connect.ended,
+        service_loop(base, service, &connect, store)
+            .connect()
+            .run(fallback),
+    );
     tasks.spawn_until(
         &joined.ended,
-        mesh_endpoints::join(Arc::clone(&joined.shared), instances, connect, tasks.clone()),
+        mesh_endpoints::join(
+            Arc::clone(&joined.shared),
+            instances,
+            connect,
+            tasks.clone(),
+        ),
     );
     joined
 }
 
 fn empty_handle(base: &Base, service: &ServiceName) -> WatchHandle {
-    let Base { registry, config, .. } = base;
-    let snapshot = Snapshot::empty_with(service.as_str(), config.ejection.clone(), config.clock.clone());
-    let shared = Arc::new(ServiceState::new(snapshot, config.zone.clone()).with_patience(config.discover_timeout));
+    let Base {
+        registry, config, ..
+    } = base;
+    let snapshot = Snapshot::empty_with(
+        service.as_str(),
+        config.ejection.clone(),
+        config.clock.clone(),
+    );
+    let shared = Arc::new(
+        ServiceState::new(snapshot, config.zone.clone()).with_patience(config.discover_timeout),
+    );
     let end = registry.shutdown().child_token();
-    let probing = Probing { tasks: registry.tasks().clone(), budget: Arc::clone(&base.probe_budget) };
-    WatchHandle { shared, ended: end.clone(), _end: Some(end.drop_guard()), probing: Some(probing) }
+    let probing = Probing {
+        tasks: registry.tasks().clone(),
+        budget: Arc::clone(&base.probe_budget),
+    };
+    WatchHandle {
+        shared,
+        ended: end.clone(),
+        _end: Some(end.drop_guard()),
+        probing: Some(probing),
+    }
 }
 
-fn service_loop(base: &Base, service: &ServiceName, handle: &WatchHandle, store: Option<Store>) -> ServiceLoop {
-    let Base { registry, config, .. } = base;
+fn service_loop(
+    base: &Base,
+    service: &ServiceName,
+    handle: &WatchHandle,
+    store: Option<Store>,
+) -> ServiceLoop {
+    let Base {
+        registry, config, ..
+    } = base;
     let endpoint_dialer = match (&config.mass_removal_dialer, &config.dialer) {
         (Some(dialer), _) => Some(dialer.clone()),
         (None, Dialer::Memory(_)) => None,
         // Endpoints are dialed without TLS, regardless of what the registry's servers use.
         (None, _) => Some(Dialer::Tcp),
     };
-    let (shared, mesh_seen) = (Arc::clone(&handle.shared), Arc::clone(&base.identity.needed));
-    ServiceLoop::new(service.clone(), registry, shared, store, config.mass_removal, endpoint_dialer, mesh_seen)
+    let (shared, mesh_seen) = (
+        Arc::clone(&handle.shared),
+        Arc::clone(&base.identity.needed),
+    );
+    ServiceLoop::new(
+        service.clone(),
+        registry,
+        shared,
+        store,
+        config.mass_removal,
+        endpoint_dialer,
+        mesh_seen,
+    )
 }
 
 /// Joins the group of the service's clients for as long as the service is watched.
@@ -232,5 +329,7 @@ pub(super) fn join_group(base: &Base, key: &str, handle: &WatchHandle) {
         service: key.to_owned(),
         shared: handle.shared.clone(),
     };
-    base.registry.tasks().spawn_until(&handle.ended, group.run());
+    base.registry
+        .tasks()
+        .spawn_until(&handle.ended, group.run());
 }

@@ -126,14 +126,16 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Sets the TLS options for servers that are configured as `https://host:port`. Needs the feature `tls`.
+    /// Sets the TLS options for servers that are configured as `https://host:port`. Needs the
+    /// feature `tls`.
     pub fn tls(mut self, options: TlsOptions) -> Self {
         self.tls = options;
         self
     }
 
-    /// Adds a server: `http://host:port`, `https://host:port`, `host:port` or `unix:///path`. A name stands for all its
-    /// addresses. The first server is used until another is clearly faster, and the others while it does not respond.
+    /// Adds a server: `http://host:port`, `https://host:port`, `host:port` or `unix:///path`. A
+    /// name stands for all its addresses. The first server is used until another is clearly faster,
+    /// and the others while it does not respond.
     pub fn server(mut self, address: impl Into<String>) -> Self {
         self.servers.push(address.into());
         self
@@ -153,10 +155,16 @@ impl ClientBuilder {
         self
     }
 
-    /// Obtains the token by a login with an auth method. In a pod, the file is [`SERVICE_ACCOUNT_TOKEN`].
+    /// Obtains the token by a login with an auth method. In a pod, the file is
+    /// [`SERVICE_ACCOUNT_TOKEN`].
     ///
-    /// The client logs in again when the file changes or the token ends. [`crate::Client::shutdown`] logs out.
-    pub fn login(mut self, auth_method: impl Into<String>, bearer_token_file: impl Into<PathBuf>) -> Self {
+    /// The client logs in again when the file changes or the token ends.
+    /// [`crate::Client::shutdown`] logs out.
+    pub fn login(
+        mut self,
+        auth_method: impl Into<String>,
+        bearer_token_file: impl Into<PathBuf>,
+    ) -> Self {
         self.login = Some((auth_method.into(), bearer_token_file.into()));
         self
     }
@@ -173,56 +181,59 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the node on which this process registers, with the address at which callers reach it. Agent routes receive
-    /// it as `?node=&node-address=`; a Consul agent ignores both and uses its own node.
+    /// Sets the node on which this process registers, with the address at which callers reach it.
+    /// Agent routes receive it as `?node=&node-address=`; a Consul agent ignores both and uses
+    /// its own node.
     pub fn node(mut self, name: impl Into<String>, address: impl Into<String>) -> Self {
         self.node = Some((name.into(), address.into()));
         self
     }
 
-    /// Sets the directory for cache files. They contain the last good response of each watched service, for a start
-    /// while no server responds. When unset, nothing is saved.
+    /// Sets the directory for cache files. They contain the last good response of each watched
+    /// service, for a start while no server responds. When unset, nothing is saved.
     pub fn cache_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.cache_dir = Some(path.into());
         self
     }
 
-    /// Sets whether any server may serve watches instead of the leader. On by default, which relieves the leader and
-    /// works without one.
+    /// Sets whether any server may serve watches instead of the leader. On by default, which
+    /// relieves the leader and works without one.
     pub fn stale_reads(mut self, on: bool) -> Self {
         self.stale_reads = on;
         self
     }
 
-    /// Sets whether the registry ends the sessions of locks and semaphores as soon as this process has ended. On by
-    /// default; otherwise only their TTL counts. [`crate::lock`] says when to switch it off.
+    /// Sets whether the registry ends the sessions of locks and semaphores as soon as this process
+    /// has ended. On by default; otherwise only their TTL counts. [`crate::lock`] says when to
+    /// switch it off.
     pub fn session_presence(mut self, on: bool) -> Self {
         self.session_presence = on;
         self
     }
 
-    /// Sets whether HTTP calls follow the registry's config entries, on by default: see [`crate::route`].
+    /// Sets whether HTTP calls follow the registry's config entries, on by default: see
+    /// [`crate::route`].
     pub fn follow_rules(mut self, on: bool) -> Self {
         self.follow_rules = on;
         self
     }
 
-    /// Sets whether a summary of the calls is sent to Callboard's control nodes every five seconds, for the console and
-    /// `callboard top`. On by default; off with [`Dialer::Memory`].
+    /// Sets whether a summary of the calls is sent to Callboard's control nodes every five seconds,
+    /// for the console and `callboard top`. On by default; off with [`Dialer::Memory`].
     pub fn report_traffic(mut self, on: bool) -> Self {
         self.report_traffic = Some(on);
         self
     }
 
-    /// Sets the name of this program in traffic summaries. By default it is the first service that the client registers,
-    /// or `unnamed`.
+    /// Sets the name of this program in traffic summaries. By default it is the first service that
+    /// the client registers, or `unnamed`.
     pub fn caller(mut self, name: impl Into<String>) -> Self {
         self.caller = Some(name.into());
         self
     }
 
-    /// Sets whether traffic summaries include the latency of [`crate::Client::http`]. Off by default, because each call
-    /// then reads the clock once more.
+    /// Sets whether traffic summaries include the latency of [`crate::Client::http`]. Off by
+    /// default, because each call then reads the clock once more.
     pub fn time_calls(mut self, on: bool) -> Self {
         self.time_calls = on;
         self
@@ -240,8 +251,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long a server may wait before it responds to a blocking query, 60 s by default, at most 10 minutes. A
-    /// connection that broke silently is noticed after this time.
+    /// Sets how long a server may wait before it responds to a blocking query, 60 s by default, at
+    /// most 10 minutes. A connection that broke silently is noticed after this time.
     pub fn wait(mut self, time: Duration) -> Self {
         self.wait = time;
         self
@@ -265,7 +276,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long the first calls to a service wait for the registry's first response, 2 s by default.
+    /// Sets how long the first calls to a service wait for the registry's first response, 2 s by
+    /// default.
     pub fn discover_timeout(mut self, time: Duration) -> Self {
         self.discover_timeout = time;
         self
@@ -283,53 +295,66 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how connections to the servers are opened. Tests can run whole programs without sockets.
+    /// Sets how connections to the servers are opened. Tests can run whole programs without
+    /// sockets.
     pub fn dialer(mut self, dialer: Dialer) -> Self {
         self.dialer = dialer;
         self
     }
 
-    /// Sets whether watches run on their own thread. On by default, except with [`Dialer::Memory`]. Without it, a watch
-    /// must be started within a tokio runtime, and stops with that runtime.
+    /// Sets whether watches run on their own thread. On by default, except with [`Dialer::Memory`].
+    /// Without it, a watch must be started within a tokio runtime, and stops with that runtime.
     pub fn watch_thread(mut self, on: bool) -> Self {
         self.watch_thread = Some(on);
         self
     }
 
-    /// Sets whether heartbeats are sent from their own thread, so that they are not late while the application
-    /// computes on its runtime, and report when that runtime is stuck. On by default. Off with [`Dialer::Memory`],
-    /// because a test that pauses time pauses a single runtime.
+    /// Sets whether heartbeats are sent from their own thread, so that they are not late while the
+    /// application computes on its runtime, and report when that runtime is stuck. On by
+    /// default. Off with [`Dialer::Memory`], because a test that pauses time pauses a single
+    /// runtime.
     pub fn beat_thread(mut self, on: bool) -> Self {
         self.beat_thread = Some(on);
         self
     }
 
-    /// Sets whether all blocking queries share one connection where a server supports HTTP/2 in clear text. On by
-    /// default. Support is detected once per server, on a separate connection.
+    /// Sets whether all blocking queries share one connection where a server supports HTTP/2 in
+    /// clear text. On by default. Support is detected once per server, on a separate
+    /// connection.
     pub fn multiplex_waits(mut self, on: bool) -> Self {
         self.multiplex_waits = on;
         self
     }
 
-    /// Uses DNS for a service while no server has responded since the start and there is no cache file. The SRV records
-    /// of `service.domain` (`service.consul` for Consul and Callboard) are requested from `server`, or from the
-    /// system's DNS servers, every few seconds until the registry responds.
+    /// Uses DNS for a service while no server has responded since the start and there is no cache
+    /// file. The SRV records of `service.domain` (`service.consul` for Consul and Callboard)
+    /// are requested from `server`, or from the system's DNS servers, every few seconds until
+    /// the registry responds.
     #[cfg(feature = "dns")]
     pub fn dns_fallback(mut self, domain: impl Into<String>, server: Option<SocketAddr>) -> Self {
         self.dns = Some((domain.into(), server));
         self
     }
 
-    /// Sets the DNS server that resolves the names of the registry's servers; the system's when unset.
+    /// Sets the DNS server that resolves the names of the registry's servers; the system's when
+    /// unset.
     #[cfg(feature = "dns")]
     pub fn name_server(mut self, server: SocketAddr) -> Self {
         self.name_server = Some(server);
         self
     }
 
-    /// Adds endpoints of a service that are used while neither a server, nor a cache file, nor DNS provides any.
-    pub fn static_endpoints(mut self, service: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Self {
-        self.statics.entry(service.to_ascii_lowercase()).or_default().extend(endpoints);
+    /// Adds endpoints of a service that are used while neither a server, nor a cache file, nor DNS
+    /// provides any.
+    pub fn static_endpoints(
+        mut self,
+        service: &str,
+        endpoints: impl IntoIterator<Item = Endpoint>,
+    ) -> Self {
+        self.statics
+            .entry(service.to_ascii_lowercase())
+            .or_default()
+            .extend(endpoints);
         self
     }
 
@@ -339,22 +364,28 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how endpoints are dialed that the registry suddenly no longer lists. TCP by default. With
-    /// [`Dialer::Memory`] they are not dialed, and the leader's response alone decides.
+    /// Sets how endpoints are dialed that the registry suddenly no longer lists. TCP by default.
+    /// With [`Dialer::Memory`] they are not dialed, and the leader's response alone decides.
     pub fn mass_removal_dialer(mut self, dialer: Dialer) -> Self {
         self.mass_removal_dialer = Some(dialer);
         self
     }
 
-    /// Performs a TLS handshake with a server and returns the certificates that it presents, in DER, its own first. They
-    /// are not verified, and nothing else is sent.
+    /// Performs a TLS handshake with a server and returns the certificates that it presents, in
+    /// DER, its own first. They are not verified, and nothing else is sent.
     ///
     /// # Errors
-    /// [`std::io::Error`] when there is no connection or no handshake, or a file of the options cannot be used.
+    /// [`std::io::Error`] when there is no connection or no handshake, or a file of the options
+    /// cannot be used.
     #[cfg(feature = "tls")]
     #[doc(hidden)]
     pub async fn presented_certificates(&self, server: &Address) -> std::io::Result<Vec<Vec<u8>>> {
-        let tls = TlsOptions { verify: false, ..self.tls.clone() }.load().map_err(std::io::Error::other)?;
+        let tls = TlsOptions {
+            verify: false,
+            ..self.tls.clone()
+        }
+        .load()
+        .map_err(std::io::Error::other)?;
         let stream = tokio::net::TcpStream::connect(server.authority()).await?;
         tls.presented(stream, server.authority()).await
     }
@@ -379,15 +410,26 @@ impl ClientBuilder {
 
     /// Validates the settings and returns the addresses of the servers.
     pub(crate) fn check(&self) -> Result<Vec<Address>, Error> {
-        let config = |setting, reason: &str| Err(Error::Config { setting, reason: reason.to_owned() });
+        let config = |setting, reason: &str| {
+            Err(Error::Config {
+                setting,
+                reason: reason.to_owned(),
+            })
+        };
         if let Some(reason) = &self.environment {
             return config("environment", reason);
         }
         if let Some((name, _)) = &self.node {
-            NodeName::parse(name).map_err(|error| Error::Config { setting: "node", reason: error.to_string() })?;
+            NodeName::parse(name).map_err(|error| Error::Config {
+                setting: "node",
+                reason: error.to_string(),
+            })?;
         }
         if let Some(name) = &self.caller {
-            ServiceName::parse(name).map_err(|error| Error::Config { setting: "caller", reason: error.to_string() })?;
+            ServiceName::parse(name).map_err(|error| Error::Config {
+                setting: "caller",
+                reason: error.to_string(),
+            })?;
         }
         let zero = [
             ("connect_timeout", self.connect_timeout),
@@ -405,12 +447,17 @@ impl ClientBuilder {
         if !(0.0..=1.0).contains(&self.mass_removal.share) {
             return config("mass_removal.share", "must be between 0 and 1");
         }
-        self.ejection.check().map_err(|(setting, reason)| Error::Config { setting, reason })?;
+        self.ejection
+            .check()
+            .map_err(|(setting, reason)| Error::Config { setting, reason })?;
         match self.servers.is_empty() {
             true => Ok(vec![Address::parse(SERVER_DEFAULT)?]),
             false => {
-                let servers: Vec<Address> =
-                    self.servers.iter().map(|text| Address::parse(text)).collect::<Result<_, _>>()?;
+                let servers: Vec<Address> = self
+                    .servers
+                    .iter()
+                    .map(|text| Address::parse(text))
+                    .collect::<Result<_, _>>()?;
                 if servers.iter().any(Address::is_https) && !servers.iter().all(Address::is_https) {
                     // Otherwise the token could be sent unencrypted to one of the servers.
                     return config("servers", "either all or none must be https://");
@@ -432,11 +479,20 @@ mod tests {
             assert!(text.contains(part), "{text}");
         };
         check(ClientBuilder::default().server("ftp://a:1"), "ftp");
-        check(ClientBuilder::default().server("https://a:1").server("b:1"), "https");
+        check(
+            ClientBuilder::default().server("https://a:1").server("b:1"),
+            "https",
+        );
         check(ClientBuilder::default().server("unix://x"), "unix");
         check(ClientBuilder::default().server("a:x"), "port");
-        check(ClientBuilder::default().wait(Duration::from_secs(3600)), "wait");
+        check(
+            ClientBuilder::default().wait(Duration::from_secs(3600)),
+            "wait",
+        );
         check(ClientBuilder::default().node("", "x"), "node");
-        assert_eq!(ClientBuilder::default().check().unwrap()[0].authority(), "127.0.0.1:8500");
+        assert_eq!(
+            ClientBuilder::default().check().unwrap()[0].authority(),
+            "127.0.0.1:8500"
+        );
     }
 }

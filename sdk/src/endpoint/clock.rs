@@ -1,10 +1,12 @@
-//! A coarse clock that costs one relaxed load to read: milliseconds since the process first used it.
+//! A coarse clock that costs one relaxed load to read: milliseconds since the process first used
+//! it.
 //!
-//! A pick uses it to see whether an ejection is over; reading `Instant::now` there would cost more than the whole pick.
-//! A thread updates it while an endpoint is ejected, and is parked otherwise. It is not a tokio task: a balancer may
-//! outlive the runtime it was built on, be shared by several or used without one, and a runtime blocked by the
-//! application would stop time exactly when calls fail. Rare decisions (a failure, a trial request) read the exact time
-//! themselves and update the clock.
+//! A pick uses it to see whether an ejection is over; reading `Instant::now` there would cost more
+//! than the whole pick. A thread updates it while an endpoint is ejected, and is parked otherwise.
+//! It is not a tokio task: a balancer may outlive the runtime it was built on, be shared by several
+//! or used without one, and a runtime blocked by the application would stop time exactly when calls
+//! fail. Rare decisions (a failure, a trial request) read the exact time themselves and update the
+//! clock.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
@@ -21,7 +23,8 @@ static TICKED: AtomicU64 = AtomicU64::new(1);
 static NEEDED_UNTIL: AtomicU64 = AtomicU64::new(0);
 static TICKER: OnceLock<Option<Thread>> = OnceLock::new();
 
-/// A coarse clock in milliseconds that is cheap to read: that of the process, or one that tests control.
+/// A coarse clock in milliseconds that is cheap to read: that of the process, or one that tests
+/// control.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
     simulated: Option<Simulated>,
@@ -32,7 +35,10 @@ enum Simulated {
     /// In microseconds.
     Manual(Arc<AtomicU64>),
     #[cfg(feature = "testing")]
-    Following { now: fn() -> Instant, started: Instant },
+    Following {
+        now: fn() -> Instant,
+        started: Instant,
+    },
 }
 
 impl Simulated {
@@ -40,7 +46,9 @@ impl Simulated {
         match self {
             Self::Manual(micros) => micros.load(Relaxed),
             #[cfg(feature = "testing")]
-            Self::Following { now, started } => micros(now().saturating_duration_since(*started)) + MICROS,
+            Self::Following { now, started } => {
+                micros(now().saturating_duration_since(*started)) + MICROS
+            }
         }
     }
 }
@@ -58,13 +66,20 @@ impl Clock {
     /// Returns a clock that moves only by [`Clock::advance`]; clones share it.
     #[must_use]
     pub fn manual() -> Self {
-        Self { simulated: Some(Simulated::Manual(Arc::new(AtomicU64::new(MICROS)))) }
+        Self {
+            simulated: Some(Simulated::Manual(Arc::new(AtomicU64::new(MICROS)))),
+        }
     }
 
     /// Returns a clock that follows another source of time, such as a runtime whose time is paused.
     #[cfg(feature = "testing")]
     pub(crate) fn following(now: fn() -> Instant) -> Self {
-        Self { simulated: Some(Simulated::Following { now, started: now() }) }
+        Self {
+            simulated: Some(Simulated::Following {
+                now,
+                started: now(),
+            }),
+        }
     }
 
     /// Advances a manual clock; has no effect on other clocks.
@@ -74,8 +89,8 @@ impl Clock {
         }
     }
 
-    /// Reads the last tick: never ahead of the exact time, and at most about 10 ms behind it while an endpoint is
-    /// ejected.
+    /// Reads the last tick: never ahead of the exact time, and at most about 10 ms behind it while
+    /// an endpoint is ejected.
     #[inline]
     #[must_use]
     pub fn coarse(&self) -> u64 {
@@ -94,8 +109,8 @@ impl Clock {
         }
     }
 
-    /// Reads the exact time in microseconds, on the same scale, for the duration of calls. Ticks once a millisecond, so
-    /// that the coarse clock advances wherever calls are made.
+    /// Reads the exact time in microseconds, on the same scale, for the duration of calls. Ticks
+    /// once a millisecond, so that the coarse clock advances wherever calls are made.
     #[inline]
     #[must_use]
     pub fn micros(&self) -> u64 {
@@ -111,13 +126,17 @@ impl Clock {
         }
     }
 
-    /// Reads the time of day, in milliseconds since 1970. May step back and differ between machines: fit for ages of
-    /// minutes, not for order, and too slow for a pick.
+    /// Reads the time of day, in milliseconds since 1970. May step back and differ between
+    /// machines: fit for ages of minutes, not for order, and too slow for a pick.
     #[must_use]
     pub fn wall(&self) -> u64 {
         match &self.simulated {
-            Some(Simulated::Manual(manual)) => Self::MANUAL_EPOCH * 1000 + (manual.load(Relaxed) - MICROS) / MICROS,
-            _ => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis),
+            Some(Simulated::Manual(manual)) => {
+                Self::MANUAL_EPOCH * 1000 + (manual.load(Relaxed) - MICROS) / MICROS
+            }
+            _ => SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .map_or(0, millis),
         }
     }
 
@@ -148,19 +167,23 @@ fn refresh() -> u64 {
     TICKED.fetch_max(now, Relaxed).max(now)
 }
 
-/// Starts the ticking thread. If it cannot be started, the clock still ticks on every failure and trial request.
+/// Starts the ticking thread. If it cannot be started, the clock still ticks on every failure and
+/// trial request.
 fn spawn_ticker() -> Option<Thread> {
-    let spawned = thread::Builder::new().name("callboard-clock".into()).stack_size(64 * 1024).spawn(|| {
-        loop {
-            // Refresh once more after the last deadline, so that its waiter sees it pass.
-            let now = refresh();
-            if now > NEEDED_UNTIL.load(SeqCst) {
-                thread::park();
-            } else {
-                thread::sleep(TICK);
+    let spawned = thread::Builder::new()
+        .name("callboard-clock".into())
+        .stack_size(64 * 1024)
+        .spawn(|| {
+            loop {
+                // Refresh once more after the last deadline, so that its waiter sees it pass.
+                let now = refresh();
+                if now > NEEDED_UNTIL.load(SeqCst) {
+                    thread::park();
+                } else {
+                    thread::sleep(TICK);
+                }
             }
-        }
-    });
+        });
     spawned.ok().map(|handle| handle.thread().clone())
 }
 

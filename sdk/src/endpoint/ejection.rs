@@ -1,8 +1,9 @@
-//! The rule that ejects an endpoint after failures, and how many endpoints of one service are ejected.
+//! The rule that ejects an endpoint after failures, and how many endpoints of one service are
+//! ejected.
 //!
-//! The rule is pure. [`EjectionState`] is what all endpoints of a service share: a count that lets a pick skip every
-//! check while no endpoint is ejected, and the limit on soft ejections. Which result of a call is a failure is decided
-//! by the caller, who records an [`super::Outcome`].
+//! The rule is pure. [`EjectionState`] is what all endpoints of a service share: a count that lets
+//! a pick skip every check while no endpoint is ejected, and the limit on soft ejections. Which
+//! result of a call is a failure is decided by the caller, who records an [`super::Outcome`].
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -22,17 +23,20 @@ const OVERLOAD_LASTS: u64 = 15_000;
 /// Holds the settings of passive ejection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ejection {
-    /// The number of consecutive failures or timeouts on open connections that ejects an endpoint, unless its peers
-    /// fail alike. With [`Self::outliers`], half as many are enough where they set it clearly apart. A refused
-    /// connection ejects it at once: the endpoint does not listen, and no request was lost.
+    /// The number of consecutive failures or timeouts on open connections that ejects an endpoint,
+    /// unless its peers fail alike. With [`Self::outliers`], half as many are enough where
+    /// they set it clearly apart. A refused connection ejects it at once: the endpoint does
+    /// not listen, and no request was lost.
     pub failures_max: u32,
-    /// The duration of the first ejection; doubled with each further one that no success interrupts.
+    /// The duration of the first ejection; doubled with each further one that no success
+    /// interrupts.
     pub pause_base: Duration,
     /// The maximum ejection.
     pub pause_max: Duration,
-    /// The maximum share of a service's eligible endpoints that may be ejected at once for failed calls, in percent;
-    /// one always may. Further failing endpoints get a low weight instead. 0 disables both. Refused connections do not
-    /// count: a call to such an endpoint is certain to fail.
+    /// The maximum share of a service's eligible endpoints that may be ejected at once for failed
+    /// calls, in percent; one always may. Further failing endpoints get a low weight instead.
+    /// 0 disables both. Refused connections do not count: a call to such an endpoint is
+    /// certain to fail.
     pub share_max: u32,
     /// Outlier detection; `None` disables it.
     pub outliers: Option<Outliers>,
@@ -51,9 +55,9 @@ impl Default for Ejection {
 }
 
 impl Ejection {
-    /// Returns the duration in milliseconds of the `level`-th ejection in a row (levels start at 1): the base doubled
-    /// per level, capped, less up to a quarter by `random`, so that clients that ejected an endpoint together do not
-    /// return to it together.
+    /// Returns the duration in milliseconds of the `level`-th ejection in a row (levels start at
+    /// 1): the base doubled per level, capped, less up to a quarter by `random`, so that
+    /// clients that ejected an endpoint together do not return to it together.
     #[doc(hidden)]
     #[must_use]
     pub fn pause(&self, level: u32, random: u32) -> u64 {
@@ -64,7 +68,8 @@ impl Ejection {
     pub(super) fn pause_for(&self, is_outlier: bool, level: u32, random: u32) -> u64 {
         match &self.outliers {
             Some(outliers) if is_outlier => {
-                pause(outliers.pause_base, outliers.pause_max, level, random).max(self.pause(level, random))
+                pause(outliers.pause_base, outliers.pause_max, level, random)
+                    .max(self.pause(level, random))
             }
             _ => self.pause(level, random),
         }
@@ -85,7 +90,10 @@ impl Ejection {
             return wrong("ejection.failures_max", "must be at least 1");
         }
         if self.pause_base.is_zero() || self.pause_max < self.pause_base {
-            return wrong("ejection.pause_base", "must be more than 0 and at most pause_max");
+            return wrong(
+                "ejection.pause_base",
+                "must be more than 0 and at most pause_max",
+            );
         }
         if self.share_max > 100 {
             return wrong("ejection.share_max", "is a percentage: at most 100");
@@ -93,7 +101,8 @@ impl Ejection {
         self.outliers.as_ref().map_or(Ok(()), Outliers::check)
     }
 
-    /// Returns how long, in milliseconds, the trial request after an ejection may take before another one is allowed.
+    /// Returns how long, in milliseconds, the trial request after an ejection may take before
+    /// another one is allowed.
     #[doc(hidden)]
     #[must_use]
     pub fn trial(&self) -> u64 {
@@ -137,7 +146,11 @@ impl EjectionState {
     /// Builds the state of one service.
     #[must_use]
     pub fn new(rule: Ejection, clock: Clock) -> Self {
-        Self { rule, clock, ..Self::default() }
+        Self {
+            rule,
+            clock,
+            ..Self::default()
+        }
     }
 
     /// Reports whether any endpoint is ejected or on trial.
@@ -147,10 +160,13 @@ impl EjectionState {
         self.marked.load(Relaxed) != 0
     }
 
-    /// Reports whether any endpoint may get less than its share: the only question that a pick asks on its fast path.
+    /// Reports whether any endpoint may get less than its share: the only question that a pick asks
+    /// on its fast path.
     #[inline]
     pub(crate) fn any_avoided(&self) -> bool {
-        self.any() || self.suspects.load(Relaxed) != 0 || self.lowest.is_lowered(self.clock.coarse())
+        self.any()
+            || self.suspects.load(Relaxed) != 0
+            || self.lowest.is_lowered(self.clock.coarse())
     }
 
     /// Returns the number of calls that were not good, since the service is known.
@@ -158,8 +174,8 @@ impl EjectionState {
         self.bad_calls.load(Relaxed)
     }
 
-    /// Reports whether calls timed out everywhere lately. Then every endpoint is needed: if those that recover first got
-    /// all calls, they would be overloaded again, and so on in turns.
+    /// Reports whether calls timed out everywhere lately. Then every endpoint is needed: if those
+    /// that recover first got all calls, they would be overloaded again, and so on in turns.
     pub(crate) fn is_overloaded(&self) -> bool {
         self.clock.coarse() < self.overloaded_until.load(Relaxed)
     }
@@ -205,7 +221,14 @@ impl EjectionState {
     /// Compares an endpoint with the other eligible ones.
     pub(super) fn judge(&self, key: u32, class: Class, bad: u64, is_low: bool) -> Verdict {
         let peers = self.eligible.load(Relaxed).saturating_sub(1);
-        self.recent.judge(key, class, bad, peers, self.rule.failures_max.div_ceil(2), is_low)
+        self.recent.judge(
+            key,
+            class,
+            bad,
+            peers,
+            self.rule.failures_max.div_ceil(2),
+            is_low,
+        )
     }
 
     /// Sets the number of eligible endpoints.
@@ -213,11 +236,19 @@ impl EjectionState {
         self.eligible.store(len, Relaxed);
     }
 
-    /// Replaces the mark of an endpoint, and keeps the counts. False when the limit on soft ejections is reached, or
-    /// another thread changed the mark since it was `seen`.
-    pub(super) fn replace_mark(&self, load: &EndpointLoad, seen: EjectionMark, next: EjectionMark) -> bool {
-        let share = u64::from(self.eligible.load(Relaxed)) * u64::from(self.rule.share_max.min(100)) / 100;
-        let more = |soft: u32| (self.rule.share_max > 0 && u64::from(soft) < share.max(1)).then_some(soft + 1);
+    /// Replaces the mark of an endpoint, and keeps the counts. False when the limit on soft
+    /// ejections is reached, or another thread changed the mark since it was `seen`.
+    pub(super) fn replace_mark(
+        &self,
+        load: &EndpointLoad,
+        seen: EjectionMark,
+        next: EjectionMark,
+    ) -> bool {
+        let share =
+            u64::from(self.eligible.load(Relaxed)) * u64::from(self.rule.share_max.min(100)) / 100;
+        let more = |soft: u32| {
+            (self.rule.share_max > 0 && u64::from(soft) < share.max(1)).then_some(soft + 1)
+        };
         let (was_soft, is_soft) = (seen.has(EjectionMark::SOFT), next.has(EjectionMark::SOFT));
         if is_soft && !was_soft && self.soft.fetch_update(Relaxed, Relaxed, more).is_err() {
             return false;
@@ -227,8 +258,10 @@ impl EjectionState {
             return false;
         }
         self.soft.fetch_sub((was_soft && !is_soft).into(), Relaxed);
-        self.marked.fetch_add((next != EjectionMark::NONE).into(), Relaxed);
-        self.marked.fetch_sub((seen != EjectionMark::NONE).into(), Relaxed);
+        self.marked
+            .fetch_add((next != EjectionMark::NONE).into(), Relaxed);
+        self.marked
+            .fetch_sub((seen != EjectionMark::NONE).into(), Relaxed);
         self.clock.keep_until(next.until());
         true
     }

@@ -23,8 +23,9 @@ pub(crate) enum Failure {
     Other,
 }
 
-/// The kinds of outcome that are compared between endpoints, from the most to the least harmless. Those between the
-/// first and the last may be the right response, so they count only against an endpoint whose peers do not give them.
+/// The kinds of outcome that are compared between endpoints, from the most to the least harmless.
+/// Those between the first and the last may be the right response, so they count only against an
+/// endpoint whose peers do not give them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Class {
     Good,
@@ -38,7 +39,8 @@ pub(crate) enum Class {
 }
 
 impl Failure {
-    /// Returns its class; none for a refusal by Callboard itself, which says nothing about an endpoint.
+    /// Returns its class; none for a refusal by Callboard itself, which says nothing about an
+    /// endpoint.
     pub(crate) fn class(self) -> Option<Class> {
         Some(match self {
             Self::Denied | Self::RateLimited | Self::NoEndpoint | Self::Overloaded => return None,

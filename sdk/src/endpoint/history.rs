@@ -1,7 +1,7 @@
 //! The last 64 calls to one endpoint, and the test whether chance explains the bad ones.
 //!
-//! The test is Page's CUSUM (1954): the likelihood of these calls if the endpoint lost a given part of the calls that its
-//! peers serve, over their likelihood if it were like its peers.
+//! The test is Page's CUSUM (1954): the likelihood of these calls if the endpoint lost a given part
+//! of the calls that its peers serve, over their likelihood if it were like its peers.
 
 use super::failure::Class;
 
@@ -31,28 +31,41 @@ pub(crate) struct Evidence {
 
 impl History {
     pub(super) fn push(&mut self, class: Class, now: u64) {
-        (0..3).for_each(|bit| self.classes[bit] = self.classes[bit] << 1 | (class as u64 >> bit & 1));
+        (0..3)
+            .for_each(|bit| self.classes[bit] = self.classes[bit] << 1 | (class as u64 >> bit & 1));
         (self.fresh, self.fresh_until) = (self.fresh(now) << 1 | 1, now + FRESH_FOR);
     }
 
     pub(crate) fn fresh(&self, now: u64) -> u64 {
-        if now < self.fresh_until { self.fresh } else { 0 }
+        if now < self.fresh_until {
+            self.fresh
+        } else {
+            0
+        }
     }
 
     /// Returns a bit for each call of a class, the newest in the lowest one.
     pub(crate) fn of(&self, class: Class) -> u64 {
-        let equal = |bit: usize| if class as u8 >> bit & 1 == 1 { self.classes[bit] } else { !self.classes[bit] };
+        let equal = |bit: usize| {
+            if class as u8 >> bit & 1 == 1 {
+                self.classes[bit]
+            } else {
+                !self.classes[bit]
+            }
+        };
         equal(0) & equal(1) & equal(2)
     }
 
-    /// Notes the key of a call. Returns whether the key is at fault: it failed before, while other keys are served.
+    /// Notes the key of a call. Returns whether the key is at fault: it failed before, while other
+    /// keys are served.
     pub(super) fn blames_key(&mut self, hash: u64, class: Class, now: u64) -> bool {
         let key = (hash % 65_521) as u16 + 1;
         if class == Class::Good {
             self.good_key = Some((key, now));
             return false;
         }
-        self.good_key.take_if(|(good, at)| *good == key && class == Class::Failed || *at + FRESH_FOR < now);
+        self.good_key
+            .take_if(|(good, at)| *good == key && class == Class::Failed || *at + FRESH_FOR < now);
         if self.bad_keys.contains(&key) {
             return self.good_key.is_some();
         }
@@ -63,19 +76,33 @@ impl History {
 }
 
 impl Evidence {
-    /// Returns the strongest evidence of a `loss` among the last 1, 2, … calls that have `bad_min` of the `bad` ones.
-    /// `peer_rate` has the peers' rate of bad calls beside the calls back to the given age.
+    /// Returns the strongest evidence of a `loss` among the last 1, 2, … calls that have `bad_min`
+    /// of the `bad` ones. `peer_rate` has the peers' rate of bad calls beside the calls back to
+    /// the given age.
     pub(crate) fn of(bad: u64, bad_min: u32, loss: f32, peer_rate: impl Fn(u32) -> f32) -> Self {
-        let windows = (0..u64::BITS).filter(|age| bad >> age & 1 == 1).zip(1..).filter(|(_, bad)| *bad >= bad_min);
+        let windows = (0..u64::BITS)
+            .filter(|age| bad >> age & 1 == 1)
+            .zip(1..)
+            .filter(|(_, bad)| *bad >= bad_min);
         let evidence = windows.map(|(age, bad)| {
             let (rate, good) = (peer_rate(age), (age + 1 - bad) as f32);
             let strength = bad as f32 * (1.0 - loss + loss / rate).ln() + good * (1.0 - loss).ln();
-            Self { strength, ratio: good / (age + 1) as f32 / (1.0 - rate) }
+            Self {
+                strength,
+                ratio: good / (age + 1) as f32 / (1.0 - rate),
+            }
         });
-        evidence.fold(Self::default(), |best, next| if next.strength > best.strength { next } else { best })
+        evidence.fold(Self::default(), |best, next| {
+            if next.strength > best.strength {
+                next
+            } else {
+                best
+            }
+        })
     }
 
-    /// Returns the weight that follows: 0.43 for a loss of a tenth, 0.17 for a fifth, nearly 0 for half.
+    /// Returns the weight that follows: 0.43 for a loss of a tenth, 0.17 for a fifth, nearly 0 for
+    /// half.
     pub(crate) fn weight(self) -> f32 {
         self.ratio.min(1.0).powi(8)
     }

@@ -1,13 +1,15 @@
-//! The moving average of the duration of calls to one endpoint, which rises at once and falls slowly.
+//! The moving average of the duration of calls to one endpoint, which rises at once and falls
+//! slowly.
 //!
-//! The rule is Finagle's peak EWMA: a sample above the average replaces it; one below lowers it by a share that grows
-//! with the time since the last sample, `1 - exp(-dt / tau)`. Average and time share one word, so both change together
-//! without a lock; nothing is computed when it is read. Written when a call ends; read by peak EWMA and by
-//! the policies of applications.
+//! The rule is Finagle's peak EWMA: a sample above the average replaces it; one below lowers it by
+//! a share that grows with the time since the last sample, `1 - exp(-dt / tau)`. Average and time
+//! share one word, so both change together without a lock; nothing is computed when it is read.
+//! Written when a call ends; read by peak EWMA and by the policies of applications.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Holds the average (microseconds, as the bits of an `f32`) above the time of its last sample (ms). 0: no sample.
+/// Holds the average (microseconds, as the bits of an `f32`) above the time of its last sample
+/// (ms). 0: no sample.
 #[derive(Debug, Default)]
 pub struct Latency(AtomicU64);
 
@@ -22,17 +24,18 @@ impl Latency {
         f32::from_bits((self.0.load(Relaxed) >> 32) as u32)
     }
 
-    /// Returns the average as if it had decayed since its last sample: by half every 6.9 s (`TAU` times the natural
-    /// logarithm of 2), so that an endpoint that was avoided after one peak is tried again. 0 before the first sample.
+    /// Returns the average as if it had decayed since its last sample: by half every 6.9 s (`TAU`
+    /// times the natural logarithm of 2), so that an endpoint that was avoided after one peak
+    /// is tried again. 0 before the first sample.
     ///
-    /// Halves are exact; between them the bits of the number are read as its logarithm (Schraudolph 1999), which is at
-    /// most 7 % off and costs a multiplication.
+    /// Halves are exact; between them the bits of the number are read as its logarithm (Schraudolph
+    /// 1999), which is at most 7 % off and costs a multiplication.
     #[inline]
     #[must_use]
     pub fn faded(&self, now: u64) -> f32 {
         /// The decrease of the float's bit pattern per millisecond of decay.
-        const BITS_PER_MILLI: u64 =
-            ((1u32 << (f32::MANTISSA_DIGITS - 1)) as f32 / (Latency::TAU * std::f32::consts::LN_2)) as u64;
+        const BITS_PER_MILLI: u64 = ((1u32 << (f32::MANTISSA_DIGITS - 1)) as f32
+            / (Latency::TAU * std::f32::consts::LN_2)) as u64;
         let seen = self.0.load(Relaxed);
         // A sample may be newer than the coarse clock.
         let passed = (now as u32).wrapping_sub(seen as u32) as i32;
@@ -47,7 +50,11 @@ impl Latency {
 
     /// Adds a sample of `micros` at `now`, in milliseconds of the service's clock.
     pub fn observe(&self, micros: f32, now: u64) {
-        let micros = if micros.is_finite() { micros.max(1.0) } else { f32::MAX };
+        let micros = if micros.is_finite() {
+            micros.max(1.0)
+        } else {
+            f32::MAX
+        };
         let mut seen = self.0.load(Relaxed);
         loop {
             let (average, then) = (f32::from_bits((seen >> 32) as u32), seen as u32);

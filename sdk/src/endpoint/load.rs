@@ -1,5 +1,5 @@
-//! The state of one endpoint that picks read, in four words: calls in flight, how long they take, what the server
-//! reports of itself, and until when it is ejected.
+//! The state of one endpoint that picks read, in four words: calls in flight, how long they take,
+//! what the server reports of itself, and until when it is ejected.
 //!
 //! All other statistics are in `stats`. The loads of one service lie in a `load_table`.
 
@@ -43,7 +43,8 @@ impl EjectionMark {
     pub(super) const NONE: Self = Self(0);
     /// The time is that of a trial request, not of the ejection.
     pub(super) const TRIAL: u64 = 1;
-    /// Ejected because calls failed, not because connections are refused: counts towards the share of soft ejections.
+    /// Ejected because calls failed, not because connections are refused: counts towards the share
+    /// of soft ejections.
     pub(super) const SOFT: u64 = 2;
     /// Ejected by outlier detection; only a successful trial request restores it.
     pub(super) const OUTLIER: u64 = 4;
@@ -79,7 +80,8 @@ impl EjectionMark {
 pub struct EndpointLoad {
     calls: AtomicU64,
     latency: Latency,
-    /// In flight (16 bits), latency in units of 4 µs (24), time of arrival in ms (24); 0: no report.
+    /// In flight (16 bits), latency in units of 4 µs (24), time of arrival in ms (24); 0: no
+    /// report.
     report: AtomicU64,
     mark: AtomicU64,
 }
@@ -113,7 +115,8 @@ impl EndpointLoad {
         (word != 0).then(|| Report {
             load: Load {
                 in_flight: (word >> 48) as u32,
-                latency: ((word >> REPORT_TIME_BITS) as u32 & REPORT_MASK as u32) * REPORT_LATENCY_UNIT,
+                latency: ((word >> REPORT_TIME_BITS) as u32 & REPORT_MASK as u32)
+                    * REPORT_LATENCY_UNIT,
             },
             age: now.wrapping_sub(word) as u32 & REPORT_MASK as u32,
         })
@@ -128,7 +131,8 @@ impl EndpointLoad {
         self.report.store(word.max(1), Relaxed);
     }
 
-    /// Reports whether the endpoint is ejected at `now` of its clock, or a trial request is under way.
+    /// Reports whether the endpoint is ejected at `now` of its clock, or a trial request is under
+    /// way.
     #[inline]
     #[must_use]
     pub fn is_ejected(&self, now: u64) -> bool {
@@ -158,10 +162,12 @@ impl EndpointLoad {
         EjectionMark(self.mark.load(Relaxed))
     }
 
-    /// Replaces the mark that was read; false when another thread changed it in between, with equally recent
-    /// information.
+    /// Replaces the mark that was read; false when another thread changed it in between, with
+    /// equally recent information.
     pub(super) fn settle(&self, seen: EjectionMark, next: EjectionMark) -> bool {
-        self.mark.compare_exchange(seen.0, next.0, Relaxed, Relaxed).is_ok()
+        self.mark
+            .compare_exchange(seen.0, next.0, Relaxed, Relaxed)
+            .is_ok()
     }
 
     /// Clears everything, for the next endpoint that gets the cell.
@@ -181,14 +187,36 @@ mod tests {
     fn a_report_is_kept_with_its_age() {
         let endpoint = EndpointLoad::default();
         assert_eq!(endpoint.report(7), None);
-        endpoint.note_report(Load { in_flight: 0, latency: 0 }, 0);
+        endpoint.note_report(
+            Load {
+                in_flight: 0,
+                latency: 0,
+            },
+            0,
+        );
         assert!(endpoint.report(0).is_some(), "an idle server reports too");
-        let load = Load { in_flight: 17, latency: 12_344 };
+        let load = Load {
+            in_flight: 17,
+            latency: 12_344,
+        };
         let late = (1 << 24) - 1;
         endpoint.note_report(load, late);
-        assert_eq!(endpoint.report(late + 250), Some(Report { load, age: 250 }), "across the wrap of the counter");
-        endpoint.note_report(Load { in_flight: u32::MAX, latency: u32::MAX }, 5);
-        let most = Load { in_flight: 65_535, latency: ((1 << 24) - 1) * 4 };
+        assert_eq!(
+            endpoint.report(late + 250),
+            Some(Report { load, age: 250 }),
+            "across the wrap of the counter"
+        );
+        endpoint.note_report(
+            Load {
+                in_flight: u32::MAX,
+                latency: u32::MAX,
+            },
+            5,
+        );
+        let most = Load {
+            in_flight: 65_535,
+            latency: ((1 << 24) - 1) * 4,
+        };
         assert_eq!(endpoint.report(5).map(|report| report.load), Some(most));
     }
 

@@ -1,9 +1,11 @@
-//! The loads of all endpoints of one service, side by side, in blocks that successive snapshots share.
+//! The loads of all endpoints of one service, side by side, in blocks that successive snapshots
+//! share.
 //!
-//! Two loads share a cache line, so that those of 100,000 endpoints take three megabytes and a pick finds most of them
-//! in the processor's cache. Only the first endpoints have a line each: few endpoints are often called at the same
-//! moment and would slow one another. An endpoint keeps its cell as long as its statistics exist, which the guard of a
-//! call may hold; then the next endpoint gets it, the lowest cell first. Blocks are kept while the service is known.
+//! Two loads share a cache line, so that those of 100,000 endpoints take three megabytes and a pick
+//! finds most of them in the processor's cache. Only the first endpoints have a line each: few
+//! endpoints are often called at the same moment and would slow one another. An endpoint keeps its
+//! cell as long as its statistics exist, which the guard of a call may hold; then the next endpoint
+//! gets it, the lowest cell first. Blocks are kept while the service is known.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -50,7 +52,11 @@ impl Free {
         let number = self.given;
         self.given += 1;
         // Every other cell of the first ones stays empty.
-        let cell = if number < APART { number * 2 } else { number.saturating_add(APART) };
+        let cell = if number < APART {
+            number * 2
+        } else {
+            number.saturating_add(APART)
+        };
         assert!(cell < NO_CELL, "endpoints are numbered by 32 bits");
         cell
     }
@@ -59,24 +65,41 @@ impl Free {
 impl LoadTable {
     /// Builds the table of a service without endpoints.
     pub(crate) fn new(shared: &Arc<EjectionState>) -> Self {
-        Self { blocks: Vec::new(), shared: Arc::clone(shared), free: Arc::default() }
+        Self {
+            blocks: Vec::new(),
+            shared: Arc::clone(shared),
+            free: Arc::default(),
+        }
     }
 
     /// Returns the load in a cell of an endpoint that this snapshot or an earlier one has.
     #[inline]
     pub(crate) fn get(&self, cell: u32) -> Option<&EndpointLoad> {
-        self.blocks.get(cell as usize / BLOCK).map(|block| &block.loads[cell as usize % BLOCK])
+        self.blocks
+            .get(cell as usize / BLOCK)
+            .map(|block| &block.loads[cell as usize % BLOCK])
     }
 
     /// Assigns a cell to a new endpoint.
     pub(crate) fn cell(&mut self) -> Cell {
         // A thread that panicked while it held the lock left at worst an unused cell.
-        let number = self.free.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let number = self
+            .free
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
         while self.blocks.len() <= number as usize / BLOCK {
             let (shared, free) = (Arc::clone(&self.shared), Arc::clone(&self.free));
-            self.blocks.push(Arc::new(Block { loads: std::array::from_fn(|_| EndpointLoad::default()), shared, free }));
+            self.blocks.push(Arc::new(Block {
+                loads: std::array::from_fn(|_| EndpointLoad::default()),
+                shared,
+                free,
+            }));
         }
-        Cell { block: Arc::clone(&self.blocks[number as usize / BLOCK]), number }
+        Cell {
+            block: Arc::clone(&self.blocks[number as usize / BLOCK]),
+            number,
+        }
     }
 }
 
@@ -110,7 +133,12 @@ impl Cell {
 impl Drop for Cell {
     fn drop(&mut self) {
         self.load().reset();
-        self.block.free.lock().unwrap_or_else(PoisonError::into_inner).returned.push(Reverse(self.number));
+        self.block
+            .free
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .returned
+            .push(Reverse(self.number));
     }
 }
 

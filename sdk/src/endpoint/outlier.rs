@@ -3,32 +3,50 @@
 
 use std::time::Duration;
 
-/// Holds the settings of outlier detection. While it is on, an endpoint is compared with its peers after each call that
-/// was not good, and the registry's verdicts are followed.
+/// Holds the settings of outlier detection. While it is on, an endpoint is compared with its peers
+/// after each call that was not good, and the registry's verdicts are followed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outliers {
     /// The time without an ejection that halves the next one.
     pub interval: Duration,
     /// Has no effect.
-    #[deprecated(since = "0.6.0", note = "one test against chance replaces the thresholds")]
+    #[deprecated(
+        since = "0.6.0",
+        note = "one test against chance replaces the thresholds"
+    )]
     pub endpoints_min: u32,
     /// Has no effect.
-    #[deprecated(since = "0.6.0", note = "one test against chance replaces the thresholds")]
+    #[deprecated(
+        since = "0.6.0",
+        note = "one test against chance replaces the thresholds"
+    )]
     pub rate_calls_min: u32,
     /// Has no effect.
-    #[deprecated(since = "0.6.0", note = "one test against chance replaces the thresholds")]
+    #[deprecated(
+        since = "0.6.0",
+        note = "one test against chance replaces the thresholds"
+    )]
     pub deviations: f64,
     /// Has no effect.
-    #[deprecated(since = "0.6.0", note = "one test against chance replaces the thresholds")]
+    #[deprecated(
+        since = "0.6.0",
+        note = "one test against chance replaces the thresholds"
+    )]
     pub gap_min: u32,
     /// Has no effect.
-    #[deprecated(since = "0.6.0", note = "one test against chance replaces the thresholds")]
+    #[deprecated(
+        since = "0.6.0",
+        note = "one test against chance replaces the thresholds"
+    )]
     pub share_calls_min: u32,
     /// Has no effect.
-    #[deprecated(since = "0.6.0", note = "one test against chance replaces the thresholds")]
+    #[deprecated(
+        since = "0.6.0",
+        note = "one test against chance replaces the thresholds"
+    )]
     pub share_failed: u32,
-    /// The duration of the first ejection; doubled with each further one, and halved again by each interval without
-    /// one.
+    /// The duration of the first ejection; doubled with each further one, and halved again by each
+    /// interval without one.
     pub pause_base: Duration,
     /// The maximum ejection.
     pub pause_max: Duration,
@@ -57,7 +75,10 @@ impl Outliers {
             return wrong("ejection.outliers.interval", "must be more than 0");
         }
         if self.pause_base.is_zero() || self.pause_max < self.pause_base {
-            return wrong("ejection.outliers.pause_base", "must be more than 0 and at most pause_max");
+            return wrong(
+                "ejection.outliers.pause_base",
+                "must be more than 0 and at most pause_max",
+            );
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! How many picks use probe results, and the prober to wake for them: shared by the pool and its prober.
+//! How many picks use probe results, and the prober to wake for them: shared by the pool and its
+//! prober.
 //!
 //! The prober sleeps while no pick needs results, and the next pick wakes it. Used by `probe_pool`.
 
@@ -20,8 +21,8 @@ impl ProbeDemand {
     /// Counts a pick, and wakes a sleeping prober.
     #[inline]
     pub(super) fn count(&self) {
-        // Two threads at once may count as one, and a pick at the moment of falling asleep may not wake the prober; the
-        // next does.
+        // Two threads at once may count as one, and a pick at the moment of falling asleep may not
+        // wake the prober; the next does.
         let picks = self.picks.load(Relaxed).wrapping_add(1);
         self.picks.store(picks, Relaxed);
         if self.asleep.load(Relaxed) {
@@ -34,8 +35,8 @@ impl ProbeDemand {
         self.picks.load(Relaxed)
     }
 
-    /// Registers the caller as the one prober, to be woken by the first pick after [`Self::sleep`]. Returns false if
-    /// there already is one.
+    /// Registers the caller as the one prober, to be woken by the first pick after [`Self::sleep`].
+    /// Returns false if there already is one.
     pub(super) fn employ(&self) -> bool {
         !self.employed.swap(true, SeqCst)
     }
@@ -51,7 +52,8 @@ impl ProbeDemand {
         self.employed.store(false, SeqCst);
     }
 
-    /// Marks the prober as asleep until the next pick. False, and not marked, when there were picks beyond `picks`.
+    /// Marks the prober as asleep until the next pick. False, and not marked, when there were picks
+    /// beyond `picks`.
     pub(super) fn sleep(&self, picks: u64) -> bool {
         self.asleep.store(true, SeqCst);
         let idle = self.picks.load(SeqCst) == picks;

@@ -1,24 +1,29 @@
-//! The pool of recent probe results of one service: load, age, and how often each may still be used.
+//! The pool of recent probe results of one service: load, age, and how often each may still be
+//! used.
 //!
-//! One pool per service and process, shared by all balancers and threads, passed on from snapshot to snapshot. A pick
-//! needs no lock: it takes the least of sixteen ranks, per weight, and counts the call it is about to add by one
-//! compare-and-swap. Losing that race costs nothing: the pick stands, and the winner's count is in the word. Results
-//! are ranked when one arrives, grows too old or was the fastest and is used up, not by each pick. The rule is
-//! Prequal's (Wydrowski et al., NSDI 2024), softened: of the endpoints that are not overloaded and whose latency is
-//! near the lowest, the one with the fewest requests in flight, else the one with the fewest of all; in flight counts
-//! for more as a result ages. Which endpoints are probed, and when, is decided in `load`.
+//! One pool per service and process, shared by all balancers and threads, passed on from snapshot
+//! to snapshot. A pick needs no lock: it takes the least of sixteen ranks, per weight, and counts
+//! the call it is about to add by one compare-and-swap. Losing that race costs nothing: the pick
+//! stands, and the winner's count is in the word. Results are ranked when one arrives, grows too
+//! old or was the fastest and is used up, not by each pick. The rule is Prequal's (Wydrowski et
+//! al., NSDI 2024), softened: of the endpoints that are not overloaded and whose latency is
+//! near the lowest, the one with the fewest requests in flight, else the one with the fewest of
+//! all; in flight counts for more as a result ages. Which endpoints are probed, and when, is
+//! decided in `load`.
 
 use std::array::from_fn;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use super::probe_demand::ProbeDemand;
-use super::probe_result::{AGE_MAX, FLIGHT_MAX, PLACES_MAX, POSITIONS_MAX, ProbeResult, Rank, USES_MAX, decode};
+use super::probe_result::{
+    AGE_MAX, FLIGHT_MAX, PLACES_MAX, POSITIONS_MAX, ProbeResult, Rank, USES_MAX, decode,
+};
 use super::{EndpointStats, Load};
 
 /// The maximum number of results in the pool.
 const RESULTS_MAX: usize = PLACES_MAX;
-/// Latencies this near to the lowest count as equal, in units of 1/128 of a doubling (a factor of 2.4): they are means
-/// of few samples, and within their noise requests in flight decide better.
+/// Latencies this near to the lowest count as equal, in units of 1/128 of a doubling (a factor of
+/// 2.4): they are means of few samples, and within their noise requests in flight decide better.
 const SLACK: u32 = 160;
 /// Marks an unknown latency; greater than every real one.
 const NO_LATENCY: u32 = u32::MAX >> 1;
@@ -28,7 +33,8 @@ const CHOICE_MIN: usize = 2;
 const SEEN: usize = 64;
 /// The number of results between two updates of the reuse budget.
 const BUDGET_EVERY: u64 = 16;
-/// One in this many results of a failing endpoint is recorded without a penalty, so that its recovery is noticed.
+/// One in this many results of a failing endpoint is recorded without a penalty, so that its
+/// recovery is noticed.
 const PARDON_EVERY: u64 = 8;
 
 /// Holds the most recent probe results of one service.
@@ -36,7 +42,8 @@ const PARDON_EVERY: u64 = 8;
 #[repr(align(128))]
 pub struct ProbePool {
     ranks: [AtomicU64; RESULTS_MAX],
-    /// The last millisecond at which the ranks hold: then the oldest result is too old. 0 while there are too few.
+    /// The last millisecond at which the ranks hold: then the oldest result is too old. 0 while
+    /// there are too few.
     until: AtomicU64,
     /// The lowest latency at the last ranking, as [`ProbeResult::latency`] has it.
     least: AtomicU32,
@@ -93,9 +100,15 @@ type Fresh = [Option<UsableResult>; RESULTS_MAX];
 
 impl UsableResult {
     fn new(result: ProbeResult, rank: Rank, age: u64) -> Self {
-        // While a result is being replaced, the rank may belong to the other one and have more uses.
+        // While a result is being replaced, the rank may belong to the other one and have more
+        // uses.
         let picks = result.uses().saturating_sub(rank.uses());
-        Self { result, rank, in_flight: (result.in_flight() + picks).min(FLIGHT_MAX), age }
+        Self {
+            result,
+            rank,
+            in_flight: (result.in_flight() + picks).min(FLIGHT_MAX),
+            age,
+        }
     }
 }
 
@@ -118,8 +131,9 @@ impl Default for ProbePool {
 }
 
 impl ProbePool {
-    /// Takes the best result at `now` (milliseconds of the service's clock) whose endpoint `allows` accepts, and counts
-    /// one more request in flight there; `None` when there are fewer than two results.
+    /// Takes the best result at `now` (milliseconds of the service's clock) whose endpoint `allows`
+    /// accepts, and counts one more request in flight there; `None` when there are fewer than
+    /// two results.
     #[inline]
     pub fn take(&self, now: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
         let best = self.best(now, |position| allows(position).into())?;
@@ -127,22 +141,30 @@ impl ProbePool {
         Some(best.position())
     }
 
-    /// Returns the best result at `now`, with requests in flight counted per weight; a weight of 0 excludes an endpoint.
-    /// `None` when fewer than two results are left. Tells the prober that a pick needs results.
+    /// Returns the best result at `now`, with requests in flight counted per weight; a weight of 0
+    /// excludes an endpoint. `None` when fewer than two results are left. Tells the prober that
+    /// a pick needs results.
     pub(crate) fn best(&self, now: u64, weight: impl Fn(usize) -> u32) -> Option<Offer> {
         self.demand.count();
         if now > self.until.load(Relaxed) && !self.is_choice(now) {
             return None;
         }
         let mut count = 0;
-        let weighted = self.usable().map(|rank| (rank, weight(rank.position()))).filter(|(_, weight)| *weight > 0);
-        let (best, _) = weighted.inspect(|_| count += 1).min_by_key(|(rank, weight)| rank.per_weight(*weight))?;
+        let weighted = self
+            .usable()
+            .map(|rank| (rank, weight(rank.position())))
+            .filter(|(_, weight)| *weight > 0);
+        let (best, _) = weighted
+            .inspect(|_| count += 1)
+            .min_by_key(|(rank, weight)| rank.per_weight(*weight))?;
         (count >= CHOICE_MIN).then(|| self.offer(best))
     }
 
     /// Returns the result of an endpoint, if it has one. Valid after [`Self::best`] returned one.
     pub(crate) fn offer_of(&self, position: usize) -> Option<Offer> {
-        self.usable().find(|rank| rank.position() == position).map(|rank| self.offer(rank))
+        self.usable()
+            .find(|rank| rank.position() == position)
+            .map(|rank| self.offer(rank))
     }
 
     /// Reports whether requests overlap at many servers, so that queues may form.
@@ -151,12 +173,18 @@ impl ProbePool {
     }
 
     fn usable(&self) -> impl Iterator<Item = Rank> {
-        self.ranks.iter().map(|rank| Rank(rank.load(Relaxed))).filter(|rank| *rank != Rank::NONE)
+        self.ranks
+            .iter()
+            .map(|rank| Rank(rank.load(Relaxed)))
+            .filter(|rank| *rank != Rank::NONE)
     }
 
     fn offer(&self, rank: Rank) -> Offer {
         let result = ProbeResult(self.result[rank.place()].load(Relaxed));
-        Offer { rank, in_flight: UsableResult::new(result, rank, 0).in_flight }
+        Offer {
+            rank,
+            in_flight: UsableResult::new(result, rank, 0).in_flight,
+        }
     }
 
     /// Counts a pick on a result, which is removed with its last use.
@@ -182,7 +210,8 @@ impl ProbePool {
     /// Reports whether there are enough results, when the ranks no longer hold.
     #[cold]
     fn is_choice(&self, now: u64) -> bool {
-        // Times are unambiguous while results arrive, because each arrival removes those that are too old.
+        // Times are unambiguous while results arrive, because each arrival removes those that are
+        // too old.
         if now.saturating_sub(self.newest.load(Relaxed)) > AGE_MAX {
             return false;
         }
@@ -192,27 +221,32 @@ impl ProbePool {
 
     fn fresh(&self, now: u64) -> Fresh {
         from_fn(|place| {
-            let (result, rank) = (ProbeResult(self.result[place].load(Relaxed)), Rank(self.ranks[place].load(Relaxed)));
+            let (result, rank) = (
+                ProbeResult(self.result[place].load(Relaxed)),
+                Rank(self.ranks[place].load(Relaxed)),
+            );
             let age = result.age(now);
             (rank != Rank::NONE && age <= AGE_MAX).then(|| UsableResult::new(result, rank, age))
         })
     }
 
-    /// Ranks results as they are at `now`. Between two rankings the order changes only by what picks count: ageing
-    /// affects all results alike.
+    /// Ranks results as they are at `now`. Between two rankings the order changes only by what
+    /// picks count: ageing affects all results alike.
     fn rank(&self, fresh: &Fresh, now: u64) {
         let threshold = self.threshold.load(Relaxed);
         let (mut count, mut oldest, mut least) = (0, 0, NO_LATENCY);
         for usable in fresh.iter().flatten() {
             (count, oldest) = (count + 1, oldest.max(usable.age));
-            // Overloaded servers, and those without a latency, say nothing about how fast a server can be.
+            // Overloaded servers, and those without a latency, say nothing about how fast a server
+            // can be.
             if usable.in_flight <= threshold && usable.result.latency() > 0 {
                 least = least.min(usable.result.latency());
             }
         }
         let limit = least.saturating_add(SLACK);
-        // During one request about as many new ones arrive as are in flight, because other clients hold the same
-        // result: in flight grows by one per latency of age, to within a factor of two.
+        // During one request about as many new ones arrive as are in flight, because other clients
+        // hold the same result: in flight grows by one per latency of age, to within a
+        // factor of two.
         let turnover = (least >> 7).min(31);
         for (place, (slot, usable)) in self.ranks.iter().zip(fresh).enumerate() {
             let Some(usable) = usable else {
@@ -221,27 +255,38 @@ impl ProbePool {
             };
             let come = (usable.age << 5 >> turnover) as u32;
             let comes_last = usable.in_flight > threshold || usable.result.latency() > limit;
-            let rank = Rank::new(usable.result, place, usable.rank.uses(), usable.in_flight + come, comes_last);
+            let rank = Rank::new(
+                usable.result,
+                place,
+                usable.rank.uses(),
+                usable.in_flight + come,
+                comes_last,
+            );
             if rank != usable.rank {
                 // A pick that came in between has counted its call, which matters more.
                 let _ = slot.compare_exchange(usable.rank.0, rank.0, Relaxed, Relaxed);
             }
         }
-        let until = if count < CHOICE_MIN { 0 } else { ProbeResult::believed_until(oldest, now) };
+        let until = if count < CHOICE_MIN {
+            0
+        } else {
+            ProbeResult::believed_until(oldest, now)
+        };
         self.least.store(least, Relaxed);
         self.until.store(until, Relaxed);
     }
 
-    /// Records the load that the endpoint at a position reported at `now`: in its statistics, and in the pool in place
-    /// of its earlier result, else of one that is used up or too old, else of the oldest and the worst in turn. An
-    /// endpoint whose last calls failed is recorded as slower than it reports, because failing is fast.
+    /// Records the load that the endpoint at a position reported at `now`: in its statistics, and
+    /// in the pool in place of its earlier result, else of one that is used up or too old, else
+    /// of the oldest and the worst in turn. An endpoint whose last calls failed is recorded as
+    /// slower than it reports, because failing is fast.
     pub fn note(&self, position: usize, stats: &EndpointStats, load: Load, now: u64) {
         stats.note_report(load, now);
         self.stand_in(position, stats, load, now);
     }
 
-    /// Records an estimate for an endpoint that reports nothing itself; as [`Self::note`], without changing its
-    /// statistics.
+    /// Records an estimate for an endpoint that reports nothing itself; as [`Self::note`], without
+    /// changing its statistics.
     pub fn stand_in(&self, position: usize, stats: &EndpointStats, load: Load, now: u64) {
         stats.clock().keep_until(now + AGE_MAX + 1);
         if position >= POSITIONS_MAX {
@@ -254,7 +299,9 @@ impl ProbePool {
         }
         let failures = stats.failures_in_row().min(8);
         let latency = if failures > 0 && !noted.is_multiple_of(PARDON_EVERY) {
-            load.latency.max(self.typical(now)).saturating_mul(2 << failures)
+            load.latency
+                .max(self.typical(now))
+                .saturating_mul(2 << failures)
         } else {
             load.latency
         };
@@ -262,7 +309,9 @@ impl ProbePool {
         let result = ProbeResult::new(position, Load { latency, ..load }, now, uses);
         if now.saturating_sub(self.newest.fetch_max(now, Relaxed)) > AGE_MAX {
             // All results are too old, and by the wrapped times some might look recent.
-            self.ranks.iter().for_each(|rank| rank.store(Rank::NONE.0, Relaxed));
+            self.ranks
+                .iter()
+                .for_each(|rank| rank.store(Rank::NONE.0, Relaxed));
         }
         let mut fresh = self.fresh(now);
         let place = self.place_for(position, noted, &fresh);
@@ -288,10 +337,15 @@ impl ProbePool {
             }
             oldest = oldest.max((usable.age, place));
             let is_hot = usable.in_flight > threshold;
-            let badness = if is_hot { u64::from(usable.in_flight) << 32 } else { usable.result.latency().into() };
+            let badness = if is_hot {
+                u64::from(usable.in_flight) << 32
+            } else {
+                usable.result.latency().into()
+            };
             worst = worst.max((badness, place));
         }
-        same.or(empty).unwrap_or(if noted & 1 == 0 { oldest.1 } else { worst.1 })
+        same.or(empty)
+            .unwrap_or(if noted & 1 == 0 { oldest.1 } else { worst.1 })
     }
 
     /// Adds a load to the last ones; the threshold is their 2^-0.25 quantile.
@@ -312,12 +366,14 @@ impl ProbePool {
         self.threshold.store(*quantile, Relaxed);
     }
 
-    /// Updates how many picks may use one result: one, unless fewer results than picks arrive. This is the paper's
-    /// budget, with removals only when a result arrives.
+    /// Updates how many picks may use one result: one, unless fewer results than picks arrive. This
+    /// is the paper's budget, with removals only when a result arrives.
     fn update_uses(&self) {
         let picks = self.demand.picks();
         let fresh = picks.wrapping_sub(self.picked.swap(picks, Relaxed));
-        let uses = (fresh * 3).div_ceil(BUDGET_EVERY * 2).clamp(1, USES_MAX.into());
+        let uses = (fresh * 3)
+            .div_ceil(BUDGET_EVERY * 2)
+            .clamp(1, USES_MAX.into());
         self.uses.store(uses as u32, Relaxed);
     }
 
@@ -331,7 +387,9 @@ impl ProbePool {
         }
         let latencies = &mut latencies[..count];
         latencies.sort_unstable();
-        latencies.get(count / 2).map_or(0, |latency| decode(*latency))
+        latencies
+            .get(count / 2)
+            .map_or(0, |latency| decode(*latency))
     }
 
     /// Returns the number of picks.
@@ -355,8 +413,8 @@ impl ProbePool {
         self.fresh(now).iter().flatten().count()
     }
 
-    /// Registers the caller as the one prober of the pool, to be woken by the first pick after [`Self::sleep`]. Returns
-    /// false if there already is one.
+    /// Registers the caller as the one prober of the pool, to be woken by the first pick after
+    /// [`Self::sleep`]. Returns false if there already is one.
     pub(crate) fn employ(&self) -> bool {
         self.demand.employ()
     }
@@ -371,7 +429,8 @@ impl ProbePool {
         self.demand.dismiss();
     }
 
-    /// Marks the prober as asleep until the next pick. False, and not marked, when there were picks beyond `picks`.
+    /// Marks the prober as asleep until the next pick. False, and not marked, when there were picks
+    /// beyond `picks`.
     pub(crate) fn sleep(&self, picks: u64) -> bool {
         self.demand.sleep(picks)
     }

@@ -22,12 +22,17 @@ impl Fleet {
         let shared = Arc::new(EjectionState::new(Ejection::default(), clock.clone()));
         let mut gauges = LoadTable::new(&shared);
         let stats = (0..size).map(|_| EndpointStats::new(&mut gauges)).collect();
-        Self { clock, stats, pool: ProbePool::default() }
+        Self {
+            clock,
+            stats,
+            pool: ProbePool::default(),
+        }
     }
 
     fn say(&self, position: usize, in_flight: u32, latency: u32) {
         let load = Load { in_flight, latency };
-        self.pool.note(position, &self.stats[position], load, self.clock.exact());
+        self.pool
+            .note(position, &self.stats[position], load, self.clock.exact());
     }
 
     fn take(&self) -> Option<usize> {
@@ -59,12 +64,22 @@ fn results_expire() {
     fleet.clock.advance(Duration::from_millis(1000));
     assert_eq!(fleet.pool.len(fleet.clock.coarse()), 3);
     fleet.clock.advance(Duration::from_millis(8));
-    assert_eq!((fleet.take(), fleet.pool.len(fleet.clock.coarse())), (None, 0));
+    assert_eq!(
+        (fleet.take(), fleet.pool.len(fleet.clock.coarse())),
+        (None, 0)
+    );
     // The time in a word wraps after 4.096 s; an old result must not look new.
     fleet.clock.advance(Duration::from_millis(4096 - 1008));
-    assert_eq!((fleet.take(), fleet.pool.len(fleet.clock.coarse())), (None, 0));
+    assert_eq!(
+        (fleet.take(), fleet.pool.len(fleet.clock.coarse())),
+        (None, 0)
+    );
     fleet.say(0, 1, 100);
-    assert_eq!(fleet.pool.len(fleet.clock.coarse()), 1, "the first new one sweeps out the old");
+    assert_eq!(
+        fleet.pool.len(fleet.clock.coarse()),
+        1,
+        "the first new one sweeps out the old"
+    );
 }
 
 #[test]
@@ -76,7 +91,12 @@ fn a_full_pool_gives_up_its_oldest_and_its_worst_in_turn() {
     }
     fleet.say(20, 1, 1_000);
     fleet.say(21, 1, 1_000);
-    let held: Vec<usize> = fleet.pool.result.iter().map(|word| ProbeResult(word.load(Relaxed)).position()).collect();
+    let held: Vec<usize> = fleet
+        .pool
+        .result
+        .iter()
+        .map(|word| ProbeResult(word.load(Relaxed)).position())
+        .collect();
     assert!(!held.contains(&0) && !held.contains(&7), "{held:?}");
     assert!(held.contains(&20) && held.contains(&21));
 }
@@ -90,10 +110,18 @@ fn scarce_results_are_used_several_times() {
             fleet.take();
         }
     }
-    assert_eq!(fleet.pool.uses.load(Relaxed), 15, "ten picks a usable, and half as much again");
+    assert_eq!(
+        fleet.pool.uses.load(Relaxed),
+        15,
+        "ten picks a usable, and half as much again"
+    );
     (0..2).for_each(|position| fleet.say(position, 5, 1_000));
     let taken: Vec<usize> = (0..8).filter_map(|_| fleet.take()).collect();
-    assert_eq!(taken.iter().filter(|position| **position == 0).count(), 4, "{taken:?}");
+    assert_eq!(
+        taken.iter().filter(|position| **position == 0).count(),
+        4,
+        "{taken:?}"
+    );
 }
 
 #[test]
@@ -117,11 +145,17 @@ fn an_endpoint_that_fails_fast_does_not_look_good() {
 #[test]
 fn when_the_fastest_result_is_used_up_the_next_one_sets_the_standard() {
     let fleet = Fleet::new(4);
-    for (position, in_flight, latency) in [(0, 1, 100), (1, 2, 10_000), (2, 3, 10_000), (3, 1, 30_000)] {
+    for (position, in_flight, latency) in
+        [(0, 1, 100), (1, 2, 10_000), (2, 3, 10_000), (3, 1, 30_000)]
+    {
         fleet.say(position, in_flight, latency);
     }
     let taken: Vec<Option<usize>> = (0..2).map(|_| fleet.take()).collect();
-    assert_eq!(taken, [0, 1].map(Some), "the least busy of those about as fast as the fastest that is left");
+    assert_eq!(
+        taken,
+        [0, 1].map(Some),
+        "the least busy of those about as fast as the fastest that is left"
+    );
 }
 
 #[test]
@@ -130,7 +164,11 @@ fn endpoints_that_are_not_allowed_are_skipped() {
     (0..4).for_each(|position| fleet.say(position, 1, 100 * (1 + position as u32)));
     let now = fleet.clock.coarse();
     assert_eq!(fleet.pool.take(now, |position| position > 1), Some(2));
-    assert_eq!(fleet.pool.take(now, |position| position == 3), None, "one is no choice");
+    assert_eq!(
+        fleet.pool.take(now, |position| position == 3),
+        None,
+        "one is no choice"
+    );
 }
 
 #[test]
@@ -142,14 +180,19 @@ fn the_first_pick_after_a_sleep_wakes() {
     assert!(!fleet.pool.sleep(0), "there was a pick");
     assert!(fleet.pool.sleep(1));
     (0..5).for_each(|_| assert!(fleet.take().is_none()));
-    let is_woken = || pin!(fleet.pool.woken()).poll(&mut Context::from_waker(Waker::noop())).is_ready();
+    let is_woken = || {
+        pin!(fleet.pool.woken())
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_ready()
+    };
     assert!(is_woken());
     assert!(!is_woken(), "only the first pick wakes");
     fleet.pool.dismiss();
     assert!(fleet.pool.employ());
 }
 
-/// A literal implementation of the rule of [`ProbePool`]. Each result has its remaining uses; 0 marks an unusable one.
+/// A literal implementation of the rule of [`ProbePool`]. Each result has its remaining uses; 0
+/// marks an unusable one.
 fn best_by_definition(result: &[(ProbeResult, u32)], threshold: u32, now: u64) -> Option<usize> {
     struct One {
         in_flight: u32,
@@ -158,7 +201,10 @@ fn best_by_definition(result: &[(ProbeResult, u32)], threshold: u32, now: u64) -
         place: usize,
         position: usize,
     }
-    let there = result.iter().enumerate().filter(|(_, (result, left))| *left > 0 && result.age(now) <= AGE_MAX);
+    let there = result
+        .iter()
+        .enumerate()
+        .filter(|(_, (result, left))| *left > 0 && result.age(now) <= AGE_MAX);
     let there: Vec<One> = there
         .map(|(place, (result, left))| One {
             in_flight: (result.in_flight() + result.uses() - left).min(FLIGHT_MAX),
@@ -169,17 +215,31 @@ fn best_by_definition(result: &[(ProbeResult, u32)], threshold: u32, now: u64) -
         })
         .collect();
     let is_cold = |one: &One| one.in_flight <= threshold;
-    let least = there.iter().filter(|one| is_cold(one) && one.latency > 0).map(|one| one.latency).min();
+    let least = there
+        .iter()
+        .filter(|one| is_cold(one) && one.latency > 0)
+        .map(|one| one.latency)
+        .min();
     let score = |one: &&One| {
         let hot = !is_cold(one) || least.is_some_and(|least| one.latency > least + SLACK);
         let come = least.map_or(0, |least| (one.age / 4 * 128) >> (least / 128)) as u32;
-        (hot, (one.in_flight + come).min(FLIGHT_MAX), one.latency, one.place)
+        (
+            hot,
+            (one.in_flight + come).min(FLIGHT_MAX),
+            one.latency,
+            one.place,
+        )
     };
-    there.iter().min_by_key(score).filter(|_| there.len() >= CHOICE_MIN).map(|one| one.position)
+    there
+        .iter()
+        .min_by_key(score)
+        .filter(|_| there.len() >= CHOICE_MIN)
+        .map(|one| one.position)
 }
 
 proptest! {
-    /// The best rank always belongs to the result that the literal rule chooses, until all are used up.
+    /// The best rank always belongs to the result that the literal rule chooses, until all are used
+    /// up.
     #[test]
     fn the_best_is_what_the_definition_says(
         result in proptest::collection::vec(

@@ -1,7 +1,8 @@
-//! One probe result as two words: the load that an endpoint reported, and its rank among the results.
+//! One probe result as two words: the load that an endpoint reported, and its rank among the
+//! results.
 //!
-//! Each word is read and written whole, so no reader sees half a result. The result is written once, when it arrives;
-//! the rank is what picks compare and update. Used by `probe_pool`.
+//! Each word is read and written whole, so no reader sees half a result. The result is written
+//! once, when it arrives; the rank is what picks compare and update. Used by `probe_pool`.
 
 use super::Load;
 
@@ -11,7 +12,8 @@ pub(super) const AGE_MAX: u64 = 1000;
 pub(super) const FLIGHT_MAX: u32 = (1 << FLIGHT_BITS) - 1;
 /// The cap on the picks that may use one result.
 pub(super) const USES_MAX: u32 = (1 << USES_BITS) - 1;
-/// The exclusive upper bound of positions in the pool. The highest value that fits is reserved for [`Rank::NONE`].
+/// The exclusive upper bound of positions in the pool. The highest value that fits is reserved for
+/// [`Rank::NONE`].
 pub(super) const POSITIONS_MAX: usize = (1 << POSITION_BITS) - 1;
 /// The number of places in the pool.
 pub(super) const PLACES_MAX: usize = 1 << PLACE_BITS;
@@ -25,7 +27,8 @@ const PLACE_BITS: u32 = 4;
 /// Milliseconds per unit of the time, as a shift: times wrap after 4.096 s.
 const TIME_UNIT: u32 = 2;
 
-/// The load that an endpoint reported. From the lowest bit: latency, in flight, time, uses, position.
+/// The load that an endpoint reported. From the lowest bit: latency, in flight, time, uses,
+/// position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProbeResult(pub(super) u64);
 
@@ -54,20 +57,22 @@ impl ProbeResult {
         field(self.0, LATENCY_BITS + FLIGHT_BITS + TIME_BITS, USES_BITS)
     }
 
-    /// Returns the age in milliseconds, exact to 4; wrong by a multiple of 4.096 s where it is more than that.
+    /// Returns the age in milliseconds, exact to 4; wrong by a multiple of 4.096 s where it is more
+    /// than that.
     pub(super) fn age(self, now: u64) -> u64 {
         let result = u64::from(field(self.0, LATENCY_BITS + FLIGHT_BITS, TIME_BITS));
         (time(now).wrapping_sub(result) & ((1 << TIME_BITS) - 1)) << TIME_UNIT
     }
 
-    /// Returns the last millisecond of the clock at which a result that is `age` old now may be used.
+    /// Returns the last millisecond of the clock at which a result that is `age` old now may be
+    /// used.
     pub(super) fn believed_until(age: u64, now: u64) -> u64 {
         ((now >> TIME_UNIT << TIME_UNIT) + AGE_MAX).saturating_sub(age) | ((1 << TIME_UNIT) - 1)
     }
 }
 
-/// The order in which results are used, lowest first. From the highest bit that is used: whether the endpoint is
-/// overloaded, in flight, latency, place; then uses left and position.
+/// The order in which results are used, lowest first. From the highest bit that is used: whether
+/// the endpoint is overloaded, in flight, latency, place; then uses left and position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank(pub(super) u64);
 
@@ -85,7 +90,13 @@ impl Rank {
     const PICK: u64 = (1 << Self::FLIGHT_SHIFT) - (1 << Self::USES_SHIFT);
 
     /// Ranks a result in a place, with `uses` left and the current number of requests in flight.
-    pub(super) fn new(result: ProbeResult, place: usize, uses: u32, in_flight: u32, comes_last: bool) -> Self {
+    pub(super) fn new(
+        result: ProbeResult,
+        place: usize,
+        uses: u32,
+        in_flight: u32,
+        comes_last: bool,
+    ) -> Self {
         let word = u64::from(comes_last) << Self::LAST_SHIFT
             | u64::from(in_flight.min(FLIGHT_MAX)) << Self::FLIGHT_SHIFT
             | u64::from(result.latency()) << Self::LATENCY_SHIFT
@@ -121,10 +132,15 @@ impl Rank {
         (self.0 >> Self::LAST_SHIFT != 0, in_flight.to_bits(), self)
     }
 
-    /// Returns the rank after a pick: one more in flight, one use less; [`Self::NONE`] after the last use.
+    /// Returns the rank after a pick: one more in flight, one use less; [`Self::NONE`] after the
+    /// last use.
     #[inline]
     pub(super) fn picked(self) -> Self {
-        if self.uses() <= 1 { Self::NONE } else { Self(self.0.wrapping_add(Self::PICK)) }
+        if self.uses() <= 1 {
+            Self::NONE
+        } else {
+            Self(self.0.wrapping_add(Self::PICK))
+        }
     }
 }
 
@@ -137,8 +153,8 @@ fn time(now: u64) -> u64 {
     now >> TIME_UNIT & ((1 << TIME_BITS) - 1)
 }
 
-/// Writes microseconds as 12 bits that keep the order: 7 of precision, 5 of size; exact below 256. So a doubling adds
-/// 128.
+/// Writes microseconds as 12 bits that keep the order: 7 of precision, 5 of size; exact below 256.
+/// So a doubling adds 128.
 pub(super) fn encode(micros: u32) -> u32 {
     let size = (32 - micros.leading_zeros()).saturating_sub(8);
     (size << 7) + (micros >> size)

@@ -1,8 +1,10 @@
-//! How long calls to one endpoint wait for their response, in a form that one slow call does not distort.
+//! How long calls to one endpoint wait for their response, in a form that one slow call does not
+//! distort.
 //!
-//! An endpoint is slow when its last two calls both were, or when a call is still waiting and nothing has come back
-//! since. One quick response ends that. Written by the guard of a call, read by the default policy. Threads may
-//! overwrite each other's samples, which loses a sample and nothing else. All times are in microseconds.
+//! An endpoint is slow when its last two calls both were, or when a call is still waiting and
+//! nothing has come back since. One quick response ends that. Written by the guard of a call, read
+//! by the default policy. Threads may overwrite each other's samples, which loses a sample and
+//! nothing else. All times are in microseconds.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -50,7 +52,8 @@ impl ResponseTimes {
         self.totals.fetch_add(1 << SUM_BITS | logarithm, Relaxed);
     }
 
-    /// Returns the geometric mean of the good responses since `seen`, which starts at 0 and is advanced.
+    /// Returns the geometric mean of the good responses since `seen`, which starts at 0 and is
+    /// advanced.
     pub(crate) fn typical_since(&self, seen: &mut u64) -> Option<u32> {
         let totals = self.totals.load(Relaxed);
         let added = totals.wrapping_sub(std::mem::replace(seen, totals));
@@ -72,36 +75,42 @@ impl ResponseTimes {
         }
     }
 
-    /// Records a call without a good response. A response would have taken at least `took`, so this can only make the
-    /// endpoint look slower.
+    /// Records a call without a good response. A response would have taken at least `took`, so this
+    /// can only make the endpoint look slower.
     pub(crate) fn failed(&self, took: u32) {
         let mean = self.mean.load(Relaxed);
         if took > mean {
             let floor = self.floor();
             self.push(took.max(floor));
-            // Without a good response the mean stays unknown: the endpoint is no baseline for others.
+            // Without a good response the mean stays unknown: the endpoint is no baseline for
+            // others.
             if mean != 0 {
                 self.mean.store(moving_mean(mean, took), Relaxed);
             }
         }
     }
 
-    /// Returns a lower bound of the response time: the shorter of the last two, or the current silence.
+    /// Returns a lower bound of the response time: the shorter of the last two, or the current
+    /// silence.
     #[inline]
     pub(crate) fn at_least(&self, now: u64) -> u32 {
         self.floor().max(self.silence(now))
     }
 
-    /// Returns an upper estimate of the response time, which grows with its variance; 0 before the first good response.
+    /// Returns an upper estimate of the response time, which grows with its variance; 0 before the
+    /// first good response.
     #[inline]
     pub(crate) fn expected(&self, now: u64) -> u32 {
         match self.mean.load(Relaxed) {
             0 => 0,
-            mean => mean.saturating_add(self.deviation.load(Relaxed)).max(self.at_least(now)),
+            mean => mean
+                .saturating_add(self.deviation.load(Relaxed))
+                .max(self.at_least(now)),
         }
     }
 
-    /// Returns the response time that the endpoint has when it is well; 0 before the first good response.
+    /// Returns the response time that the endpoint has when it is well; 0 before the first good
+    /// response.
     #[inline]
     pub(crate) fn usual(&self) -> u32 {
         self.usual.load(Relaxed)
@@ -135,14 +144,21 @@ impl ResponseTimes {
         let (mean, deviation) = match before {
             0 => (took, 0),
             // The first call also opened a connection, so a long one says little.
-            first if is_second => (first.min(took.saturating_mul(2)).midpoint(took), first.abs_diff(took).min(took)),
-            _ => (moving_mean(before, took), moving_mean(self.deviation.load(Relaxed).max(1), before.abs_diff(took))),
+            first if is_second => (
+                first.min(took.saturating_mul(2)).midpoint(took),
+                first.abs_diff(took).min(took),
+            ),
+            _ => (
+                moving_mean(before, took),
+                moving_mean(self.deviation.load(Relaxed).max(1), before.abs_diff(took)),
+            ),
         };
         self.mean.store(mean, Relaxed);
         self.deviation.store(deviation, Relaxed);
         let (usual, now) = (self.usual(), mean.saturating_add(deviation));
         let moved = (usual - usual / 64).saturating_add(now.min(usual.saturating_mul(2)) / 64);
-        self.usual.store(if is_second || usual < 64 { mean } else { moved }, Relaxed);
+        self.usual
+            .store(if is_second || usual < 64 { mean } else { moved }, Relaxed);
     }
 
     fn push(&self, took: u32) {
@@ -174,8 +190,16 @@ mod tests {
     #[test]
     fn the_typical_time_covers_only_the_responses_since_it_was_read() {
         let (times, mut seen) = (ResponseTimes::default(), 0);
-        [1024, 16_384].into_iter().for_each(|took| times.answered(took));
-        assert_eq!((times.typical_since(&mut seen), times.typical_since(&mut seen)), (Some(4096), None));
+        [1024, 16_384]
+            .into_iter()
+            .for_each(|took| times.answered(took));
+        assert_eq!(
+            (
+                times.typical_since(&mut seen),
+                times.typical_since(&mut seen)
+            ),
+            (Some(4096), None)
+        );
         times.answered(512);
         assert_eq!(times.typical_since(&mut seen), Some(512));
     }
@@ -186,7 +210,11 @@ mod tests {
         assert_eq!(after(&[10, 10, 900]).at_least(1), 10);
         assert_eq!(after(&[10, 800, 900]).at_least(1), 800);
         assert_eq!(after(&[800, 900, 10]).at_least(1), 10);
-        assert_eq!(after(&[900, 10]).expected(1), 25, "the first call hardly counts");
+        assert_eq!(
+            after(&[900, 10]).expected(1),
+            25,
+            "the first call hardly counts"
+        );
     }
 
     #[test]
@@ -196,7 +224,11 @@ mod tests {
         times.begin(1_500);
         assert_eq!((times.at_least(2_000), times.idle(2_000)), (1_000, 500));
         times.stop_waiting(1_500);
-        assert_eq!(times.at_least(2_000), 1_000, "the first call is still waiting");
+        assert_eq!(
+            times.at_least(2_000),
+            1_000,
+            "the first call is still waiting"
+        );
         times.answered(10);
         assert_eq!(times.at_least(2_000), 10);
     }

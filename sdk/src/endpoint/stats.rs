@@ -1,7 +1,9 @@
-//! This process's statistics for one endpoint: counts of outcomes, response times, and its last calls.
+//! This process's statistics for one endpoint: counts of outcomes, response times, and its last
+//! calls.
 //!
-//! A snapshot passes the statistics on to its successor by instance id and address. Written by the guard of a pick.
-//! `judging` decides about weights and ejections; the part that most policies read is `load`.
+//! A snapshot passes the statistics on to its successor by instance id and address. Written by the
+//! guard of a pick. `judging` decides about weights and ejections; the part that most policies read
+//! is `load`.
 
 mod judging;
 
@@ -17,7 +19,8 @@ use super::response_times::ResponseTimes;
 use super::weight::Weight;
 use super::{Clock, EjectionState, EndpointLoad, Latency, Load, Report};
 
-/// The margin over the service's usual response time after which a cancelled call is overdue, in microseconds.
+/// The margin over the service's usual response time after which a cancelled call is overdue, in
+/// microseconds.
 const OVERDUE_MARGIN: u32 = 1_000;
 
 /// Identifies an endpoint of one service within this process, across snapshots.
@@ -25,28 +28,30 @@ const OVERDUE_MARGIN: u32 = 1_000;
 pub struct EndpointKey(u32);
 
 impl EndpointKey {
-    /// Returns the key as a number: endpoints are numbered in the order in which this process first saw them.
+    /// Returns the key as a number: endpoints are numbered in the order in which this process first
+    /// saw them.
     #[must_use]
     pub fn number(self) -> u64 {
         self.0.into()
     }
 
-    /// Returns the key that keeps the endpoint's connections with mutual TLS apart from its plain ones, and the reverse.
+    /// Returns the key that keeps the endpoint's connections with mutual TLS apart from its plain
+    /// ones, and the reverse.
     pub(crate) fn twin(self) -> Self {
         Self(!self.0)
     }
 }
 
-/// Says how a call ended. A call that timed out or was cancelled is unanswered and has none of these outcomes; see
-/// [`crate::balance::PickGuard::timed_out`].
+/// Says how a call ended. A call that timed out or was cancelled is unanswered and has none of
+/// these outcomes; see [`crate::balance::PickGuard::timed_out`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// The endpoint responded, and the response is not a server failure.
     Success,
     /// No connection could be made: the endpoint is ejected at once.
     ConnectFailed,
-    /// The call failed on an open connection (a 5xx, a server-side gRPC status, a broken connection): counts towards an
-    /// ejection.
+    /// The call failed on an open connection (a 5xx, a server-side gRPC status, a broken
+    /// connection): counts towards an ejection.
     Failed,
 }
 
@@ -111,8 +116,16 @@ struct Standing {
 impl EndpointStats {
     /// Builds the statistics of a new endpoint, with a cell in the load table of its service.
     pub(crate) fn new(table: &mut LoadTable) -> Self {
-        let (cell, (counts, standing, history, response_times)) = (table.cell(), Default::default());
-        Self { key: EndpointKey(cell.shared().next_key()), cell, counts, standing, history, response_times }
+        let (cell, (counts, standing, history, response_times)) =
+            (table.cell(), Default::default());
+        Self {
+            key: EndpointKey(cell.shared().next_key()),
+            cell,
+            counts,
+            standing,
+            history,
+            response_times,
+        }
     }
 
     /// Returns the part that picks read.
@@ -160,8 +173,8 @@ impl EndpointStats {
         self.load().calls()
     }
 
-    /// Returns the number of failures since the endpoint is known, refused connections and timeouts included; wraps after
-    /// 2^32.
+    /// Returns the number of failures since the endpoint is known, refused connections and timeouts
+    /// included; wraps after 2^32.
     #[must_use]
     pub fn failures(&self) -> u64 {
         self.errors() + u64::from(self.counts.timeouts.load(Relaxed))
@@ -172,10 +185,12 @@ impl EndpointStats {
         self.counts.errors.load(Relaxed).into()
     }
 
-    /// Returns the number of calls that timed out, or were cancelled before their response; wraps after 2^32.
+    /// Returns the number of calls that timed out, or were cancelled before their response; wraps
+    /// after 2^32.
     #[must_use]
     pub fn unanswered(&self) -> u64 {
-        u64::from(self.counts.timeouts.load(Relaxed)) + u64::from(self.counts.cancelled.load(Relaxed))
+        u64::from(self.counts.timeouts.load(Relaxed))
+            + u64::from(self.counts.cancelled.load(Relaxed))
     }
 
     /// Returns the calls that ended without an outcome: cancelled, or the caller panicked.
@@ -208,7 +223,8 @@ impl EndpointStats {
         self.shared().recent().latency() != 0
     }
 
-    /// Records that a response of unknown outcome began after `took`, at `now`; both in microseconds.
+    /// Records that a response of unknown outcome began after `took`, at `now`; both in
+    /// microseconds.
     pub(crate) fn time_head(&self, took: u32, now: u64) {
         self.response_times.end_silence();
         self.note_reachable();
@@ -228,7 +244,10 @@ impl EndpointStats {
     /// Records the time that a call waited in vain: a lower bound of the latency.
     pub(crate) fn time_failure(&self, took: u32, now: u64) {
         self.response_times.failed(took);
-        let known = self.latency().average().max(self.shared().recent().latency() as f32);
+        let known = self
+            .latency()
+            .average()
+            .max(self.shared().recent().latency() as f32);
         self.latency().observe(known.max(took as f32), now / 1000);
     }
 
@@ -245,10 +264,14 @@ impl EndpointStats {
 
     /// Takes the numbers of good and bad calls since they were last taken.
     pub(crate) fn take_counts(&self) -> (u32, u32) {
-        (self.counts.successes.swap(0, Relaxed), self.counts.failures.swap(0, Relaxed))
+        (
+            self.counts.successes.swap(0, Relaxed),
+            self.counts.failures.swap(0, Relaxed),
+        )
     }
 
-    /// Reports whether the endpoint is ejected at `now` of its clock, or a trial request is under way.
+    /// Reports whether the endpoint is ejected at `now` of its clock, or a trial request is under
+    /// way.
     #[inline]
     #[must_use]
     pub fn is_ejected(&self, now: u64) -> bool {
@@ -260,9 +283,16 @@ impl EndpointStats {
         self.counts.abandoned.fetch_add(1, Relaxed);
     }
 
-    /// Reports whether a call that has waited this many microseconds would usually have its response.
+    /// Reports whether a call that has waited this many microseconds would usually have its
+    /// response.
     pub(crate) fn is_overdue(&self, waited: u32) -> bool {
-        self.service_has_answered() && waited > self.shared().recent().latency().saturating_add(OVERDUE_MARGIN)
+        self.service_has_answered()
+            && waited
+                > self
+                    .shared()
+                    .recent()
+                    .latency()
+                    .saturating_add(OVERDUE_MARGIN)
     }
 
     /// Counts a call that was cancelled before its response.
@@ -271,9 +301,13 @@ impl EndpointStats {
         self.shared().failures.add(Failure::Cancelled, &label.route);
     }
 
-    /// Returns the numbers of refused calls, and of those that the registry compares; both wrap after 2^32.
+    /// Returns the numbers of refused calls, and of those that the registry compares; both wrap
+    /// after 2^32.
     pub(crate) fn refused_and_bad(&self) -> (u64, u64) {
-        (self.counts.refused.load(Relaxed).into(), self.counts.bad.load(Relaxed).into())
+        (
+            self.counts.refused.load(Relaxed).into(),
+            self.counts.bad.load(Relaxed).into(),
+        )
     }
 
     /// Records how a call ended; takes effect at once, for every clone and every snapshot.
@@ -310,8 +344,8 @@ impl EndpointStats {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a call to the history of the endpoint and to that of its service, unless its key is at fault. Returns the
-    /// endpoint's last calls of that class.
+    /// Adds a call to the history of the endpoint and to that of its service, unless its key is at
+    /// fault. Returns the endpoint's last calls of that class.
     fn remember(&self, class: Class, key: Option<u64>) -> Option<u64> {
         let (mut history, now) = (self.history(), self.clock().coarse());
         if key.is_some_and(|key| history.blames_key(key, class, now)) {
@@ -319,7 +353,9 @@ impl EndpointStats {
         }
         history.push(class, now);
         self.shared().recent().add(self.key.0, class, &history);
-        self.standing.is_cleared.store(class == Class::Good, Relaxed);
+        self.standing
+            .is_cleared
+            .store(class == Class::Good, Relaxed);
         Some(history.of(class))
     }
 }

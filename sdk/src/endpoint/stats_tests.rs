@@ -40,7 +40,10 @@ fn failures_of_one_moment_are_one_event_and_a_failed_trial_doubles() {
     assert!(stats.claim());
     stats.record(Outcome::Failed);
     clock.advance(Duration::from_millis(1499));
-    assert!(stats.is_ejected(clock.coarse()), "2 s less at most a quarter");
+    assert!(
+        stats.is_ejected(clock.coarse()),
+        "2 s less at most a quarter"
+    );
     clock.advance(Duration::from_millis(501));
     assert!(!stats.is_ejected(clock.coarse()));
 }
@@ -63,19 +66,32 @@ fn only_failures_in_a_row_eject() {
 #[test]
 fn soft_ejections_are_limited_and_hard_ones_are_not() {
     let clock = Clock::manual();
-    let rule = Ejection { share_max: 25, ..Ejection::default() };
+    let rule = Ejection {
+        share_max: 25,
+        ..Ejection::default()
+    };
     let shared = Arc::new(EjectionState::new(rule, clock.clone()));
     shared.set_eligible(8);
     let mut gauges = LoadTable::new(&shared);
     let all: Vec<EndpointStats> = (0..8).map(|_| EndpointStats::new(&mut gauges)).collect();
     let fail = |stats: &EndpointStats| (0..5).for_each(|_| stats.record(Outcome::Failed));
     all.iter().take(4).for_each(fail);
-    let aside = || all.iter().map(|stats| stats.is_ejected(clock.coarse())).collect::<Vec<_>>();
-    assert_eq!(aside(), [true, true, false, false, false, false, false, false]);
-    all[2..].iter().for_each(|stats| stats.record(Outcome::ConnectFailed));
+    let aside = || {
+        all.iter()
+            .map(|stats| stats.is_ejected(clock.coarse()))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        aside(),
+        [true, true, false, false, false, false, false, false]
+    );
+    all[2..]
+        .iter()
+        .for_each(|stats| stats.record(Outcome::ConnectFailed));
     assert!(aside().iter().all(|aside| *aside));
     assert!(all[0].load().is_soft_ejection() && !all[2].load().is_soft_ejection());
-    // A refused connection turns a soft ejection into a hard one, which makes room for another soft one.
+    // A refused connection turns a soft ejection into a hard one, which makes room for another soft
+    // one.
     all[0].record(Outcome::ConnectFailed);
     assert!(!all[0].load().is_soft_ejection());
     drop(all);

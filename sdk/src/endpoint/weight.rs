@@ -1,4 +1,5 @@
-//! The share of its calls that an endpoint or a target keeps after bad calls. It recovers by itself.
+//! The share of its calls that an endpoint or a target keeps after bad calls. It recovers by
+//! itself.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

@@ -15,16 +15,18 @@ pub enum Reason {
     NoEndpoint,
     /// No connection could be opened. Nothing was sent.
     Connect,
-    /// The connection broke before the response headers arrived. The server may have processed the request.
+    /// The connection broke before the response headers arrived. The server may have processed the
+    /// request.
     Broken,
     /// The response headers did not arrive in time. The server may have processed the request.
     Timeout,
     /// The request cannot be sent as it is, or its own body failed.
     Request,
-    /// The deadline of the call passed. A server may have processed the request if an attempt is listed.
+    /// The deadline of the call passed. A server may have processed the request if an attempt is
+    /// listed.
     Deadline,
-    /// A limit on concurrent work was reached: the limit of the service, or the bounds of all remaining endpoints.
-    /// Nothing was sent.
+    /// A limit on concurrent work was reached: the limit of the service, or the bounds of all
+    /// remaining endpoints. Nothing was sent.
     Overloaded,
     /// The server responded, and the response allows a retry. Appears only in the list of attempts.
     Status,
@@ -61,7 +63,10 @@ impl Reason {
     /// Returns whether an attempt that ended for this reason sent nothing.
     #[must_use]
     pub fn is_unsent(self) -> bool {
-        matches!(self, Reason::NoEndpoint | Reason::Connect | Reason::Overloaded)
+        matches!(
+            self,
+            Reason::NoEndpoint | Reason::Connect | Reason::Overloaded
+        )
     }
 }
 
@@ -122,7 +127,8 @@ pub struct CallError {
     pub budget_spent: bool,
     /// Time left until the deadline; none without a deadline.
     pub deadline_left: Option<Duration>,
-    /// Further detail: why there is no endpoint, which limit was reached, or which header is malformed.
+    /// Further detail: why there is no endpoint, which limit was reached, or which header is
+    /// malformed.
     pub cause: Option<Cause>,
 }
 
@@ -133,13 +139,18 @@ impl CallError {
         self.reason != Reason::Request
     }
 
-    /// Returns whether no byte of the request reached a server, so that even a request that is not idempotent may be
-    /// sent again.
+    /// Returns whether no byte of the request reached a server, so that even a request that is not
+    /// idempotent may be sent again.
     #[must_use]
     pub fn is_unsent(&self) -> bool {
         // A deadline that expires between two attempts interrupts no request that was sent.
-        let ended = self.reason.is_unsent() || matches!(self.reason, Reason::Request | Reason::Deadline);
-        ended && self.attempts.iter().all(|attempt| attempt.reason.is_unsent())
+        let ended =
+            self.reason.is_unsent() || matches!(self.reason, Reason::Request | Reason::Deadline);
+        ended
+            && self
+                .attempts
+                .iter()
+                .all(|attempt| attempt.reason.is_unsent())
     }
 }
 
@@ -162,7 +173,11 @@ impl fmt::Display for CallError {
         )?;
         match (self.index, self.known) {
             (0, 0) => f.write_str("no snapshot)")?,
-            _ => write!(f, "snapshot at index {}, confirmed {:.1?} ago)", self.index, self.age)?,
+            _ => write!(
+                f,
+                "snapshot at index {}, confirmed {:.1?} ago)",
+                self.index, self.age
+            )?,
         }
         for (position, attempt) in self.attempts.iter().enumerate() {
             write!(

@@ -22,8 +22,8 @@ pub enum Error {
         /// What is wrong with it, and what is accepted.
         reason: String,
     },
-    /// No server could be reached, or the connection broke. A write may have taken effect if the connection broke after
-    /// the request was sent.
+    /// No server could be reached, or the connection broke. A write may have taken effect if the
+    /// connection broke after the request was sent.
     #[error("{doing}: no response from {server}")]
     Unreachable {
         /// The operation that was attempted.
@@ -85,7 +85,8 @@ pub enum Error {
         #[source]
         source: callboard_proto::name::NameError,
     },
-    /// The registration was not confirmed within [`crate::Service::patience`]. The registration was cancelled.
+    /// The registration was not confirmed within [`crate::Service::patience`]. The registration was
+    /// cancelled.
     #[error("registering {instance}: not confirmed within {after:?}")]
     NotRegistered {
         /// The instance.
@@ -108,8 +109,8 @@ pub enum Error {
         /// The time allowed.
         after: Duration,
     },
-    /// The registry no longer lists most of a service's endpoints, but some of them still accept connections. The
-    /// previous snapshot is kept for now.
+    /// The registry no longer lists most of a service's endpoints, but some of them still accept
+    /// connections. The previous snapshot is kept for now.
     #[error(
         "watching {service}: the registry no longer lists {missing} endpoints{} (now {listed}), but {answered} of {dialled} \
          dialed still accept connections; keeping the previous snapshot",
@@ -136,7 +137,8 @@ pub enum Error {
         #[source]
         source: Cause,
     },
-    /// The key is in use for something other than a lock, or for a semaphore with another limit. Nothing was changed.
+    /// The key is in use for something other than a lock, or for a semaphore with another limit.
+    /// Nothing was changed.
     #[error("key {key:?} is in use for another purpose")]
     LockConflict {
         /// The key.
@@ -150,7 +152,8 @@ pub enum Error {
         /// The time allowed.
         after: Duration,
     },
-    /// A connection to a service was refused, because of the certificate of its caller or by the intentions.
+    /// A connection to a service was refused, because of the certificate of its caller or by the
+    /// intentions.
     #[error("refusing a caller of {service}: {reason}")]
     CallerRefused {
         /// The service that was called.
@@ -183,7 +186,9 @@ impl Error {
             | Error::Doubted { .. }
             | Error::NotReady { .. }
             | Error::NotLocked { .. } => true,
-            Error::Status { status, .. } => status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS,
+            Error::Status { status, .. } => {
+                status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
+            }
             Error::Call(call) => call.is_retryable(),
             Error::Answer { .. } => true,
             Error::Config { .. }
@@ -197,25 +202,31 @@ impl Error {
         }
     }
 
-    /// Returns whether a timeout or a deadline has passed: while waiting for a response, its body, a lock or endpoints. A
-    /// connect timeout is [`Reason::Connect`] instead.
+    /// Returns whether a timeout or a deadline has passed: while waiting for a response, its body,
+    /// a lock or endpoints. A connect timeout is [`Reason::Connect`] instead.
     #[must_use]
     pub fn is_timeout(&self) -> bool {
         match self {
-            Error::Timeout { .. } | Error::NotRegistered { .. } | Error::NotReady { .. } | Error::NotLocked { .. } => {
-                true
-            }
+            Error::Timeout { .. }
+            | Error::NotRegistered { .. }
+            | Error::NotReady { .. }
+            | Error::NotLocked { .. } => true,
             Error::Call(call) => matches!(call.reason, Reason::Timeout | Reason::Deadline),
-            _ => std::iter::successors(self.source(), |&cause| cause.source())
-                .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == io::ErrorKind::TimedOut)),
+            _ => std::iter::successors(self.source(), |&cause| cause.source()).any(|cause| {
+                cause
+                    .downcast_ref::<io::Error>()
+                    .is_some_and(|io| io.kind() == io::ErrorKind::TimedOut)
+            }),
         }
     }
 
-    /// Returns whether the registry refused the request with a 4xx, or a setting cannot be used, which waiting does not
-    /// cure.
+    /// Returns whether the registry refused the request with a 4xx, or a setting cannot be used,
+    /// which waiting does not cure.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self, Error::Config { .. })
-            || self.status().is_some_and(|status| status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS)
+            || self.status().is_some_and(|status| {
+                status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS
+            })
     }
 
     /// Returns the status of the response, if a server responded with an error.

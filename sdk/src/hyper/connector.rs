@@ -20,8 +20,9 @@ use crate::retry::RetryBudget;
 
 const NAME: &str = "hyper::Connector";
 
-/// Opens connections by URI for `hyper_util::client::legacy::Client`; clones share the directory and the retry budget.
-/// The endpoint's port replaces the one of the URI. A host that is not a service is refused.
+/// Opens connections by URI for `hyper_util::client::legacy::Client`; clones share the directory
+/// and the retry budget. The endpoint's port replaces the one of the URI. A host that is not a
+/// service is refused.
 ///
 /// ```
 /// use callboard::catalog::Catalog;
@@ -31,7 +32,8 @@ const NAME: &str = "hyper::Connector";
 /// use hyper_util::rt::TokioExecutor;
 ///
 /// let catalog = Catalog::fixed([("users", [Endpoint::new("users-1", "127.0.0.1", 8080)])]);
-/// let client: Client<_, String> = Client::builder(TokioExecutor::new()).build(Connector::new(&catalog));
+/// let client: Client<_, String> =
+///     Client::builder(TokioExecutor::new()).build(Connector::new(&catalog));
 /// let response = client.get("http://users/7".parse().unwrap());
 /// # drop(response);
 /// ```
@@ -57,18 +59,32 @@ impl Connector {
 
     /// Builds a connector with settings and a retry budget that may be shared.
     #[must_use]
-    pub fn with(directory: impl Into<Directory>, settings: ConnectSettings, budget: Arc<RetryBudget>) -> Self {
+    pub fn with(
+        directory: impl Into<Directory>,
+        settings: ConnectSettings,
+        budget: Arc<RetryBudget>,
+    ) -> Self {
         let directory = directory.into();
         if let Err(error) = directory.refuse_hashing(NAME) {
             tracing::warn!(%error, "connections go to any endpoint");
         }
-        Self { shared: Arc::new(Shared { directory, settings, budget }), removed_grace: REMOVED_GRACE }
+        Self {
+            shared: Arc::new(Shared {
+                directory,
+                settings,
+                budget,
+            }),
+            removed_grace: REMOVED_GRACE,
+        }
     }
 
     /// See [`call::Connector::removed_grace`]. A request that is in flight at its end fails.
     #[must_use]
     pub fn removed_grace(self, removed_grace: Duration) -> Self {
-        Self { removed_grace, ..self }
+        Self {
+            removed_grace,
+            ..self
+        }
     }
 
     /// Builds a connector as [`Self::with`], and refuses what that only warns of.
@@ -96,7 +112,10 @@ impl tower_service::Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let Self { shared, removed_grace } = self.clone();
+        let Self {
+            shared,
+            removed_grace,
+        } = self.clone();
         Box::pin(async move {
             let host = uri.host().unwrap_or_default();
             let service = Directory::service_of(host).ok_or_else(|| Error::Config {
@@ -104,8 +123,17 @@ impl tower_service::Service<Uri> for Connector {
                 reason: format!("{host:?} is not a service; expected NAME or NAME.service.consul"),
             })?;
             let balancer = shared.directory.balancer(service)?;
-            let connector = call::Connector::with(balancer, shared.settings.clone(), Arc::clone(&shared.budget));
-            Ok(HttpStream(TokioIo::new(connector.removed_grace(removed_grace).connect(&PickRequest::any()).await?)))
+            let connector = call::Connector::with(
+                balancer,
+                shared.settings.clone(),
+                Arc::clone(&shared.budget),
+            );
+            Ok(HttpStream(TokioIo::new(
+                connector
+                    .removed_grace(removed_grace)
+                    .connect(&PickRequest::any())
+                    .await?,
+            )))
         })
     }
 }
@@ -121,13 +149,21 @@ impl Connection for HttpStream {
 }
 
 impl Read for HttpStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.get_mut().0).poll_read(cx, buf)
     }
 }
 
 impl Write for HttpStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().0).poll_write(cx, bytes)
     }
 

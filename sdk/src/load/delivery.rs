@@ -1,9 +1,9 @@
-//! How a server tells its caller why the application did not respond to a request: that the application never saw it
-//! ([`Undelivered`]), or that the connection to the application broke.
+//! How a server tells its caller why the application did not respond to a request: that the
+//! application never saw it ([`Undelivered`]), or that the connection to the application broke.
 //!
-//! Both statements are true for one hop only. Every release of the SDK and the sidecar removes or replaces
-//! `callboard-load` between two hops, but not every release knows [`UNDELIVERED`]. So each statement has a line in
-//! `callboard-load`, and is void without it. Pure.
+//! Both statements are true for one hop only. Every release of the SDK and the sidecar removes or
+//! replaces `callboard-load` between two hops, but not every release knows [`UNDELIVERED`]. So each
+//! statement has a line in `callboard-load`, and is void without it. Pure.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 
@@ -18,8 +18,8 @@ const PAIRED: &str = "paired";
 const UNDELIVERED_LINE: &str = "undelivered";
 const BROKEN_LINE: &str = "broken";
 
-/// Why a server refused a request before its application saw it. The caller sends such a request to another endpoint,
-/// whatever its method.
+/// Why a server refused a request before its application saw it. The caller sends such a request to
+/// another endpoint, whatever its method.
 ///
 /// ```
 /// use callboard::call::Undelivered;
@@ -28,14 +28,18 @@ const BROKEN_LINE: &str = "broken";
 /// let mut response = Response::new(());
 /// *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
 /// Undelivered::Overloaded.mark(&mut response);
-/// assert_eq!(Undelivered::of(response.status(), response.headers()), Some(Undelivered::Overloaded));
+/// assert_eq!(
+///     Undelivered::of(response.status(), response.headers()),
+///     Some(Undelivered::Overloaded)
+/// );
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Undelivered {
     /// The application accepts no connections.
     Unreachable,
-    /// The server takes no further requests at the moment. Also stands for a reason that this release does not know.
+    /// The server takes no further requests at the moment. Also stands for a reason that this
+    /// release does not know.
     Overloaded,
     /// The application is shutting down.
     Closing,
@@ -46,15 +50,20 @@ pub enum Undelivered {
 struct Broken;
 
 impl Undelivered {
-    /// Marks a response, which needs an error status of HTTP or gRPC. Never mark a request that has had an effect.
+    /// Marks a response, which needs an error status of HTTP or gRPC. Never mark a request that has
+    /// had an effect.
     pub fn mark<B>(self, response: &mut Response<B>) {
         let value = match self {
             Self::Unreachable => "unreachable; paired",
             Self::Overloaded => "overloaded; paired",
             Self::Closing => "closing; paired",
         };
-        response.headers_mut().insert(&UNDELIVERED_HEADER, HeaderValue::from_static(value));
-        response.headers_mut().append(LOAD_HEADER, HeaderValue::from_static(UNDELIVERED_LINE));
+        response
+            .headers_mut()
+            .insert(&UNDELIVERED_HEADER, HeaderValue::from_static(value));
+        response
+            .headers_mut()
+            .append(LOAD_HEADER, HeaderValue::from_static(UNDELIVERED_LINE));
         response.extensions_mut().insert(self);
     }
 
@@ -63,14 +72,18 @@ impl Undelivered {
     #[must_use]
     pub fn of(status: http::StatusCode, headers: &HeaderMap) -> Option<Self> {
         let value = find_header(headers, &UNDELIVERED_HEADER)?;
-        let is_error = status.as_u16() >= 400 || headers.get("grpc-status").is_some_and(|status| status != "0");
+        let is_error = status.as_u16() >= 400
+            || headers
+                .get("grpc-status")
+                .is_some_and(|status| status != "0");
         let mut parts = value.to_str().ok()?.split(';').map(str::trim);
         let reason = match parts.next()? {
             "unreachable" => Self::Unreachable,
             "closing" => Self::Closing,
             _ => Self::Overloaded,
         };
-        let is_of_this_hop = parts.all(|parameter| parameter != PAIRED) || has_line(headers, UNDELIVERED_LINE);
+        let is_of_this_hop =
+            parts.all(|parameter| parameter != PAIRED) || has_line(headers, UNDELIVERED_LINE);
         (is_error && is_of_this_hop).then_some(reason)
     }
 
@@ -94,10 +107,12 @@ impl std::fmt::Display for Undelivered {
     }
 }
 
-/// Marks the response of a proxy whose connection to the application broke. The caller treats it like a connection of
-/// its own that broke.
+/// Marks the response of a proxy whose connection to the application broke. The caller treats it
+/// like a connection of its own that broke.
 pub fn mark_broken<B>(response: &mut Response<B>) {
-    response.headers_mut().append(LOAD_HEADER, HeaderValue::from_static(BROKEN_LINE));
+    response
+        .headers_mut()
+        .append(LOAD_HEADER, HeaderValue::from_static(BROKEN_LINE));
     response.extensions_mut().insert(Broken);
 }
 
@@ -120,7 +135,8 @@ pub fn report<B>(response: &mut Response<B>, load: Load) {
     }
 }
 
-/// Removes the headers that concern one hop from a received response. Returns the load that it reported.
+/// Removes the headers that concern one hop from a received response. Returns the load that it
+/// reported.
 #[inline]
 pub(crate) fn end_hop<B>(response: &mut Response<B>) -> Option<Load> {
     if has_header(response.headers(), &UNDELIVERED_HEADER) {
@@ -129,13 +145,21 @@ pub(crate) fn end_hop<B>(response: &mut Response<B>) -> Option<Load> {
         response.extensions_mut().remove::<Undelivered>();
     }
     let headers = response.headers_mut();
-    has_header(headers, &LOAD_HEADER).then(|| super::header::read(&headers.remove(&LOAD_HEADER)?)).flatten()
+    has_header(headers, &LOAD_HEADER)
+        .then(|| super::header::read(&headers.remove(&LOAD_HEADER)?))
+        .flatten()
 }
 
-/// Returns whether `callboard-load` has a line. An intermediary may have joined the lines with commas.
+/// Returns whether `callboard-load` has a line. An intermediary may have joined the lines with
+/// commas.
 #[inline]
 fn has_line(headers: &HeaderMap, wanted: &str) -> bool {
-    let lines = || headers.get_all(&LOAD_HEADER).into_iter().flat_map(|line| line.as_bytes().split(|&b| b == b','));
+    let lines = || {
+        headers
+            .get_all(&LOAD_HEADER)
+            .into_iter()
+            .flat_map(|line| line.as_bytes().split(|&b| b == b','))
+    };
     has_header(headers, &LOAD_HEADER) && lines().any(|line| line.trim_ascii() == wanted.as_bytes())
 }
 
@@ -143,7 +167,10 @@ fn has_line(headers: &HeaderMap, wanted: &str) -> bool {
 mod tests {
     use super::*;
 
-    const LOAD: Load = Load { in_flight: 3, latency: 40 };
+    const LOAD: Load = Load {
+        in_flight: 3,
+        latency: 40,
+    };
 
     fn response(status: u16) -> Response<()> {
         Response::builder().status(status).body(()).unwrap()
@@ -164,7 +191,11 @@ mod tests {
 
     #[test]
     fn a_refusal_has_its_reason_and_the_load() {
-        for reason in [Undelivered::Unreachable, Undelivered::Overloaded, Undelivered::Closing] {
+        for reason in [
+            Undelivered::Unreachable,
+            Undelivered::Overloaded,
+            Undelivered::Closing,
+        ] {
             let mut refusal = received(reason);
             assert_eq!(read(&refusal), Some(reason));
             assert_eq!(end_hop(&mut refusal), Some(LOAD));
@@ -184,19 +215,33 @@ mod tests {
     #[test]
     fn a_server_removes_the_marks_that_its_application_passes_on() {
         let mut passed_on = received(Undelivered::Overloaded);
-        passed_on.headers_mut().append(LOAD_HEADER, HeaderValue::from_static(BROKEN_LINE));
+        passed_on
+            .headers_mut()
+            .append(LOAD_HEADER, HeaderValue::from_static(BROKEN_LINE));
         report(&mut passed_on, LOAD);
         assert_eq!(passed_on.headers().len(), 1, "{passed_on:?}");
     }
 
     #[test]
     fn the_header_alone_counts_with_an_error_status() {
-        for (status, grpc, counts) in [(503, None, true), (429, None, true), (200, Some(14), true), (200, None, false)]
-        {
+        for (status, grpc, counts) in [
+            (503, None, true),
+            (429, None, true),
+            (200, Some(14), true),
+            (200, None, false),
+        ] {
             let mut response = response(status);
-            response.headers_mut().insert(UNDELIVERED, HeaderValue::from_static("1"));
-            response.headers_mut().extend(grpc.map(|code: u16| (HeaderName::from_static("grpc-status"), code.into())));
-            assert_eq!(read(&response), counts.then_some(Undelivered::Overloaded), "{status} {grpc:?}");
+            response
+                .headers_mut()
+                .insert(UNDELIVERED, HeaderValue::from_static("1"));
+            response.headers_mut().extend(
+                grpc.map(|code: u16| (HeaderName::from_static("grpc-status"), code.into())),
+            );
+            assert_eq!(
+                read(&response),
+                counts.then_some(Undelivered::Overloaded),
+                "{status} {grpc:?}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The header that reports the load of a server: `callboard-load: <requests in flight>;<latency in µs>`.
+//! The header that reports the load of a server: `callboard-load: <requests in flight>;<latency in
+//! µs>`.
 //!
 //! Written by the server's layer. The caller removes it before the application sees the response.
 
@@ -24,12 +25,18 @@ pub fn write(load: Load) -> HeaderValue {
 #[must_use]
 pub fn read(value: &HeaderValue) -> Option<Load> {
     let (in_flight, latency) = value.to_str().ok()?.split_once(';')?;
-    Some(Load { in_flight: digits(in_flight)?, latency: digits(latency)? })
+    Some(Load {
+        in_flight: digits(in_flight)?,
+        latency: digits(latency)?,
+    })
 }
 
 /// Parses a number of digits only, without a sign.
 pub(super) fn digits(text: &str) -> Option<u32> {
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
+    text.bytes()
+        .all(|byte| byte.is_ascii_digit())
+        .then(|| text.parse().ok())
+        .flatten()
 }
 
 #[cfg(test)]
@@ -40,7 +47,19 @@ mod tests {
 
     #[test]
     fn malformed_loads_are_ignored() {
-        for text in ["", ";", "1", "1;", ";1", "1;2;3", "-1;2", "+1;2", "1; 2", "4294967296;1", "a;b"] {
+        for text in [
+            "",
+            ";",
+            "1",
+            "1;",
+            ";1",
+            "1;2;3",
+            "-1;2",
+            "+1;2",
+            "1; 2",
+            "4294967296;1",
+            "a;b",
+        ] {
             assert_eq!(read(&HeaderValue::from_static(text)), None, "{text}");
         }
     }

@@ -1,8 +1,9 @@
 //! The server's layer: counts requests until their responses end, and reports the load in a header.
 //!
-//! If a request carries a bound (`callboard-bound`) that is reached, the response is an immediate 503 and the inner
-//! service does not see it. So put this layer outside of other layers. Works with any server of tower services (axum,
-//! tonic, hyper with `hyper-util`). The header has about forty bytes; callers that know it remove it, others ignore it.
+//! If a request carries a bound (`callboard-bound`) that is reached, the response is an immediate
+//! 503 and the inner service does not see it. So put this layer outside of other layers. Works with
+//! any server of tower services (axum, tonic, hyper with `hyper-util`). The header has about forty
+//! bytes; callers that know it remove it, others ignore it.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -69,7 +70,11 @@ where
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let reporter = self.reporter.clone();
         // Removed, because it is meant for this server and not for those that it calls.
-        let bound = request.headers_mut().remove(&BOUND_HEADER).as_ref().and_then(read_bound);
+        let bound = request
+            .headers_mut()
+            .remove(&BOUND_HEADER)
+            .as_ref()
+            .and_then(read_bound);
         let begun = match bound {
             None => Ok(reporter.begin()),
             Some(bound) => reporter.begin_within(bound).ok_or(bound),
@@ -92,9 +97,15 @@ where
             }
             let load = reporter.load();
             // This request will have ended when the caller reads the header.
-            let load = Load { in_flight: load.in_flight.saturating_sub(1), ..load };
+            let load = Load {
+                in_flight: load.in_flight.saturating_sub(1),
+                ..load
+            };
             report(&mut response, load);
-            Ok(response.map(|inner| ReportedBody { inner: Some(inner), _serving: Some(serving) }))
+            Ok(response.map(|inner| ReportedBody {
+                inner: Some(inner),
+                _serving: Some(serving),
+            }))
         })
     }
 }
@@ -105,11 +116,14 @@ fn refusal<R>(load: Load, bound: u32) -> Response<ReportedBody<R>> {
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     Undelivered::Overloaded.mark(&mut response);
     report(&mut response, load);
-    response.headers_mut().insert(BOUND_HEADER, HeaderValue::from(bound));
+    response
+        .headers_mut()
+        .insert(BOUND_HEADER, HeaderValue::from(bound));
     response
 }
 
-/// The body of a response. Its request counts as in flight until it is dropped. The body of a refusal is empty.
+/// The body of a response. Its request counts as in flight until it is dropped. The body of a
+/// refusal is empty.
 #[derive(Debug)]
 pub struct ReportedBody<R> {
     inner: Option<R>,
@@ -118,7 +132,10 @@ pub struct ReportedBody<R> {
 
 impl<R> Default for ReportedBody<R> {
     fn default() -> Self {
-        Self { inner: None, _serving: None }
+        Self {
+            inner: None,
+            _serving: None,
+        }
     }
 }
 
@@ -141,7 +158,9 @@ impl<R: Body + Unpin> Body for ReportedBody<R> {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        self.inner
+            .as_ref()
+            .map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
     }
 }
 
@@ -181,14 +200,20 @@ mod tests {
         let reporter = LoadReporter::new();
         let mut service = ReportLoadLayer::new(reporter.clone()).layer(Answer);
         let other = reporter.begin();
-        let response = service.call(Request::get("/").body(()).unwrap()).await.unwrap();
+        let response = service
+            .call(Request::get("/").body(()).unwrap())
+            .await
+            .unwrap();
         let reported = read(&response.headers()[&LOAD_HEADER]).unwrap();
         assert_eq!(
             (reported.in_flight, reporter.load().in_flight),
             (1, 2),
             "the response does not count its own request"
         );
-        assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "hello");
+        assert_eq!(
+            response.into_body().collect().await.unwrap().to_bytes(),
+            "hello"
+        );
         assert_eq!(reporter.load().in_flight, 1);
         drop(other);
         assert!(reporter.load().latency > 0);
@@ -198,18 +223,33 @@ mod tests {
     async fn requests_beyond_the_bound_are_refused() {
         let reporter = LoadReporter::new();
         let mut service = ReportLoad::new(Answer, reporter.clone());
-        let ask = |bound: u32| Request::get("/200").header(BOUND_HEADER, bound).body(()).unwrap();
+        let ask = |bound: u32| {
+            Request::get("/200")
+                .header(BOUND_HEADER, bound)
+                .body(())
+                .unwrap()
+        };
         let first = service.call(ask(2)).await.unwrap();
         let second = service.call(ask(2)).await.unwrap();
         let refused = service.call(ask(2)).await.unwrap();
         assert!(super::super::is_refusal(&refused) && !super::super::is_refusal(&second));
         assert_eq!(read(&refused.headers()[&LOAD_HEADER]).unwrap().in_flight, 2);
         assert_eq!(refused.headers()[&BOUND_HEADER], "2");
-        assert_eq!(Undelivered::of(refused.status(), refused.headers()), Some(Undelivered::Overloaded));
+        assert_eq!(
+            Undelivered::of(refused.status(), refused.headers()),
+            Some(Undelivered::Overloaded)
+        );
         assert!(refused.body().is_end_stream() && refused.body().size_hint().exact() == Some(0));
         drop(refused);
-        assert_eq!(reporter.load().in_flight, 2, "a refused request does not count");
-        let third = service.call(Request::get("/200").body(()).unwrap()).await.unwrap();
+        assert_eq!(
+            reporter.load().in_flight,
+            2,
+            "a refused request does not count"
+        );
+        let third = service
+            .call(Request::get("/200").body(()).unwrap())
+            .await
+            .unwrap();
         assert_eq!(third.status(), 200, "no bound, no refusal");
         drop((first, second, third));
         assert_eq!(service.call(ask(1)).await.unwrap().status(), 200);
@@ -220,6 +260,12 @@ mod tests {
         let reporter = LoadReporter::new();
         let mut service = ReportLoad::new(Answer, reporter.clone());
         drop(service.call(Request::get("/503").body(()).unwrap()).await);
-        assert_eq!(reporter.load(), Load { in_flight: 0, latency: 0 });
+        assert_eq!(
+            reporter.load(),
+            Load {
+                in_flight: 0,
+                latency: 0
+            }
+        );
     }
 }

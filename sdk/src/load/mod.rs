@@ -1,12 +1,13 @@
 //! The load of a server: measured where it serves, reported to callers, and probed by them.
 //!
-//! A [`LoadReporter`] counts the requests in flight and measures how long requests take at that load. The load is
-//! reported in a header of each response (`callboard-load`), and over UDP by a `responder`, whose port instances
-//! advertise in their metadata (`callboard-probe`). A `prober` probes the endpoints of one service as often as its
-//! calls need it, and feeds the replies to the pool from which [`crate::balance::Policy::Prequal`] chooses. A caller
-//! with a bounded policy ([`crate::balance::Policy::bounded`]) sends the bound with its request (`callboard-bound`),
-//! and the server's layer refuses requests beyond it. `delivery` marks the requests that a server has refused. Formats and
-//! schedules are pure; only `responder` and `prober` use sockets.
+//! A [`LoadReporter`] counts the requests in flight and measures how long requests take at that
+//! load. The load is reported in a header of each response (`callboard-load`), and over UDP by a
+//! `responder`, whose port instances advertise in their metadata (`callboard-probe`). A `prober`
+//! probes the endpoints of one service as often as its calls need it, and feeds the replies to the
+//! pool from which [`crate::balance::Policy::Prequal`] chooses. A caller with a bounded policy
+//! ([`crate::balance::Policy::bounded`]) sends the bound with its request (`callboard-bound`),
+//! and the server's layer refuses requests beyond it. `delivery` marks the requests that a server
+//! has refused. Formats and schedules are pure; only `responder` and `prober` use sockets.
 
 mod bound;
 mod delivery;
@@ -25,7 +26,8 @@ pub use layer::{ReportLoad, ReportLoadLayer, ReportedBody};
 pub use reporter::{LoadReporter, Serving};
 pub use responder::Responder;
 
-// Internals, public for the other crates of this workspace and for programs written for earlier releases.
+// Internals, public for the other crates of this workspace and for programs written for earlier
+// releases.
 #[doc(hidden)]
 pub use self::{
     bound::{BOUND_HEADER, admits, is_refusal, read_bound},

@@ -1,8 +1,10 @@
-//! The datagrams of a load probe and its reply. Both have 24 bytes, so that a reply is never larger than its request.
+//! The datagrams of a load probe and its reply. Both have 24 bytes, so that a reply is never larger
+//! than its request.
 //!
-//! The format, with numbers in network byte order: `CBLD`, version (1), kind (0 request, 1 reply), two zero bytes, the
-//! nonce (8), requests in flight (4), latency in microseconds (4). In a request the last two are zero. A datagram that
-//! differs in length, magic, version, kind or the zero bytes is ignored.
+//! The format, with numbers in network byte order: `CBLD`, version (1), kind (0 request, 1 reply),
+//! two zero bytes, the nonce (8), requests in flight (4), latency in microseconds (4). In a request
+//! the last two are zero. A datagram that differs in length, magic, version, kind or the zero bytes
+//! is ignored.
 
 use crate::endpoint::Load;
 
@@ -34,7 +36,14 @@ impl Packet {
     #[must_use]
     pub fn bytes(self) -> [u8; PACKET_LEN] {
         let (kind, nonce, load) = match self {
-            Self::Ask { nonce } => (0, nonce, Load { in_flight: 0, latency: 0 }),
+            Self::Ask { nonce } => (
+                0,
+                nonce,
+                Load {
+                    in_flight: 0,
+                    latency: 0,
+                },
+            ),
             Self::Reply { nonce, load } => (1, nonce, load),
         };
         let mut bytes = [0; PACKET_LEN];
@@ -55,12 +64,22 @@ impl Packet {
         let (in_flight, latency) = rest.split_first_chunk::<4>()?;
         let latency: &[u8; 4] = latency.try_into().ok()?;
         let nonce = u64::from_be_bytes(*nonce);
-        let load = Load { in_flight: u32::from_be_bytes(*in_flight), latency: u32::from_be_bytes(*latency) };
+        let load = Load {
+            in_flight: u32::from_be_bytes(*in_flight),
+            latency: u32::from_be_bytes(*latency),
+        };
         if head[..4] != MAGIC || head[4] != VERSION || head[6..] != [0, 0] {
             return None;
         }
         match head[5] {
-            0 if load == (Load { in_flight: 0, latency: 0 }) => Some(Self::Ask { nonce }),
+            0 if load
+                == (Load {
+                    in_flight: 0,
+                    latency: 0,
+                }) =>
+            {
+                Some(Self::Ask { nonce })
+            }
             1 => Some(Self::Reply { nonce, load }),
             _ => None,
         }
@@ -75,7 +94,13 @@ mod tests {
 
     #[test]
     fn the_format_is_stable() {
-        let reply = Packet::Reply { nonce: 0x0102_0304_0506_0708, load: Load { in_flight: 3, latency: 0x1_0000 } };
+        let reply = Packet::Reply {
+            nonce: 0x0102_0304_0506_0708,
+            load: Load {
+                in_flight: 3,
+                latency: 0x1_0000,
+            },
+        };
         let bytes = b"CBLD\x01\x01\0\0\x01\x02\x03\x04\x05\x06\x07\x08\0\0\0\x03\0\x01\0\0";
         assert_eq!((reply.bytes(), Packet::read(bytes)), (*bytes, Some(reply)));
         let ask = Packet::Ask { nonce: 9 };

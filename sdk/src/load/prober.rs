@@ -1,10 +1,12 @@
-//! Probes the load of a service's endpoints, as often as its calls need it and off the request path.
+//! Probes the load of a service's endpoints, as often as its calls need it and off the request
+//! path.
 //!
-//! There is one task and at most two sockets (IPv4, IPv6) per service. The task sleeps while there are no calls, is
-//! woken by the first pick, and then sends what [`Schedule`] says is due, within the process's [`ProbeBudget`]: to
-//! endpoints drawn by weight, one probe at a time each. A reply counts if its nonce and sender match a pending probe.
-//! If an endpoint advertises a port but does not reply, the load that this process measured itself is used; otherwise
-//! the endpoint would never be chosen.
+//! There is one task and at most two sockets (IPv4, IPv6) per service. The task sleeps while there
+//! are no calls, is woken by the first pick, and then sends what [`Schedule`] says is due, within
+//! the process's [`ProbeBudget`]: to endpoints drawn by weight, one probe at a time each. A reply
+//! counts if its nonce and sender match a pending probe. If an endpoint advertises a port but does
+//! not reply, the load that this process measured itself is used; otherwise the endpoint would
+//! never be chosen.
 
 use std::collections::HashMap;
 use std::io;
@@ -34,14 +36,16 @@ const UNANSWERED_MAX: u32 = 3;
 /// Settings of a [`Prober`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProberSettings {
-    /// How long to wait for a reply; later ones are ignored. More than the paper's 3 ms, so that endpoints in another
-    /// zone and a delayed reader do not count as silent.
+    /// How long to wait for a reply; later ones are ignored. More than the paper's 3 ms, so that
+    /// endpoints in another zone and a delayed reader do not count as silent.
     pub timeout: Duration,
 }
 
 impl Default for ProberSettings {
     fn default() -> Self {
-        Self { timeout: Duration::from_millis(20) }
+        Self {
+            timeout: Duration::from_millis(20),
+        }
     }
 }
 
@@ -69,11 +73,17 @@ struct Waiting {
 }
 
 impl Prober {
-    /// Builds the prober of a balancer's service; none when its policy needs no probes, or the service already has a
-    /// prober.
+    /// Builds the prober of a balancer's service; none when its policy needs no probes, or the
+    /// service already has a prober.
     #[must_use]
-    pub fn new(balancer: Balancer, settings: ProberSettings, budget: Arc<ProbeBudget>) -> Option<Self> {
-        let Policy::Prequal { probes } = *balancer.policy() else { return None };
+    pub fn new(
+        balancer: Balancer,
+        settings: ProberSettings,
+        budget: Arc<ProbeBudget>,
+    ) -> Option<Self> {
+        let Policy::Prequal { probes } = *balancer.policy() else {
+            return None;
+        };
         let replies = Arc::clone(balancer.snapshot().probe_pool());
         if !replies.employ() {
             return None;
@@ -130,19 +140,36 @@ impl Prober {
     }
 
     async fn send_probe(&mut self, targets: &ProbeTargets, position: usize, port: u16) {
-        let is_pending = self.waiting.iter().flatten().any(|waiting| waiting.position == position);
-        let Some(slot_index) = self.waiting.iter().position(Option::is_none) else { return };
-        let Some(member) = targets.snapshot().member(position).filter(|_| !is_pending) else { return };
-        let Some(host) = member.endpoint().socket() else { return };
+        let is_pending = self
+            .waiting
+            .iter()
+            .flatten()
+            .any(|waiting| waiting.position == position);
+        let Some(slot_index) = self.waiting.iter().position(Option::is_none) else {
+            return;
+        };
+        let Some(member) = targets.snapshot().member(position).filter(|_| !is_pending) else {
+            return;
+        };
+        let Some(host) = member.endpoint().socket() else {
+            return;
+        };
         let to = SocketAddr::new(host.ip(), port);
-        let nonce = fastrand::u64(..) / OUTSTANDING_MAX as u64 * OUTSTANDING_MAX as u64 + slot_index as u64;
+        let nonce =
+            fastrand::u64(..) / OUTSTANDING_MAX as u64 * OUTSTANDING_MAX as u64 + slot_index as u64;
         let member = Arc::clone(member);
         let until = Instant::now() + self.settings.timeout;
         if let Err(error) = self.send(nonce, to).await {
             // The probe stays pending and counts as unanswered.
             debug!(%to, %error, "could not send load probe");
         }
-        self.waiting[slot_index] = Some(Waiting { nonce, to, position, member, until });
+        self.waiting[slot_index] = Some(Waiting {
+            nonce,
+            to,
+            position,
+            member,
+            until,
+        });
     }
 
     async fn send(&mut self, nonce: u64, to: SocketAddr) -> io::Result<()> {
@@ -150,12 +177,18 @@ impl Prober {
         let socket = match socket {
             Some(socket) => socket,
             None => {
-                let any: IpAddr =
-                    if to.is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+                let any: IpAddr = if to.is_ipv6() {
+                    Ipv6Addr::UNSPECIFIED.into()
+                } else {
+                    Ipv4Addr::UNSPECIFIED.into()
+                };
                 socket.insert(UdpSocket::bind((any, 0)).await?)
             }
         };
-        socket.send_to(&Packet::Ask { nonce }.bytes(), to).await.map(drop)
+        socket
+            .send_to(&Packet::Ask { nonce }.bytes(), to)
+            .await
+            .map(drop)
     }
 
     fn receive(&mut self) {
@@ -163,7 +196,9 @@ impl Prober {
         for family in 0..self.sockets.len() {
             // Limited, so that foreign packets cannot keep the task busy.
             for _ in 0..OUTSTANDING_MAX {
-                let Some(socket) = &self.sockets[family] else { break };
+                let Some(socket) = &self.sockets[family] else {
+                    break;
+                };
                 match socket.try_recv_from(&mut bytes) {
                     Ok((len, from)) => self.receive_packet(&bytes[..len], from),
                     Err(_) => break,
@@ -173,16 +208,22 @@ impl Prober {
     }
 
     fn receive_packet(&mut self, bytes: &[u8], from: SocketAddr) {
-        let Some(Packet::Reply { nonce, load }) = Packet::read(bytes) else { return };
+        let Some(Packet::Reply { nonce, load }) = Packet::read(bytes) else {
+            return;
+        };
         let slot = &mut self.waiting[nonce as usize % OUTSTANDING_MAX];
-        let Some(waiting) = slot.take_if(|waiting| waiting.nonce == nonce && waiting.to == from) else { return };
+        let Some(waiting) = slot.take_if(|waiting| waiting.nonce == nonce && waiting.to == from)
+        else {
+            return;
+        };
         if Instant::now() > waiting.until {
             self.record_unanswered(&waiting);
             return;
         }
         self.unanswered.remove(&waiting.position);
         let stats = waiting.member.stats();
-        self.replies.note(waiting.position, stats, load, stats.clock().exact());
+        self.replies
+            .note(waiting.position, stats, load, stats.clock().exact());
         self.schedule.replied();
     }
 
@@ -201,8 +242,12 @@ impl Prober {
         if *unanswered >= UNANSWERED_MAX {
             let stats = waiting.member.stats();
             let in_flight = u32::try_from(stats.in_flight()).unwrap_or(u32::MAX);
-            let load = Load { in_flight, latency: stats.latency().average() as u32 };
-            self.replies.stand_in(waiting.position, stats, load, stats.clock().exact());
+            let load = Load {
+                in_flight,
+                latency: stats.latency().average() as u32,
+            };
+            self.replies
+                .stand_in(waiting.position, stats, load, stats.clock().exact());
             self.schedule.replied();
         }
     }

@@ -1,7 +1,8 @@
-//! Measures the load of this server: the requests in flight, and how long requests take at that load.
+//! Measures the load of this server: the requests in flight, and how long requests take at that
+//! load.
 //!
-//! One reporter serves one instance. Each request is held as a [`Serving`] until its response and body have ended.
-//! `layer` and `responder` report the load.
+//! One reporter serves one instance. Each request is held as a [`Serving`] until its response and
+//! body have ended. `layer` and `responder` report the load.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -46,7 +47,12 @@ impl LoadReporter {
     /// Builds a reporter with a given clock, for tests and simulations.
     #[must_use]
     pub fn with_clock(clock: Clock) -> Self {
-        Self { shared: Arc::new(Shared { clock, ..Shared::default() }) }
+        Self {
+            shared: Arc::new(Shared {
+                clock,
+                ..Shared::default()
+            }),
+        }
     }
 
     /// Starts a request.
@@ -55,25 +61,41 @@ impl LoadReporter {
         self.serving(before)
     }
 
-    /// Starts a request if no more than `bound` are in flight, including itself; otherwise returns none. An idle server
-    /// accepts any request. Concurrent requests cannot exceed the bound together.
+    /// Starts a request if no more than `bound` are in flight, including itself; otherwise returns
+    /// none. An idle server accepts any request. Concurrent requests cannot exceed the bound
+    /// together.
     pub fn begin_within(&self, bound: u32) -> Option<Serving> {
         let more = |in_flight| admits(in_flight, bound).then(|| in_flight + 1);
-        self.shared.in_flight.fetch_update(Relaxed, Relaxed, more).ok().map(|before| self.serving(before))
+        self.shared
+            .in_flight
+            .fetch_update(Relaxed, Relaxed, more)
+            .ok()
+            .map(|before| self.serving(before))
     }
 
     fn serving(&self, before: u32) -> Serving {
         let shared = Arc::clone(&self.shared);
-        Serving { load: before.saturating_add(1), begun: shared.clock.micros(), shared, counts: true }
+        Serving {
+            load: before.saturating_add(1),
+            begun: shared.clock.micros(),
+            shared,
+            counts: true,
+        }
     }
 
-    /// Returns the current load: the requests in flight, and the duration of recent requests that arrived at a similar
-    /// load; 0 µs while nothing is known.
+    /// Returns the current load: the requests in flight, and the duration of recent requests that
+    /// arrived at a similar load; 0 µs while nothing is known.
     #[must_use]
     pub fn load(&self) -> Load {
         let in_flight = self.shared.in_flight.load(Relaxed);
         let now = self.shared.clock.micros() / 1000;
-        Load { in_flight, latency: self.shared.samples.estimate(in_flight.saturating_add(1), now) }
+        Load {
+            in_flight,
+            latency: self
+                .shared
+                .samples
+                .estimate(in_flight.saturating_add(1), now),
+        }
     }
 }
 
@@ -106,9 +128,18 @@ mod tests {
         let reporter = LoadReporter::new();
         let held: Vec<Serving> = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..4)
-                .map(|_| scope.spawn(|| (0..50).filter_map(|_| reporter.begin_within(7)).collect::<Vec<_>>()))
+                .map(|_| {
+                    scope.spawn(|| {
+                        (0..50)
+                            .filter_map(|_| reporter.begin_within(7))
+                            .collect::<Vec<_>>()
+                    })
+                })
                 .collect();
-            threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+            threads
+                .into_iter()
+                .flat_map(|thread| thread.join().unwrap())
+                .collect()
         });
         assert_eq!((held.len(), reporter.load().in_flight), (7, 7));
         assert!(reporter.begin_within(8).is_some());
@@ -120,17 +151,36 @@ mod tests {
     fn the_load_has_requests_in_flight_and_recent_durations() {
         let clock = Clock::manual();
         let reporter = LoadReporter::with_clock(clock.clone());
-        assert_eq!(reporter.load(), Load { in_flight: 0, latency: 0 });
+        assert_eq!(
+            reporter.load(),
+            Load {
+                in_flight: 0,
+                latency: 0
+            }
+        );
         for _ in 0..3 {
             let serving = reporter.clone().begin();
             assert_eq!(reporter.load().in_flight, 1);
             clock.advance(Duration::from_millis(10));
             drop(serving);
         }
-        assert_eq!(reporter.load(), Load { in_flight: 0, latency: 10_000 });
+        assert_eq!(
+            reporter.load(),
+            Load {
+                in_flight: 0,
+                latency: 10_000
+            }
+        );
         for _ in 0..9 {
             reporter.begin().fail();
         }
-        assert_eq!(reporter.load(), Load { in_flight: 0, latency: 10_000 }, "failures are not measured");
+        assert_eq!(
+            reporter.load(),
+            Load {
+                in_flight: 0,
+                latency: 10_000
+            },
+            "failures are not measured"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Responds to load probes over UDP, without involving the application.
 //!
-//! A reply is as long as its request, so a forged sender address cannot amplify traffic. Malformed requests get no
-//! reply, and nothing is stored per sender. Advertise the port with [`crate::Service::probed_on`].
+//! A reply is as long as its request, so a forged sender address cannot amplify traffic. Malformed
+//! requests get no reply, and nothing is stored per sender. Advertise the port with
+//! [`crate::Service::probed_on`].
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,8 +27,8 @@ pub struct Responder {
 }
 
 impl Responder {
-    /// Binds a UDP socket (port 0 for any free one) and responds to probes with the load of `reporter`. Must be called
-    /// within a tokio runtime.
+    /// Binds a UDP socket (port 0 for any free one) and responds to probes with the load of
+    /// `reporter`. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// When the address cannot be bound; nothing was started then.
@@ -37,7 +38,10 @@ impl Responder {
         let end = CancellationToken::new();
         let ended = end.clone();
         tokio::spawn(async move { ended.run_until_cancelled(answer(socket, reporter)).await });
-        Ok(Self { address, _end: end.drop_guard() })
+        Ok(Self {
+            address,
+            _end: end.drop_guard(),
+        })
     }
 
     /// Returns the bound address.
@@ -65,8 +69,13 @@ async fn answer(socket: UdpSocket, reporter: LoadReporter) {
                 continue;
             }
         };
-        let Some(Packet::Ask { nonce }) = Packet::read(&bytes[..len]) else { continue };
-        let reply = Packet::Reply { nonce, load: reporter.load() };
+        let Some(Packet::Ask { nonce }) = Packet::read(&bytes[..len]) else {
+            continue;
+        };
+        let reply = Packet::Reply {
+            nonce,
+            load: reporter.load(),
+        };
         if let Err(error) = socket.send_to(&reply.bytes(), sender).await {
             debug!(%error, "could not respond to load probe");
         }
@@ -80,22 +89,36 @@ mod tests {
     #[tokio::test]
     async fn only_valid_requests_are_answered() {
         let reporter = LoadReporter::new();
-        let responder = Responder::bind(reporter.clone(), "127.0.0.1:0").await.unwrap();
+        let responder = Responder::bind(reporter.clone(), "127.0.0.1:0")
+            .await
+            .unwrap();
         let _serving = (reporter.begin(), reporter.begin());
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         socket.connect(responder.address()).await.unwrap();
         let mut long = Packet::Ask { nonce: 1 }.bytes().to_vec();
         long.push(0);
         let load = reporter.load();
-        let strange = [b"".to_vec(), b"CBLD".to_vec(), long, Packet::Reply { nonce: 2, load }.bytes().to_vec()];
+        let strange = [
+            b"".to_vec(),
+            b"CBLD".to_vec(),
+            long,
+            Packet::Reply { nonce: 2, load }.bytes().to_vec(),
+        ];
         for bytes in strange {
             socket.send(&bytes).await.unwrap();
         }
-        socket.send(&Packet::Ask { nonce: 3 }.bytes()).await.unwrap();
+        socket
+            .send(&Packet::Ask { nonce: 3 }.bytes())
+            .await
+            .unwrap();
         let mut bytes = [0; 100];
         let len = socket.recv(&mut bytes).await.unwrap();
-        // Datagrams on loopback arrive in order, so the first reply belongs to the only valid request.
-        assert_eq!(Packet::read(&bytes[..len]), Some(Packet::Reply { nonce: 3, load }));
+        // Datagrams on loopback arrive in order, so the first reply belongs to the only valid
+        // request.
+        assert_eq!(
+            Packet::read(&bytes[..len]),
+            Some(Packet::Reply { nonce: 3, load })
+        );
         assert_eq!((load.in_flight, len), (2, PACKET_LEN));
     }
 }

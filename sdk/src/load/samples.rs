@@ -1,10 +1,11 @@
-//! Recent request durations by the number of requests in flight on arrival: the server's part of Prequal's signal.
+//! Recent request durations by the number of requests in flight on arrival: the server's part of
+//! Prequal's signal.
 //!
-//! A duration is meaningless without its load: a busy server that has just become idle would look slow, and all clients
-//! would move away from it and back together. Old durations are meaningless as well, since the speed of a machine
-//! changes. So the last few requests are kept with their load. The estimate is the mean of those with the load nearest
-//! to the current one, without the slowest eighth: half as noisy as their median, and nearly as robust. Uses atomics of
-//! fixed size.
+//! A duration is meaningless without its load: a busy server that has just become idle would look
+//! slow, and all clients would move away from it and back together. Old durations are meaningless
+//! as well, since the speed of a machine changes. So the last few requests are kept with their
+//! load. The estimate is the mean of those with the load nearest to the current one, without the
+//! slowest eighth: half as noisy as their median, and nearly as robust. Uses atomics of fixed size.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
@@ -32,20 +33,27 @@ pub(crate) struct Samples {
 
 impl Default for Samples {
     fn default() -> Self {
-        Self { next: AtomicU32::new(0), samples: [const { AtomicU64::new(0) }; KEPT] }
+        Self {
+            next: AtomicU32::new(0),
+            samples: [const { AtomicU64::new(0) }; KEPT],
+        }
     }
 }
 
 impl Samples {
-    /// Records a request that arrived as the `load`-th in flight, took `micros` and ended at `now`, in milliseconds.
+    /// Records a request that arrived as the `load`-th in flight, took `micros` and ended at `now`,
+    /// in milliseconds.
     pub(crate) fn note(&self, load: u32, micros: u32, now: u64) {
         let slot = self.next.fetch_add(1, Relaxed) as usize % KEPT;
         let time = (now >> TIME_UNIT & TIME_MASK) << LOAD_BITS;
-        self.samples[slot].store(u64::from(micros.max(1)) << 32 | time | u64::from(load.min(LOAD_MAX)), Relaxed);
+        self.samples[slot].store(
+            u64::from(micros.max(1)) << 32 | time | u64::from(load.min(LOAD_MAX)),
+            Relaxed,
+        );
     }
 
-    /// Estimates in microseconds how long a request takes that arrives as the `load`-th in flight at `now`; 0 when
-    /// nothing is known.
+    /// Estimates in microseconds how long a request takes that arrives as the `load`-th in flight
+    /// at `now`; 0 when nothing is known.
     pub(crate) fn estimate(&self, load: u32, now: u64) -> u32 {
         let load = load.clamp(1, LOAD_MAX);
         // Load distance in the upper bits and duration below, so that sorting orders by distance.
@@ -67,15 +75,16 @@ impl Samples {
         let nearest = count.min(NEAREST);
         near[..count].sort_unstable();
         let near = &mut near[..nearest];
-        near.iter_mut().for_each(|sample| *sample &= u64::from(u32::MAX));
+        near.iter_mut()
+            .for_each(|sample| *sample &= u64::from(u32::MAX));
         near.sort_unstable();
         let kept = nearest - nearest / 8;
         (near[..kept].iter().sum::<u64>() / kept as u64) as u32
     }
 }
 
-/// Converts a duration from one load to another. Within a factor of two it stays the same; beyond, the requests in
-/// flight share the server.
+/// Converts a duration from one load to another. Within a factor of two it stays the same; beyond,
+/// the requests in flight share the server.
 fn scaled_to(micros: u32, from: u32, to: u32) -> u32 {
     let (micros, from, to) = (u64::from(micros), u64::from(from), u64::from(to));
     let scaled = if from > 2 * to {
@@ -104,15 +113,24 @@ mod tests {
         for micros in [900, 1_000, 50_000, 1_100, 1_000] {
             samples.note(2, micros, 10);
         }
-        assert_eq!((samples.estimate(40, 20), samples.estimate(38, 20)), (90_000, 90_000));
-        assert!(samples.estimate(2, 20) < 10_000, "an idle server is not estimated by its busy time");
+        assert_eq!(
+            (samples.estimate(40, 20), samples.estimate(38, 20)),
+            (90_000, 90_000)
+        );
+        assert!(
+            samples.estimate(2, 20) < 10_000,
+            "an idle server is not estimated by its busy time"
+        );
     }
 
     #[test]
     fn old_samples_count_for_half_a_minute() {
         let samples = Samples::default();
         (0..5).for_each(|_| samples.note(4, 10_000, 10));
-        assert_eq!((samples.estimate(4, 29_000), samples.estimate(4, 31_000)), (10_000, 0));
+        assert_eq!(
+            (samples.estimate(4, 29_000), samples.estimate(4, 31_000)),
+            (10_000, 0)
+        );
         (0..KEPT).for_each(|_| samples.note(5, 20_000, 31_000));
         assert_eq!(samples.estimate(5, 31_000), 20_000);
     }

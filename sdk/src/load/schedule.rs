@@ -1,5 +1,5 @@
-//! How many load probes are due: a number per pick, minus the loads that responses reported, within a limit per
-//! process.
+//! How many load probes are due: a number per pick, minus the loads that responses reported, within
+//! a limit per process.
 //!
 //! Pure: times and counts are arguments. Used by [`super::Prober`].
 
@@ -27,7 +27,13 @@ impl Schedule {
     /// Builds a schedule with this number of probes per pick.
     #[must_use]
     pub fn new(per_pick: u32) -> Self {
-        Self { per_pick: per_pick.into(), unsent: 0.0, picks: 0, replies: 0, own: 0 }
+        Self {
+            per_pick: per_pick.into(),
+            unsent: 0.0,
+            picks: 0,
+            replies: 0,
+            own: 0,
+        }
     }
 
     /// Returns the number of due probes, given the total number of picks and replies.
@@ -71,7 +77,11 @@ impl ProbeBudget {
     /// Builds a budget of this many probes per second, at least one.
     #[must_use]
     pub fn new(per_second: u32, clock: Clock) -> Self {
-        Self { clock, every: 1_000_000 / u64::from(per_second.clamp(1, 1_000_000)), next: AtomicU64::new(0) }
+        Self {
+            clock,
+            every: 1_000_000 / u64::from(per_second.clamp(1, 1_000_000)),
+            next: AtomicU64::new(0),
+        }
     }
 
     /// Takes up to `wanted` probes, and returns how many may be sent now.
@@ -85,7 +95,12 @@ impl ProbeBudget {
             if granted == 0 {
                 return 0;
             }
-            match self.next.compare_exchange_weak(next, from + granted * self.every, Relaxed, Relaxed) {
+            match self.next.compare_exchange_weak(
+                next,
+                from + granted * self.every,
+                Relaxed,
+                Relaxed,
+            ) {
                 Ok(_) => return granted as u32,
                 Err(newer) => next = newer,
             }
@@ -112,7 +127,11 @@ mod tests {
         schedule.sent(6, 2, 0);
         assert_eq!(schedule.due(2, 0), 0);
         (0..6).for_each(|_| schedule.replied());
-        assert_eq!(schedule.due(4, 8), 4, "two of the eight loads were reported by responses");
+        assert_eq!(
+            schedule.due(4, 8),
+            4,
+            "two of the eight loads were reported by responses"
+        );
         assert_eq!(schedule.due(1_000, 8), 32);
         schedule.sent(30, 1_000, 8);
         assert_eq!(schedule.due(1_000, 8), 2, "unsent probes stay due");

@@ -1,8 +1,10 @@
-//! Decides what a contender for a lock does next. Pure, without a socket or a clock; randomness is an argument.
+//! Decides what a contender for a lock does next. Pure, without a socket or a clock; randomness is
+//! an argument.
 //!
-//! A free key is tried. If a try fails although the key looked free, either a lock delay is running, whose end is not
-//! reported, so the contender tries again after a pause; or another contender was faster, which the query reports. If
-//! the response to a try is lost, the lock may have been acquired, so the next read decides. Used by `mutex`.
+//! A free key is tried. If a try fails although the key looked free, either a lock delay is
+//! running, whose end is not reported, so the contender tries again after a pause; or another
+//! contender was faster, which the query reports. If the response to a try is lost, the lock may
+//! have been acquired, so the next read decides. Used by `mutex`.
 
 use std::time::Duration;
 
@@ -11,7 +13,10 @@ use callboard_proto::api::kv::KvShown;
 use crate::retry::Backoff;
 
 /// The pauses between tries during a lock delay of unknown length.
-const DELAYED: Backoff = Backoff { base: Duration::from_millis(500), max: Duration::from_secs(5) };
+const DELAYED: Backoff = Backoff {
+    base: Duration::from_millis(500),
+    max: Duration::from_secs(5),
+};
 
 /// The state of the key, as a read shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,10 +124,19 @@ mod tests {
         let mut contender = Contender::default();
         assert_eq!(contender.saw(KeyState::Free), Step::Try);
         let pauses: Vec<Step> = (0..5).map(|_| contender.tried(Some(false), 0)).collect();
-        let millis = [500, 1000, 2000, 4000, 5000].map(|pause| Step::Pause(Duration::from_millis(pause)));
+        let millis =
+            [500, 1000, 2000, 4000, 5000].map(|pause| Step::Pause(Duration::from_millis(pause)));
         assert_eq!(pauses, millis);
         assert_eq!(contender.saw(KeyState::Held), Step::Wait);
-        assert_eq!(contender.tried(None, 0), millis[0], "another holder resets the pauses");
-        assert_eq!(contender.saw(KeyState::Mine), Step::Confirm, "the lock was acquired, but the response was lost");
+        assert_eq!(
+            contender.tried(None, 0),
+            millis[0],
+            "another holder resets the pauses"
+        );
+        assert_eq!(
+            contender.saw(KeyState::Mine),
+            Step::Confirm,
+            "the lock was acquired, but the response was lost"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Waiting for a lock or a slot of a semaphore: repeated attempts, each with a new session.
 //!
-//! The new session ensures that a delayed request cannot acquire a lock that was already given up. Used by `mutex` and
-//! `semaphore`, which decide within one attempt.
+//! The new session ensures that a delayed request cannot acquire a lock that was already given up.
+//! Used by `mutex` and `semaphore`, which decide within one attempt.
 
 use tracing::debug;
 
@@ -10,7 +10,11 @@ use crate::error::{Error, chain};
 use crate::registry::RegistryHandle;
 
 /// Repeats `attempt` until it succeeds, or fails with an error that waiting does not cure.
-pub(super) async fn acquire<T, F>(registry: &RegistryHandle, key: &str, attempt: impl Fn() -> F) -> Result<T, Error>
+pub(super) async fn acquire<T, F>(
+    registry: &RegistryHandle,
+    key: &str,
+    attempt: impl Fn() -> F,
+) -> Result<T, Error>
 where
     F: Future<Output = Result<Option<T>, Error>>,
 {
@@ -21,7 +25,11 @@ where
             // A session was created, so the registry responds.
             Ok(None) => failures = 0,
             Err(error) if error.is_retryable() => {
-                debug!(key, error = chain(&error), "could not acquire lock or semaphore slot; retrying");
+                debug!(
+                    key,
+                    error = chain(&error),
+                    "could not acquire lock or semaphore slot; retrying"
+                );
             }
             Err(error) => return Err(error),
         }

@@ -1,7 +1,8 @@
 //! Leader election: a lock whose holder can be observed.
 //!
-//! A candidate campaigns by acquiring the lock, and observers watch the key. An observer may see a leader that has just
-//! lost the lock. So a leader sends its token with its orders, and receivers refuse those with a lower token.
+//! A candidate campaigns by acquiring the lock, and observers watch the key. An observer may see a
+//! leader that has just lost the lock. So a leader sends its token with its orders, and receivers
+//! refuse those with a lower token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,8 @@ pub struct Leader {
 /// The observed state of an election.
 #[derive(Debug, Clone, Default)]
 pub struct Leadership {
-    /// The leader; none between two leaders and while nothing is known. An outage of the registry does not change it.
+    /// The leader; none between two leaders and while nothing is known. An outage of the registry
+    /// does not change it.
     pub leader: Option<Leader>,
     /// Whether the registry has responded at all.
     pub is_known: bool,
@@ -48,7 +50,10 @@ pub struct Leadership {
 
 impl Election {
     pub(crate) fn new(registry: RegistryHandle, key: String) -> Self {
-        Self { lock: Lock::new(registry.clone(), key), registry }
+        Self {
+            lock: Lock::new(registry.clone(), key),
+            registry,
+        }
     }
 
     /// Sets the session settings of the candidate.
@@ -63,8 +68,8 @@ impl Election {
         self
     }
 
-    /// Waits until this process is the leader. Observers see `value`. It leads until [`Locked::lost`] returns or the
-    /// guard is released; releasing the guard resigns.
+    /// Waits until this process is the leader. Observers see `value`. It leads until
+    /// [`Locked::lost`] returns or the guard is released; releasing the guard resigns.
     ///
     /// # Errors
     /// As [`Lock::acquire`].
@@ -75,9 +80,14 @@ impl Election {
     /// Observes the leader.
     ///
     /// # Errors
-    /// [`Error::Bound`] when too many keys, entries and sessions are followed, [`Error::Closed`] after a shutdown.
+    /// [`Error::Bound`] when too many keys, entries and sessions are followed, [`Error::Closed`]
+    /// after a shutdown.
     pub fn observe(&self) -> Result<WatchedValue<Leadership>, Error> {
-        let query = query_key(&self.registry, self.lock.key(), query_settings(&self.registry));
+        let query = query_key(
+            &self.registry,
+            self.lock.key(),
+            query_settings(&self.registry),
+        );
         WatchedValue::start(&self.registry, query, Leadership::default(), next)
     }
 }
@@ -91,10 +101,20 @@ fn next(known: &Arc<Leadership>, update: Update<Option<KvShown>>) -> Option<Lead
                 token: FencingToken::of(&row),
             });
             let same = known.is_known && known.error.is_none() && known.leader == leader;
-            (!same).then_some(Leadership { leader, is_known: true, error: None })
+            (!same).then_some(Leadership {
+                leader,
+                is_known: true,
+                error: None,
+            })
         }
-        Update::Unchanged => known.error.is_some().then(|| Leadership { error: None, ..Leadership::clone(known) }),
+        Update::Unchanged => known.error.is_some().then(|| Leadership {
+            error: None,
+            ..Leadership::clone(known)
+        }),
         Update::Failed(_) if known.error.is_some() => None,
-        Update::Failed(error) => Some(Leadership { error: Some(Arc::new(error)), ..Leadership::clone(known) }),
+        Update::Failed(error) => Some(Leadership {
+            error: Some(Arc::new(error)),
+            ..Leadership::clone(known)
+        }),
     }
 }

@@ -1,9 +1,9 @@
 //! Locks, elections and semaphores on the registry's sessions and keys.
 //!
-//! [`Session`] is renewed by a task and reports when it ends. [`Lock`] is a key with one holder and a [`FencingToken`],
-//! [`Election`] a lock whose holder can be observed, [`Semaphore`] admits several holders. The decisions are pure:
-//! `acquire`, `session_lease`, `read_failures` and `semaphore_slots`. For the guarantees and their limits see
-//! [`guide`].
+//! [`Session`] is renewed by a task and reports when it ends. [`Lock`] is a key with one holder and
+//! a [`FencingToken`], [`Election`] a lock whose holder can be observed, [`Semaphore`] admits
+//! several holders. The decisions are pure: `acquire`, `session_lease`, `read_failures` and
+//! `semaphore_slots`. For the guarantees and their limits see [`guide`].
 
 #[doc = include_str!("../../docs/locks.md")]
 pub mod guide {}

@@ -1,8 +1,9 @@
 //! A lock with one holder in the whole cluster, on a key and a session.
 //!
-//! Waits for the key with blocking queries, acquires it, reads the fencing token, and monitors that the key stays
-//! locked by this session. `acquire` decides each step. Keys have the same form as those of Consul's own clients, so
-//! both can compete for one lock. For the guarantees and their limits see [`super::guide`].
+//! Waits for the key with blocking queries, acquires it, reads the fencing token, and monitors that
+//! the key stays locked by this session. `acquire` decides each step. Keys have the same form as
+//! those of Consul's own clients, so both can compete for one lock. For the guarantees and their
+//! limits see [`super::guide`].
 
 use std::time::Duration;
 
@@ -51,7 +52,13 @@ pub struct Lock {
 impl Lock {
     pub(crate) fn new(registry: RegistryHandle, key: String) -> Self {
         let (settings, read_failures) = (SessionSettings::default(), ReadFailures::new(None));
-        Self { registry, key, value: Bytes::new(), settings, read_failures }
+        Self {
+            registry,
+            key,
+            value: Bytes::new(),
+            settings,
+            read_failures,
+        }
     }
 
     /// Sets the value of the key while it is held and afterwards, such as the name of the holder.
@@ -72,9 +79,10 @@ impl Lock {
         self
     }
 
-    /// Gives the lock up when its key cannot be read more than `failures` times in a row, half a second to a second
-    /// apart, similar to Consul's clients. The holder is notified, and the key stays locked until the guard is dropped.
-    /// By default only the TTL of the session counts; it always counts.
+    /// Gives the lock up when its key cannot be read more than `failures` times in a row, half a
+    /// second to a second apart, similar to Consul's clients. The holder is notified, and the
+    /// key stays locked until the guard is dropped. By default only the TTL of the session
+    /// counts; it always counts.
     pub fn monitor_failures_max(mut self, failures: u32) -> Self {
         self.read_failures = ReadFailures::new(Some(failures));
         self
@@ -86,17 +94,18 @@ impl Lock {
         &self.key
     }
 
-    /// Waits until the lock is acquired, and retries after failures. Dropping the future cancels the attempt, and
-    /// releases the lock if it was acquired.
+    /// Waits until the lock is acquired, and retries after failures. Dropping the future cancels
+    /// the attempt, and releases the lock if it was acquired.
     ///
     /// # Errors
-    /// [`Error::LockConflict`] when the key is in use for another purpose, [`Error::Closed`] when the client was shut
-    /// down, and any error that waiting does not cure, such as a refusal.
+    /// [`Error::LockConflict`] when the key is in use for another purpose, [`Error::Closed`] when
+    /// the client was shut down, and any error that waiting does not cure, such as a refusal.
     pub async fn acquire(&self) -> Result<Locked, Error> {
         contend::acquire(&self.registry, &self.key, move || self.attempt(true)).await
     }
 
-    /// Acquires the lock if it is free; none when another session holds it or a lock delay is running.
+    /// Acquires the lock if it is free; none when another session holds it or a lock delay is
+    /// running.
     ///
     /// # Errors
     /// As [`Self::acquire`], and when the registry cannot be reached; nothing is held then.
@@ -111,13 +120,19 @@ impl Lock {
     pub async fn acquire_within(&self, time: Duration) -> Result<Locked, Error> {
         match tokio::time::timeout(time, self.acquire()).await {
             Ok(locked) => locked,
-            Err(_) => Err(Error::NotLocked { key: self.key.clone(), after: time }),
+            Err(_) => Err(Error::NotLocked {
+                key: self.key.clone(),
+                after: time,
+            }),
         }
     }
 
     /// Tries to acquire the lock. `waits`: whether to wait for the current holder.
     async fn attempt(&self, waits: bool) -> Result<Option<Locked>, Error> {
-        contend::with_session(&self.registry, &self.settings, |session| self.contend(session, waits)).await
+        contend::with_session(&self.registry, &self.settings, |session| {
+            self.contend(session, waits)
+        })
+        .await
     }
 
     async fn contend(&self, session: Session, waits: bool) -> Result<Option<Locked>, Error> {
@@ -127,10 +142,12 @@ impl Lock {
         loop {
             step = match step {
                 Step::Wait => match query.next().await {
-                    Update::Changed(row) => match contender.saw(KeyState::of(row.as_ref(), session.id(), LOCK_FLAGS)) {
-                        Step::Wait if !waits => return Ok(None),
-                        step => step,
-                    },
+                    Update::Changed(row) => {
+                        match contender.saw(KeyState::of(row.as_ref(), session.id(), LOCK_FLAGS)) {
+                            Step::Wait if !waits => return Ok(None),
+                            step => step,
+                        }
+                    }
                     Update::Unchanged => Step::Wait,
                     Update::Failed(error) if !waits || !error.is_retryable() => return Err(error),
                     Update::Failed(_) => Step::Wait,
@@ -138,7 +155,11 @@ impl Lock {
                 Step::Try => {
                     // From here on the session may hold the key, even if the response is lost.
                     let (key, value) = (self.key.clone(), self.value.clone());
-                    session.release_at_end(Some(HeldKey { key, value, flags: LOCK_FLAGS }));
+                    session.release_at_end(Some(HeldKey {
+                        key,
+                        value,
+                        flags: LOCK_FLAGS,
+                    }));
                     match self.put_acquire(&session).await {
                         Ok(acquired) => match contender.tried(Some(acquired), fastrand::u32(..)) {
                             Step::Pause(_) if !waits => return Ok(None),
@@ -156,7 +177,9 @@ impl Lock {
                     }
                 }
                 Step::Pause(time) => match tokio::time::timeout(time, query.next()).await {
-                    Ok(Update::Changed(row)) => contender.saw(KeyState::of(row.as_ref(), session.id(), LOCK_FLAGS)),
+                    Ok(Update::Changed(row)) => {
+                        contender.saw(KeyState::of(row.as_ref(), session.id(), LOCK_FLAGS))
+                    }
                     Ok(Update::Unchanged) => Step::Pause(time),
                     Ok(Update::Failed(error)) if !error.is_retryable() => return Err(error),
                     Ok(Update::Failed(_)) | Err(_) => Step::Try,
@@ -165,32 +188,64 @@ impl Lock {
                     Some(row) => return Ok(Some(self.held(session, &row))),
                     None => Step::Wait,
                 },
-                Step::Conflict => return Err(Error::LockConflict { key: self.key.clone() }),
+                Step::Conflict => {
+                    return Err(Error::LockConflict {
+                        key: self.key.clone(),
+                    });
+                }
             };
         }
     }
 
     async fn put_acquire(&self, session: &Session) -> Result<bool, Error> {
-        let how = KvPut { flags: LOCK_FLAGS, acquire: Some(session.id().to_owned()), ..KvPut::default() };
-        self.registry.api().kv_put(&self.key, self.value.clone(), &how).await
+        let how = KvPut {
+            flags: LOCK_FLAGS,
+            acquire: Some(session.id().to_owned()),
+            ..KvPut::default()
+        };
+        self.registry
+            .api()
+            .kv_put(&self.key, self.value.clone(), &how)
+            .await
     }
 
     /// Reads the key from a confirmed leader; none when the session does not hold it.
     async fn read_held(&self, session: &Session) -> Result<Option<KvShown>, Error> {
-        let options = ReadOptions { consistency: Consistency::Consistent, ..ReadOptions::default() };
+        let options = ReadOptions {
+            consistency: Consistency::Consistent,
+            ..ReadOptions::default()
+        };
         let row = self.registry.api().kv_get(&self.key, &options).await?.value;
         Ok(row.filter(|row| *row.session == *session.id()))
     }
 
     fn held(&self, session: Session, row: &KvShown) -> Locked {
         let token = FencingToken::of(row);
-        debug!(key = self.key, session = session.id(), token = token.as_u64(), "lock acquired");
-        let query = query_key(&self.registry, &self.key, self.read_failures.settings(leader_only(&self.registry)));
+        debug!(
+            key = self.key,
+            session = session.id(),
+            token = token.as_u64(),
+            "lock acquired"
+        );
+        let query = query_key(
+            &self.registry,
+            &self.key,
+            self.read_failures.settings(leader_only(&self.registry)),
+        );
         let id = session.id().to_owned();
-        let is_held = move |row: Option<KvShown>| KeyState::of(row.as_ref(), &id, LOCK_FLAGS) == KeyState::Mine;
+        let is_held = move |row: Option<KvShown>| {
+            KeyState::of(row.as_ref(), &id, LOCK_FLAGS) == KeyState::Mine
+        };
         let _monitor = session.monitor(self.key.clone(), query, self.read_failures, is_held);
         let (registry, key, value) = (self.registry.clone(), self.key.clone(), self.value.clone());
-        Locked { registry, key, value, session, token, _monitor }
+        Locked {
+            registry,
+            key,
+            value,
+            session,
+            token,
+            _monitor,
+        }
     }
 }
 
@@ -225,33 +280,44 @@ impl Locked {
         self.session.id()
     }
 
-    /// Returns whether the lock is held, by the current time. Check it right before each step that must not happen
-    /// twice. The step itself may still be late; then only the token protects.
+    /// Returns whether the lock is held, by the current time. Check it right before each step that
+    /// must not happen twice. The step itself may still be late; then only the token protects.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.session.is_alive()
     }
 
-    /// Returns how long the lock is held for certain if the registry stops responding; zero once it is lost.
+    /// Returns how long the lock is held for certain if the registry stops responding; zero once it
+    /// is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.session.remaining()
     }
 
-    /// Waits until the lock is lost, and returns the reason. Returns before any other client can acquire it, unless the
-    /// key was unlocked or deleted by force.
+    /// Waits until the lock is lost, and returns the reason. Returns before any other client can
+    /// acquire it, unless the key was unlocked or deleted by force.
     pub async fn lost(&self) -> Lost {
         self.session.lost().await
     }
 
-    /// Releases the lock without a lock delay, and ends its session. Returns whether the lock was held until then.
+    /// Releases the lock without a lock delay, and ends its session. Returns whether the lock was
+    /// held until then.
     ///
     /// # Errors
-    /// When the registry cannot be reached; the lock becomes free after the session's TTL and the lock delay.
+    /// When the registry cannot be reached; the lock becomes free after the session's TTL and the
+    /// lock delay.
     pub async fn release(self) -> Result<bool, Error> {
-        let how = KvPut { flags: LOCK_FLAGS, release: Some(self.session.id().to_owned()), ..KvPut::default() };
+        let how = KvPut {
+            flags: LOCK_FLAGS,
+            release: Some(self.session.id().to_owned()),
+            ..KvPut::default()
+        };
         let held = self.session.is_alive();
-        let released = self.registry.api().kv_put(&self.key, self.value.clone(), &how).await;
+        let released = self
+            .registry
+            .api()
+            .kv_put(&self.key, self.value.clone(), &how)
+            .await;
         if released.is_ok() {
             self.session.release_at_end(None);
         }
@@ -259,24 +325,36 @@ impl Locked {
         released.map(|released| released && held)
     }
 
-    /// Releases the lock as [`Self::release`], and deletes its key unless another client holds it by then.
+    /// Releases the lock as [`Self::release`], and deletes its key unless another client holds it
+    /// by then.
     ///
     /// # Errors
-    /// As [`Self::release`]. If only the deletion fails, the lock is free and its key is left behind.
+    /// As [`Self::release`]. If only the deletion fails, the lock is free and its key is left
+    /// behind.
     pub async fn release_and_delete(self) -> Result<bool, Error> {
         let (registry, key) = (self.registry.clone(), self.key.clone());
         let released = self.release().await?;
-        let options = ReadOptions { consistency: Consistency::Consistent, ..ReadOptions::default() };
+        let options = ReadOptions {
+            consistency: Consistency::Consistent,
+            ..ReadOptions::default()
+        };
         let row = registry.api().kv_get(&key, &options).await?.value;
         if let Some(row) = row.filter(|row| row.session.is_empty() && row.flags == LOCK_FLAGS) {
             // False when another client has just acquired the lock, which then keeps its key.
-            let _deleted = registry.api().kv_delete(&key, KvRemove::Cas(row.modify_index)).await?;
+            let _deleted = registry
+                .api()
+                .kv_delete(&key, KvRemove::Cas(row.modify_index))
+                .await?;
         }
         Ok(released)
     }
 }
 
 /// Builds a query for one key.
-pub(super) fn query_key(registry: &RegistryHandle, key: &str, settings: BlockingQuerySettings) -> QueryLoop<KvShown> {
+pub(super) fn query_key(
+    registry: &RegistryHandle,
+    key: &str,
+    settings: BlockingQuerySettings,
+) -> QueryLoop<KvShown> {
     QueryLoop::row(registry, kv_path(key), BlockingQuery::new(settings))
 }

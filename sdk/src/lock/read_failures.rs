@@ -1,8 +1,10 @@
-//! How often a held key may be unreadable before its holder gives up, in addition to the TTL of the session. Pure.
+//! How often a held key may be unreadable before its holder gives up, in addition to the TTL of the
+//! session. Pure.
 //!
-//! Consul's clients give a lock up when its key cannot be read a number of times in a row, a second apart. Here the
-//! pause is half a second to a second, so that holders do not all retry at the same time. The session's TTL applies as
-//! well, so this never extends a hold. Used by locks and semaphores.
+//! Consul's clients give a lock up when its key cannot be read a number of times in a row, a second
+//! apart. Here the pause is half a second to a second, so that holders do not all retry at the same
+//! time. The session's TTL applies as well, so this never extends a hold. Used by locks and
+//! semaphores.
 
 use std::time::Duration;
 
@@ -21,16 +23,26 @@ pub(super) struct ReadFailures {
 }
 
 impl ReadFailures {
-    /// Builds a counter that allows this many failures in a row; none: any number, so that only the session's TTL
-    /// counts.
+    /// Builds a counter that allows this many failures in a row; none: any number, so that only the
+    /// session's TTL counts.
     pub(super) fn new(failures_max: Option<u32>) -> Self {
-        Self { failures: 0, failures_max }
+        Self {
+            failures: 0,
+            failures_max,
+        }
     }
 
-    /// Returns the settings of the queries for the key: with Consul's pause between failures, where they are counted.
+    /// Returns the settings of the queries for the key: with Consul's pause between failures, where
+    /// they are counted.
     pub(super) fn settings(&self, settings: BlockingQuerySettings) -> BlockingQuerySettings {
         match self.failures_max {
-            Some(_) => BlockingQuerySettings { backoff: Backoff { base: PAUSE, max: PAUSE }, ..settings },
+            Some(_) => BlockingQuerySettings {
+                backoff: Backoff {
+                    base: PAUSE,
+                    max: PAUSE,
+                },
+                ..settings
+            },
             None => settings,
         }
     }

@@ -1,8 +1,8 @@
 //! A semaphore: a limited number of holders in the whole cluster.
 //!
-//! Each contender locks its own key, enters the shared document when there is a free slot, and monitors that it stays
-//! in it. `semaphore_slots` decides. The keys are those of Consul's own clients. For the guarantees and their limits
-//! see [`super::guide`].
+//! Each contender locks its own key, enters the shared document when there is a free slot, and
+//! monitors that it stays in it. `semaphore_slots` decides. The keys are those of Consul's own
+//! clients. For the guarantees and their limits see [`super::guide`].
 
 use std::time::Duration;
 
@@ -16,7 +16,9 @@ use tracing::debug;
 use super::contend;
 use super::fencing_token::FencingToken;
 use super::read_failures::ReadFailures;
-use super::semaphore_slots::{SEMAPHORE_FLAGS, SlotState, document_key, slot_state, without_session};
+use super::semaphore_slots::{
+    SEMAPHORE_FLAGS, SlotState, document_key, slot_state, without_session,
+};
 use super::session::{Lost, Session, SessionSettings};
 use crate::error::{Error, chain};
 use crate::registry::{KvPut, KvRemove, RegistryHandle, kv_path};
@@ -41,8 +43,18 @@ impl Semaphore {
     pub(crate) fn new(registry: RegistryHandle, prefix: &str, limit: u32) -> Self {
         let prefix = format!("{}/", prefix.trim_end_matches('/'));
         // A contender's key is deleted with its session, so that no key is left behind.
-        let settings = SessionSettings { behavior: SessionBehavior::Delete, ..SessionSettings::default() };
-        Self { registry, prefix, limit, value: Bytes::new(), settings, read_failures: ReadFailures::new(None) }
+        let settings = SessionSettings {
+            behavior: SessionBehavior::Delete,
+            ..SessionSettings::default()
+        };
+        Self {
+            registry,
+            prefix,
+            limit,
+            value: Bytes::new(),
+            settings,
+            read_failures: ReadFailures::new(None),
+        }
     }
 
     /// Sets the value of the contender's key, such as the name of the process.
@@ -63,9 +75,10 @@ impl Semaphore {
         self
     }
 
-    /// Gives a slot up when the semaphore cannot be read more than `failures` times in a row, half a second to a second
-    /// apart, similar to Consul's clients. The holder is notified, and the slot stays taken until the guard is dropped.
-    /// By default only the TTL of the session counts; it always counts.
+    /// Gives a slot up when the semaphore cannot be read more than `failures` times in a row, half
+    /// a second to a second apart, similar to Consul's clients. The holder is notified, and the
+    /// slot stays taken until the guard is dropped. By default only the TTL of the session
+    /// counts; it always counts.
     pub fn monitor_failures_max(mut self, failures: u32) -> Self {
         self.read_failures = ReadFailures::new(Some(failures));
         self
@@ -74,8 +87,9 @@ impl Semaphore {
     /// Waits for a slot, and retries after failures. Dropping the future cancels the attempt.
     ///
     /// # Errors
-    /// [`Error::LockConflict`] when the keys are in use for another purpose or with another limit, [`Error::Closed`]
-    /// when the client was shut down, and any error that waiting does not cure.
+    /// [`Error::LockConflict`] when the keys are in use for another purpose or with another limit,
+    /// [`Error::Closed`] when the client was shut down, and any error that waiting does not
+    /// cure.
     pub async fn acquire(&self) -> Result<Permit, Error> {
         contend::acquire(&self.registry, &self.prefix, move || self.attempt(true)).await
     }
@@ -89,11 +103,18 @@ impl Semaphore {
     }
 
     async fn attempt(&self, waits: bool) -> Result<Option<Permit>, Error> {
-        contend::with_session(&self.registry, &self.settings, |session| self.contend(session, waits)).await
+        contend::with_session(&self.registry, &self.settings, |session| {
+            self.contend(session, waits)
+        })
+        .await
     }
 
     async fn contend(&self, session: Session, waits: bool) -> Result<Option<Permit>, Error> {
-        let contender = KvPut { flags: SEMAPHORE_FLAGS, acquire: Some(session.id().to_owned()), ..KvPut::default() };
+        let contender = KvPut {
+            flags: SEMAPHORE_FLAGS,
+            acquire: Some(session.id().to_owned()),
+            ..KvPut::default()
+        };
         let key = format!("{}{}", self.prefix, session.id());
         let api = self.registry.api();
         api.kv_put(&key, self.value.clone(), &contender).await?;
@@ -110,8 +131,15 @@ impl Semaphore {
                 // An earlier write succeeded, but its response was lost.
                 SlotState::Inside => {}
                 SlotState::Enter { document, cas } => {
-                    let how = KvPut { flags: SEMAPHORE_FLAGS, cas: Some(cas), ..KvPut::default() };
-                    match api.kv_put(&document_key(&self.prefix), document.into(), &how).await {
+                    let how = KvPut {
+                        flags: SEMAPHORE_FLAGS,
+                        cas: Some(cas),
+                        ..KvPut::default()
+                    };
+                    match api
+                        .kv_put(&document_key(&self.prefix), document.into(), &how)
+                        .await
+                    {
                         Ok(true) => {}
                         // Another client changed the document, which the query reports.
                         Ok(false) => continue,
@@ -130,46 +158,83 @@ impl Semaphore {
                 }
                 SlotState::Full if waits => continue,
                 SlotState::Full | SlotState::Gone => return Ok(None),
-                SlotState::Conflict => return Err(Error::LockConflict { key: document_key(&self.prefix) }),
+                SlotState::Conflict => {
+                    return Err(Error::LockConflict {
+                        key: document_key(&self.prefix),
+                    });
+                }
             }
             let rows = self.rows().await?;
             if slot_state(&rows, &self.prefix, session.id(), self.limit) != SlotState::Inside {
                 continue;
             }
             let document = document_key(&self.prefix);
-            let Some(row) = rows.iter().find(|row| *row.key == *document) else { continue };
+            let Some(row) = rows.iter().find(|row| *row.key == *document) else {
+                continue;
+            };
             return Ok(Some(self.held(session, FencingToken::of(row))));
         }
     }
 
     /// Reads all keys of the semaphore from a confirmed leader.
     async fn rows(&self) -> Result<Vec<KvShown>, Error> {
-        let options = ReadOptions { consistency: Consistency::Consistent, ..ReadOptions::default() };
-        self.registry.api().kv_list(&self.prefix, &options).await.map(|read| read.value)
+        let options = ReadOptions {
+            consistency: Consistency::Consistent,
+            ..ReadOptions::default()
+        };
+        self.registry
+            .api()
+            .kv_list(&self.prefix, &options)
+            .await
+            .map(|read| read.value)
     }
 
     fn query(&self, settings: BlockingQuerySettings) -> QueryLoop<Vec<KvShown>> {
-        QueryLoop::json(&self.registry, format!("{}?recurse", kv_path(&self.prefix)), BlockingQuery::new(settings))
+        QueryLoop::json(
+            &self.registry,
+            format!("{}?recurse", kv_path(&self.prefix)),
+            BlockingQuery::new(settings),
+        )
     }
 
     fn held(&self, session: Session, token: FencingToken) -> Permit {
-        debug!(prefix = self.prefix, session = session.id(), token = token.as_u64(), "slot acquired");
+        debug!(
+            prefix = self.prefix,
+            session = session.id(),
+            token = token.as_u64(),
+            "slot acquired"
+        );
         let query = self.query(self.read_failures.settings(leader_only(&self.registry)));
         let (prefix, id, limit) = (self.prefix.clone(), session.id().to_owned(), self.limit);
         let is_held = move |rows: Option<Vec<KvShown>>| {
             slot_state(&rows.unwrap_or_default(), &prefix, &id, limit) == SlotState::Inside
         };
         let _monitor = session.monitor(self.prefix.clone(), query, self.read_failures, is_held);
-        Permit { semaphore: self.clone(), session, token, _monitor }
+        Permit {
+            semaphore: self.clone(),
+            session,
+            token,
+            _monitor,
+        }
     }
 
     async fn leave(&self, session: &str) -> Result<bool, Error> {
         for _ in 0..LEAVE_ATTEMPTS {
-            let Some((document, cas)) = without_session(&self.rows().await?, &self.prefix, session) else {
+            let Some((document, cas)) = without_session(&self.rows().await?, &self.prefix, session)
+            else {
                 return Ok(false);
             };
-            let how = KvPut { flags: SEMAPHORE_FLAGS, cas: Some(cas), ..KvPut::default() };
-            if self.registry.api().kv_put(&document_key(&self.prefix), document.into(), &how).await? {
+            let how = KvPut {
+                flags: SEMAPHORE_FLAGS,
+                cas: Some(cas),
+                ..KvPut::default()
+            };
+            if self
+                .registry
+                .api()
+                .kv_put(&document_key(&self.prefix), document.into(), &how)
+                .await?
+            {
                 return Ok(true);
             }
         }
@@ -218,10 +283,12 @@ impl Permit {
         left.map(|left| left && held)
     }
 
-    /// Releases the slot as [`Self::release`], and deletes the semaphore's document if no other client uses it.
+    /// Releases the slot as [`Self::release`], and deletes the semaphore's document if no other
+    /// client uses it.
     ///
     /// # Errors
-    /// As [`Self::release`]. If only the deletion fails, the slot is free and the document is left behind.
+    /// As [`Self::release`]. If only the deletion fails, the slot is free and the document is left
+    /// behind.
     pub async fn release_and_delete(self) -> Result<bool, Error> {
         let semaphore = self.semaphore.clone();
         let released = self.release().await?;
@@ -232,7 +299,11 @@ impl Permit {
             && row.flags == SEMAPHORE_FLAGS
         {
             // False when another client has just entered, which then keeps the document.
-            let _deleted = semaphore.registry.api().kv_delete(&row.key, KvRemove::Cas(row.modify_index)).await?;
+            let _deleted = semaphore
+                .registry
+                .api()
+                .kv_delete(&row.key, KvRemove::Cas(row.modify_index))
+                .await?;
         }
         Ok(released)
     }

@@ -1,8 +1,9 @@
 //! The holders of a semaphore: one shared document that is changed by compare-and-swap. Pure.
 //!
-//! The format is that of Consul's Go client, so both can share a semaphore. Below a prefix each contender locks a key
-//! named after its session; the key `.lock` contains the limit and the sessions that hold a slot. A session whose
-//! contender key is missing or unlocked holds no slot, regardless of the document. Used by `semaphore`.
+//! The format is that of Consul's Go client, so both can share a semaphore. Below a prefix each
+//! contender locks a key named after its session; the key `.lock` contains the limit and the
+//! sessions that hold a slot. A session whose contender key is missing or unlocked holds no slot,
+//! regardless of the document. Used by `semaphore`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,8 @@ struct Document {
 pub(super) enum SlotState {
     /// The session holds a slot.
     Inside,
-    /// A slot is free: write this document if the old one was last modified at this index (0: if there is none).
+    /// A slot is free: write this document if the old one was last modified at this index (0: if
+    /// there is none).
     Enter {
         /// The document with the session added and dead sessions removed.
         document: Vec<u8>,
@@ -57,7 +59,13 @@ pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u
     let (mut document, cas) = match read(rows, prefix) {
         Ok(Some((document, _))) if document.limit != limit => return SlotState::Conflict,
         Ok(Some(known)) => known,
-        Ok(None) => (Document { limit, ..Document::default() }, Index::ZERO),
+        Ok(None) => (
+            Document {
+                limit,
+                ..Document::default()
+            },
+            Index::ZERO,
+        ),
         Err(()) => return SlotState::Conflict,
     };
     if !alive.contains(session) {
@@ -66,17 +74,26 @@ pub(super) fn slot_state(rows: &[KvShown], prefix: &str, session: &str, limit: u
     if document.holders.contains_key(session) {
         return SlotState::Inside;
     }
-    document.holders.retain(|holder, _| alive.contains(&**holder));
+    document
+        .holders
+        .retain(|holder, _| alive.contains(&**holder));
     if document.holders.len() >= limit as usize {
         return SlotState::Full;
     }
     document.holders.insert(session.to_owned(), true);
-    encoded(&document).map_or(SlotState::Conflict, |document| SlotState::Enter { document, cas })
+    encoded(&document).map_or(SlotState::Conflict, |document| SlotState::Enter {
+        document,
+        cas,
+    })
 }
 
-/// Returns the document without the session, and the index of the document that it replaces; none when the session
-/// holds no slot.
-pub(super) fn without_session(rows: &[KvShown], prefix: &str, session: &str) -> Option<(Vec<u8>, Index)> {
+/// Returns the document without the session, and the index of the document that it replaces; none
+/// when the session holds no slot.
+pub(super) fn without_session(
+    rows: &[KvShown],
+    prefix: &str,
+    session: &str,
+) -> Option<(Vec<u8>, Index)> {
     let (mut document, cas) = read(rows, prefix).ok()??;
     document.holders.remove(session)?;
     encoded(&document).map(|document| (document, cas))
@@ -84,12 +101,16 @@ pub(super) fn without_session(rows: &[KvShown], prefix: &str, session: &str) -> 
 
 fn read(rows: &[KvShown], prefix: &str) -> Result<Option<(Document, Index)>, ()> {
     let key = document_key(prefix);
-    let Some(row) = rows.iter().find(|row| *row.key == *key) else { return Ok(None) };
+    let Some(row) = rows.iter().find(|row| *row.key == *key) else {
+        return Ok(None);
+    };
     if row.flags != SEMAPHORE_FLAGS {
         return Err(());
     }
     let bytes = row.bytes().map_err(drop)?;
-    serde_json::from_slice(&bytes).map(|document| Some((document, row.modify_index))).map_err(drop)
+    serde_json::from_slice(&bytes)
+        .map(|document| Some((document, row.modify_index)))
+        .map_err(drop)
 }
 
 fn encoded(document: &Document) -> Option<Vec<u8>> {
@@ -116,7 +137,9 @@ mod tests {
     }
 
     fn entered(place: SlotState) -> (String, u64) {
-        let SlotState::Enter { document, cas } = place else { panic!("{place:?}") };
+        let SlotState::Enter { document, cas } = place else {
+            panic!("{place:?}")
+        };
         (String::from_utf8(document).unwrap(), cas.0)
     }
 
@@ -124,32 +147,54 @@ mod tests {
     fn the_document_has_the_format_of_consuls_clients() {
         let mine = row("s/me", "", "me", 4);
         let first = slot_state(std::slice::from_ref(&mine), "s/", "me", 2);
-        assert_eq!(entered(first), (r#"{"Limit":2,"Holders":{"me":true}}"#.into(), 0));
+        assert_eq!(
+            entered(first),
+            (r#"{"Limit":2,"Holders":{"me":true}}"#.into(), 0)
+        );
         // The session `dead` has no contender key, so it holds no slot.
-        let known = row("s/.lock", r#"{"Limit":2,"Holders":{"dead":true,"b":true}}"#, "", 9);
+        let known = row(
+            "s/.lock",
+            r#"{"Limit":2,"Holders":{"dead":true,"b":true}}"#,
+            "",
+            9,
+        );
         let rows = [known, row("s/b", "", "b", 3), mine.clone()];
         assert_eq!(
             entered(slot_state(&rows, "s/", "me", 2)),
             (r#"{"Limit":2,"Holders":{"b":true,"me":true}}"#.into(), 9)
         );
-        assert_eq!(slot_state(&rows, "s/", "me", 3), SlotState::Conflict, "another limit");
+        assert_eq!(
+            slot_state(&rows, "s/", "me", 3),
+            SlotState::Conflict,
+            "another limit"
+        );
         assert_eq!(slot_state(&rows, "s/", "b", 2), SlotState::Inside);
         assert_eq!(slot_state(&rows, "s/", "dead", 2), SlotState::Gone);
         let full = row("s/.lock", r#"{"Limit":1,"Holders":{"b":true}}"#, "", 9);
-        assert_eq!(slot_state(&[full, row("s/b", "", "b", 3), mine], "s/", "me", 1), SlotState::Full);
+        assert_eq!(
+            slot_state(&[full, row("s/b", "", "b", 3), mine], "s/", "me", 1),
+            SlotState::Full
+        );
         let (left, cas) = without_session(&rows, "s/", "b").unwrap();
         assert_eq!(
             (String::from_utf8(left).unwrap(), cas),
             (r#"{"Limit":2,"Holders":{"dead":true}}"#.into(), Index(9))
         );
         assert_eq!(without_session(&rows, "s/", "me"), None);
-        let foreign = KvShown { flags: 0, ..row("s/.lock", "{}", "", 9) };
+        let foreign = KvShown {
+            flags: 0,
+            ..row("s/.lock", "{}", "", 9)
+        };
         assert_eq!(slot_state(&[foreign], "s/", "me", 1), SlotState::Conflict);
-        assert_eq!(slot_state(&[row("s/.lock", "no json", "", 9)], "s/", "me", 1), SlotState::Conflict);
+        assert_eq!(
+            slot_state(&[row("s/.lock", "no json", "", 9)], "s/", "me", 1),
+            SlotState::Conflict
+        );
     }
 
     proptest! {
-        /// However contenders come, leave and die, the document never lists more live sessions than the limit.
+        /// However contenders come, leave and die, the document never lists more live sessions than
+        /// the limit.
         #[test]
         fn live_holders_never_exceed_the_limit(limit in 1u32..4, acts in proptest::collection::vec((0usize..6, 0u8..3), 0..60)) {
             let (mut alive, mut document, mut index) = (BTreeSet::new(), None::<(Vec<u8>, u64)>, 0u64);

@@ -1,8 +1,8 @@
 //! A session of the registry that one task renews, and whose end is reported to its holders.
 //!
-//! The task also watches with a blocking query whether the session still exists, and ends it when the last handle is
-//! dropped. `session_lease` decides how long the session can be trusted. Used by locks and semaphores, and by
-//! applications that lock keys themselves.
+//! The task also watches with a blocking query whether the session still exists, and ends it when
+//! the last handle is dropped. `session_lease` decides how long the session can be trusted. Used by
+//! locks and semaphores, and by applications that lock keys themselves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,22 +29,28 @@ use crate::watch::{BlockingQuery, QueryLoop, Update, leader_only};
 
 /// How often the task tries to end the session in the registry.
 const END_ATTEMPTS: usize = 2;
-/// The pause after the registry could not be told of a presence. It waits 400 ms before it ends the session.
-const PRESENCE_RETRY: Backoff = Backoff { base: Duration::from_millis(50), max: Duration::from_secs(2) };
+/// The pause after the registry could not be told of a presence. It waits 400 ms before it ends the
+/// session.
+const PRESENCE_RETRY: Backoff = Backoff {
+    base: Duration::from_millis(50),
+    max: Duration::from_secs(2),
+};
 
 /// Settings of a [`Session`].
 #[derive(Debug, Clone)]
 pub struct SessionSettings {
     /// The name, for operators.
     pub name: String,
-    /// How long the session lives without a renewal: 10 s to 24 h, 15 s by default. It is renewed at a third of that.
+    /// How long the session lives without a renewal: 10 s to 24 h, 15 s by default. It is renewed
+    /// at a third of that.
     pub ttl: Duration,
-    /// How long its keys cannot be locked after the session was lost: at most 60 s, 15 s by default. It gives the
-    /// holder time to finish. A released key can be locked immediately.
+    /// How long its keys cannot be locked after the session was lost: at most 60 s, 15 s by
+    /// default. It gives the holder time to finish. A released key can be locked immediately.
     pub lock_delay: Duration,
     /// What happens to its keys when the session ends. By default they are released and stay.
     pub behavior: SessionBehavior,
-    /// Checks of the server's own node on which the session depends. None by default, so that only the TTL counts.
+    /// Checks of the server's own node on which the session depends. None by default, so that only
+    /// the TTL counts.
     pub node_checks: Vec<String>,
     /// Checks of instances on that node on which the session depends, such as `service:web-1`.
     pub service_checks: Vec<String>,
@@ -66,7 +72,10 @@ impl Default for SessionSettings {
 impl SessionSettings {
     fn request(&self) -> Result<SessionRequest, Error> {
         if !(TTL_MIN..=TTL_MAX).contains(&self.ttl) {
-            return Err(Error::Config { setting: "session.ttl", reason: "must be 10 s to 24 h".into() });
+            return Err(Error::Config {
+                setting: "session.ttl",
+                reason: "must be 10 s to 24 h".into(),
+            });
         }
         let checks = self.service_checks.iter();
         Ok(SessionRequest {
@@ -78,7 +87,14 @@ impl SessionSettings {
                 SessionBehavior::Delete => "delete".into(),
             },
             node_checks: Some(self.node_checks.clone()),
-            service_checks: Some(checks.map(|id| ServiceCheck { id: id.clone(), ..ServiceCheck::default() }).collect()),
+            service_checks: Some(
+                checks
+                    .map(|id| ServiceCheck {
+                        id: id.clone(),
+                        ..ServiceCheck::default()
+                    })
+                    .collect(),
+            ),
             ..SessionRequest::default()
         })
     }
@@ -93,8 +109,9 @@ pub enum Lost {
     Expired,
     /// The session exists, but no longer holds the key: another client deleted or unlocked it.
     Taken,
-    /// The key could not be read so often in a row that the holder's limit was reached. The session continues until the
-    /// guard is dropped, so that no other client acquires the lock while the holder stops.
+    /// The key could not be read so often in a row that the holder's limit was reached. The session
+    /// continues until the guard is dropped, so that no other client acquires the lock while
+    /// the holder stops.
     Unwatched,
     /// This process ended the session.
     Closed,
@@ -115,8 +132,8 @@ struct Shared {
     release_at_end: Mutex<Option<HeldKey>>,
 }
 
-/// A session that is renewed automatically. Clones are the same session; it ends in the background when the last one is
-/// dropped.
+/// A session that is renewed automatically. Clones are the same session; it ends in the background
+/// when the last one is dropped.
 #[derive(Clone)]
 pub struct Session {
     shared: Arc<Shared>,
@@ -129,31 +146,49 @@ pub struct Session {
 
 impl Session {
     /// Creates a session and starts its task.
-    pub(crate) async fn create(registry: RegistryHandle, settings: &SessionSettings) -> Result<Self, Error> {
+    pub(crate) async fn create(
+        registry: RegistryHandle,
+        settings: &SessionSettings,
+    ) -> Result<Self, Error> {
         let request = settings.request()?;
         let (permit, end) = registry.follow()?;
         let sent = Instant::now();
         let id = registry.api().session_create(&request).await?;
-        debug!(session = id, ttl_ms = settings.ttl.as_millis() as u64, "session created");
+        debug!(
+            session = id,
+            ttl_ms = settings.ttl.as_millis() as u64,
+            "session created"
+        );
         let shared = Arc::new(Shared {
             id,
             lease: Mutex::new(SessionLease::new(settings.ttl, sent)),
             lost: watch::Sender::new(None),
             release_at_end: Mutex::new(None),
         });
-        let task =
-            SessionTask { registry: registry.clone(), shared: shared.clone(), presence: registry.session_presence() };
+        let task = SessionTask {
+            registry: registry.clone(),
+            shared: shared.clone(),
+            presence: registry.session_presence(),
+        };
         let (ended, done) = (end.clone(), CancellationToken::new());
         let finished = done.clone().drop_guard();
         if let Some(presence) = &task.presence {
-            presence.tasks.spawn_until(&done, follow_presence(presence.clone(), shared.clone()));
+            presence
+                .tasks
+                .spawn_until(&done, follow_presence(presence.clone(), shared.clone()));
         }
         // An application that is stuck must lose its locks.
         registry.tasks().on_current_runtime().spawn(async move {
             task.run(ended).await;
             drop((permit, finished));
         });
-        Ok(Self { shared, registry, end: end.clone(), done, _end: Arc::new(end.drop_guard()) })
+        Ok(Self {
+            shared,
+            registry,
+            end: end.clone(),
+            done,
+            _end: Arc::new(end.drop_guard()),
+        })
     }
 
     /// Returns the ID.
@@ -162,19 +197,23 @@ impl Session {
         &self.shared.id
     }
 
-    /// Returns whether the session can be trusted, by the current time. Correct even right after the process was
-    /// suspended.
+    /// Returns whether the session can be trusted, by the current time. Correct even right after
+    /// the process was suspended.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         !self.remaining().is_zero()
     }
 
-    /// Returns how long the session can be trusted if the registry stops responding; zero once it is lost.
+    /// Returns how long the session can be trusted if the registry stops responding; zero once it
+    /// is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         match *self.shared.lost.borrow() {
             Some(_) => Duration::ZERO,
-            None => self.shared.deadline().saturating_duration_since(Instant::now()),
+            None => self
+                .shared
+                .deadline()
+                .saturating_duration_since(Instant::now()),
         }
     }
 
@@ -183,8 +222,9 @@ impl Session {
         self.shared.lost().await
     }
 
-    /// Reports the session as lost when `query` shows that it no longer holds the key, or fails too often. Stops when
-    /// the returned guard is dropped, or with the session, which it does not keep alive.
+    /// Reports the session as lost when `query` shows that it no longer holds the key, or fails too
+    /// often. Stops when the returned guard is dropped, or with the session, which it does not
+    /// keep alive.
     pub(super) fn monitor<T: Send + 'static>(
         &self,
         key: String,
@@ -212,8 +252,8 @@ impl Session {
         *self.shared.release_at_end.lock() = key;
     }
 
-    /// Ends the session, which unlocks its keys. Returns when the registry has confirmed it or cannot be reached; then
-    /// the session ends by its TTL.
+    /// Ends the session, which unlocks its keys. Returns when the registry has confirmed it or
+    /// cannot be reached; then the session ends by its TTL.
     pub async fn end(self) {
         self.end.cancel();
         self.done.cancelled().await;
@@ -222,7 +262,10 @@ impl Session {
 
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Session").field("id", &self.shared.id).field("remaining", &self.remaining()).finish()
+        f.debug_struct("Session")
+            .field("id", &self.shared.id)
+            .field("remaining", &self.remaining())
+            .finish()
     }
 }
 
@@ -233,12 +276,14 @@ impl Shared {
 
     /// Splits the timeout across servers, so that one that hangs leaves time for the others.
     fn renewal_timeout(&self, api: &Api) -> Duration {
-        self.lease.lock().timeout() / u32::try_from(api.transport.servers().len()).unwrap_or(u32::MAX)
+        self.lease.lock().timeout()
+            / u32::try_from(api.transport.servers().len()).unwrap_or(u32::MAX)
     }
 
     /// Reports a loss. The first reason stays.
     fn report(&self, lost: Lost) {
-        self.lost.send_if_modified(|known| known.replace(known.unwrap_or(lost)).is_none());
+        self.lost
+            .send_if_modified(|known| known.replace(known.unwrap_or(lost)).is_none());
     }
 
     async fn lost(&self) -> Lost {
@@ -252,7 +297,8 @@ impl Shared {
                 self.report(Lost::Expired);
                 continue;
             }
-            // Returns with the reason, or at the deadline, which a renewal may have moved meanwhile.
+            // Returns with the reason, or at the deadline, which a renewal may have moved
+            // meanwhile.
             let _ = tokio::time::timeout_at(deadline, changed.changed()).await;
         }
     }
@@ -283,12 +329,19 @@ async fn until_taken<T>(
     }
 }
 
-/// Tells the registry at once when a presence was opened or has ended, also while the application's runtime is busy.
-/// This does not extend the lease: a holder whose runtime is stuck still loses its session.
+/// Tells the registry at once when a presence was opened or has ended, also while the application's
+/// runtime is busy. This does not extend the lease: a holder whose runtime is stuck still loses its
+/// session.
 async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
     let (mut told, mut failures) = (None, 0);
-    // A renewal that failed may have taken effect, so another one follows whatever the presence is by then.
-    while let Ok(id) = presence.id.wait_for(|id| failures > 0 || *id != told).await.map(|id| *id) {
+    // A renewal that failed may have taken effect, so another one follows whatever the presence is
+    // by then.
+    while let Ok(id) = presence
+        .id
+        .wait_for(|id| failures > 0 || *id != told)
+        .await
+        .map(|id| *id)
+    {
         let timeout = shared.renewal_timeout(&presence.api);
         if Instant::now() >= shared.deadline() {
             return;
@@ -309,7 +362,8 @@ async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
 }
 
 struct SessionTask {
-    /// Held until the session is ended, so that a release does not look like the end of the process.
+    /// Held until the session is ended, so that a release does not look like the end of the
+    /// process.
     presence: Option<HeldPresence>,
     registry: RegistryHandle,
     shared: Arc<Shared>,
@@ -332,7 +386,8 @@ impl SessionTask {
             warn!(session = self.shared.id, reason = ?lost, "session lost");
         }
         let lost = match lost {
-            // The key may still be locked. No other client may acquire it before the holder has stopped.
+            // The key may still be locked. No other client may acquire it before the holder has
+            // stopped.
             Lost::Unwatched => tokio::select! {
                 biased;
                 () = end.cancelled() => Lost::Closed,
@@ -342,7 +397,12 @@ impl SessionTask {
             lost => lost,
         };
         // After a loss the lock delay applies, which gives the holder time to finish.
-        let held = self.shared.release_at_end.lock().take().filter(|_| lost == Lost::Closed);
+        let held = self
+            .shared
+            .release_at_end
+            .lock()
+            .take()
+            .filter(|_| lost == Lost::Closed);
         if lost != Lost::Ended {
             self.destroy(held).await;
         }
@@ -361,16 +421,29 @@ impl SessionTask {
                 return Lost::Expired;
             }
             let api = self.registry.api();
-            let presence = self.presence.as_ref().and_then(|presence| *presence.id.borrow());
-            let renewal = match api.session_renew(&self.shared.id, presence, self.shared.renewal_timeout(api)).await {
+            let presence = self
+                .presence
+                .as_ref()
+                .and_then(|presence| *presence.id.borrow());
+            let renewal = match api
+                .session_renew(&self.shared.id, presence, self.shared.renewal_timeout(api))
+                .await
+            {
                 Ok(Some(_)) => Renewal::Done,
                 Ok(None) => return Lost::Ended,
                 Err(error) => {
-                    warn!(session = self.shared.id, error = chain(&error), "could not renew session; retrying");
+                    warn!(
+                        session = self.shared.id,
+                        error = chain(&error),
+                        "could not renew session; retrying"
+                    );
                     Renewal::Failed
                 }
             };
-            self.shared.lease.lock().record(renewal, sent, Instant::now(), fastrand::u32(..));
+            self.shared
+                .lease
+                .lock()
+                .record(renewal, sent, Instant::now(), fastrand::u32(..));
         }
     }
 
@@ -386,9 +459,17 @@ impl SessionTask {
         let api = self.registry.api();
         for _ in 0..END_ATTEMPTS {
             if let Some(held) = &held {
-                let how = KvPut { flags: held.flags, release: Some(self.shared.id.clone()), ..KvPut::default() };
+                let how = KvPut {
+                    flags: held.flags,
+                    release: Some(self.shared.id.clone()),
+                    ..KvPut::default()
+                };
                 if let Err(error) = api.kv_put(&held.key, held.value.clone(), &how).await {
-                    debug!(key = held.key, error = chain(&error), "could not release lock");
+                    debug!(
+                        key = held.key,
+                        error = chain(&error),
+                        "could not release lock"
+                    );
                     if error.is_retryable() {
                         continue;
                     }
@@ -396,9 +477,16 @@ impl SessionTask {
             }
             match api.session_destroy(&self.shared.id).await {
                 Ok(()) => return,
-                Err(error) => debug!(session = self.shared.id, error = chain(&error), "could not end session"),
+                Err(error) => debug!(
+                    session = self.shared.id,
+                    error = chain(&error),
+                    "could not end session"
+                ),
             }
         }
-        warn!(session = self.shared.id, "could not end session; it expires after its TTL");
+        warn!(
+            session = self.shared.id,
+            "could not end session; it expires after its TTL"
+        );
     }
 }

@@ -1,9 +1,11 @@
-//! How long a session can be trusted, and when it is renewed. Pure: time and randomness are arguments.
+//! How long a session can be trusted, and when it is renewed. Pure: time and randomness are
+//! arguments.
 //!
-//! The server counts the TTL from the moment it handles a renewal, which is not before the client sent it. So the
-//! session exists until `sent + TTL` by the client's clock, regardless of the network, unless a server ends it
-//! for another reason. The client trusts it for 1 % less, because clocks differ in speed. A renewal is sent at a third
-//! of the TTL. After a failure it is repeated with a shorter backoff than other requests, because the end is near.
+//! The server counts the TTL from the moment it handles a renewal, which is not before the client
+//! sent it. So the session exists until `sent + TTL` by the client's clock, regardless of the
+//! network, unless a server ends it for another reason. The client trusts it for 1 % less, because
+//! clocks differ in speed. A renewal is sent at a third of the TTL. After a failure it is repeated
+//! with a shorter backoff than other requests, because the end is near.
 
 use std::time::Duration;
 
@@ -34,8 +36,17 @@ pub(super) struct SessionLease {
 impl SessionLease {
     /// Builds the lease of a session whose creation was requested at `sent`.
     pub(super) fn new(ttl: Duration, sent: Instant) -> Self {
-        let backoff = Backoff { base: ttl / 100, max: ttl / 10 };
-        Self { ttl, backoff, sent, next: sent + ttl / 3, failures: 0 }
+        let backoff = Backoff {
+            base: ttl / 100,
+            max: ttl / 10,
+        };
+        Self {
+            ttl,
+            backoff,
+            sent,
+            next: sent + ttl / 3,
+            failures: 0,
+        }
     }
 
     /// Returns until when the session can be trusted.
@@ -53,7 +64,8 @@ impl SessionLease {
         self.ttl / 6
     }
 
-    /// Records the result of a renewal. An expired lease stays expired, because its holder may have noticed.
+    /// Records the result of a renewal. An expired lease stays expired, because its holder may have
+    /// noticed.
     pub(super) fn record(&mut self, renewal: Renewal, sent: Instant, now: Instant, random: u32) {
         match renewal {
             Renewal::Done if now >= self.deadline() => {}
@@ -85,15 +97,19 @@ mod tests {
         assert_eq!(lease.renew_at(), start + Duration::from_secs(5));
         let sent = start + Duration::from_secs(5);
         lease.record(Renewal::Done, sent, sent + Duration::from_secs(4), 0);
-        assert_eq!(lease.deadline(), sent + Duration::from_millis(14_850), "the time of the response does not count");
+        assert_eq!(
+            lease.deadline(),
+            sent + Duration::from_millis(14_850),
+            "the time of the response does not count"
+        );
         assert_eq!(lease.renew_at(), sent + Duration::from_secs(5));
         lease.record(Renewal::Failed, sent, sent, 0);
         assert_eq!(lease.renew_at(), sent + Duration::from_millis(150));
     }
 
     proptest! {
-        /// Whatever the results, the lease ends less than a TTL after the last successful renewal was sent, and a
-        /// renewal is due before that.
+        /// Whatever the results, the lease ends less than a TTL after the last successful renewal
+        /// was sent, and a renewal is due before that.
         #[test]
         fn a_lease_never_outlives_the_session(
             ttl in 1u64..100_000, steps in proptest::collection::vec((any::<bool>(), 0u64..30_000, any::<u32>()), 0..40),

@@ -1,7 +1,9 @@
-//! The service at the other end of an accepted connection, and its admitted requests, which a later denial ends.
+//! The service at the other end of an accepted connection, and its admitted requests, which a later
+//! denial ends.
 //!
-//! One task for each connection judges the open requests again when the intentions change. Whoever serves a request ends
-//! it then. What is still open a second later, such as a WebSocket, ends with the whole connection.
+//! One task for each connection judges the open requests again when the intentions change. Whoever
+//! serves a request ends it then. What is still open a second later, such as a WebSocket, ends with
+//! the whole connection.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -22,8 +24,8 @@ use crate::route::CallView;
 /// How long a denied request may stay open before its connection is closed.
 const END_MAX: Duration = Duration::from_secs(1);
 
-/// The authenticated service at the other end of a connection. Servers of `axum::serve` and `tonic::serve` put it into the
-/// extensions of each request.
+/// The authenticated service at the other end of a connection. Servers of `axum::serve` and
+/// `tonic::serve` put it into the extensions of each request.
 #[derive(Debug, Clone)]
 pub struct Caller(Arc<Connection>);
 
@@ -59,7 +61,8 @@ struct Admitted {
 
 /// The permission to serve one request: a future that completes when a changed intention denies it.
 ///
-/// Keep it until the response has ended. If it still exists a second after a denial, the connection is closed.
+/// Keep it until the response has ended. If it still exists a second after a denial, the connection
+/// is closed.
 #[derive(Debug)]
 #[must_use = "a later denial ends the request only while this exists"]
 pub struct Admission {
@@ -71,7 +74,14 @@ pub struct Admission {
 impl Caller {
     pub(super) fn new(peer: Peer, mesh: Mesh, closed: CancellationToken) -> Self {
         let (open, kept) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Connection { peer, mesh, closed, open, kept, reviewing: Once::new() }))
+        Self(Arc::new(Connection {
+            peer,
+            mesh,
+            closed,
+            open,
+            kept,
+            reviewing: Once::new(),
+        }))
     }
 
     /// Returns the name of the service.
@@ -92,20 +102,34 @@ impl Caller {
         self.0.peer.address
     }
 
-    /// Normalizes a request, sets its `X-Forwarded-Client-Cert`, and decides about the result, which is the request to
-    /// serve. Must be called within a tokio runtime.
+    /// Normalizes a request, sets its `X-Forwarded-Client-Cert`, and decides about the result,
+    /// which is the request to serve. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// The reason why it is refused. Every request is refused while the intentions are unknown: see [`Mesh::intentions`].
+    /// The reason why it is refused. Every request is refused while the intentions are unknown: see
+    /// [`Mesh::intentions`].
     pub fn admit<B>(&self, request: &mut Request<B>) -> Result<Admission, Refusal> {
-        prepare(request, self.0.mesh.shared.settings.incoming_http(), &self.0.peer.header).ok_or(Refusal::Malformed)?;
-        let head = (request.method().clone(), request.uri().clone(), request.headers().clone());
-        self.open(Admitted { head: Some(head), ..Admitted::default() })
+        prepare(
+            request,
+            self.0.mesh.shared.settings.incoming_http(),
+            &self.0.peer.header,
+        )
+        .ok_or(Refusal::Malformed)?;
+        let head = (
+            request.method().clone(),
+            request.uri().clone(),
+            request.headers().clone(),
+        );
+        self.open(Admitted {
+            head: Some(head),
+            ..Admitted::default()
+        })
     }
 
     /// Decides about the connection as a whole.
     pub(super) fn admit_connection(&self) -> Result<(), Refusal> {
-        self.open(Admitted::default()).map(Admission::keep_with_connection)
+        self.open(Admitted::default())
+            .map(Admission::keep_with_connection)
     }
 
     fn open(&self, admitted: Admitted) -> Result<Admission, Refusal> {
@@ -119,19 +143,45 @@ impl Caller {
         drop(open);
         self.judge(&admitted)?;
         self.0.reviewing.call_once(|| {
-            tokio::spawn(self.0.closed.clone().run_until_cancelled_owned(self.clone().review()));
+            tokio::spawn(
+                self.0
+                    .closed
+                    .clone()
+                    .run_until_cancelled_owned(self.clone().review()),
+            );
         });
         let denied = Box::pin(admitted.denied.clone().cancelled_owned());
-        Ok(Admission { caller: self.clone(), admitted, denied })
+        Ok(Admission {
+            caller: self.clone(),
+            admitted,
+            denied,
+        })
     }
 
     fn judge(&self, admitted: &Admitted) -> Result<(), Refusal> {
-        let call = admitted.head.as_ref().map(|(method, uri, headers)| CallView { method, uri, headers, source: None });
-        self.0.mesh.shared.intentions.judge(self.service(), call.as_ref())
+        let call = admitted
+            .head
+            .as_ref()
+            .map(|(method, uri, headers)| CallView {
+                method,
+                uri,
+                headers,
+                source: None,
+            });
+        self.0
+            .mesh
+            .shared
+            .intentions
+            .judge(self.service(), call.as_ref())
     }
 
     fn still_open(&self) -> Vec<Arc<Admitted>> {
-        self.0.open.lock().iter().filter_map(Weak::upgrade).collect()
+        self.0
+            .open
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect()
     }
 
     /// Ends the requests that are no longer allowed, after each change of the intentions.
@@ -146,9 +196,17 @@ impl Caller {
                 }
             }
             if let Some(reason) = last {
-                warn!(caller = self.service(), %reason, "ending open calls that are no longer allowed");
+                warn!(
+                    caller = self.service(),
+                    %reason,
+                    "ending open calls that are no longer allowed"
+                );
                 tokio::time::sleep(END_MAX).await;
-                if self.still_open().iter().any(|admitted| admitted.denied.is_cancelled()) {
+                if self
+                    .still_open()
+                    .iter()
+                    .any(|admitted| admitted.denied.is_cancelled())
+                {
                     return self.0.closed.cancel();
                 }
             }
@@ -160,7 +218,8 @@ impl Caller {
 }
 
 impl Admission {
-    /// Extends the request to the end of its connection, which a denial then closes. For upgrades, such as to a WebSocket.
+    /// Extends the request to the end of its connection, which a denial then closes. For upgrades,
+    /// such as to a WebSocket.
     pub fn keep_with_connection(self) {
         self.caller.0.kept.lock().push(self.admitted);
     }
@@ -170,6 +229,12 @@ impl Future for Admission {
     type Output = Refusal;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Refusal> {
-        self.denied.as_mut().poll(cx).map(|()| self.admitted.refusal.get().copied().unwrap_or(Refusal::Default))
+        self.denied.as_mut().poll(cx).map(|()| {
+            self.admitted
+                .refusal
+                .get()
+                .copied()
+                .unwrap_or(Refusal::Default)
+        })
     }
 }

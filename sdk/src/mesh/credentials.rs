@@ -1,4 +1,5 @@
-//! The certificate and the trusted roots of an identity. Handshakes read them; renewals replace them.
+//! The certificate and the trusted roots of an identity. Handshakes read them; renewals replace
+//! them.
 
 use std::sync::Arc;
 
@@ -47,14 +48,22 @@ impl Credentials {
     /// # Errors
     /// When it or its key cannot be used; the previous one stays.
     pub(super) fn renew(&self, leaf: &LeafShown) -> Result<(), Cause> {
-        let chain = CertificateDer::pem_slice_iter(leaf.cert_pem.as_bytes()).collect::<Result<Vec<_>, _>>()?;
-        let key = any_supported_type(&PrivateKeyDer::from_pem_slice(leaf.private_key_pem.as_bytes())?)?;
+        let chain = CertificateDer::pem_slice_iter(leaf.cert_pem.as_bytes())
+            .collect::<Result<Vec<_>, _>>()?;
+        let key = any_supported_type(&PrivateKeyDer::from_pem_slice(
+            leaf.private_key_pem.as_bytes(),
+        )?)?;
         let certificate = CertifiedKey::new(chain, key);
         certificate.keys_match()?;
-        let own = certificate.cert.first().and_then(|own| webpki::EndEntityCert::try_from(own).ok());
+        let own = certificate
+            .cert
+            .first()
+            .and_then(|own| webpki::EndEntityCert::try_from(own).ok());
         self.shown.store(Some(Arc::new(Certificate {
             name: leaf.service_uri.to_string(),
-            issuer: own.and_then(|own| common_name(own.issuer())).unwrap_or_default(),
+            issuer: own
+                .and_then(|own| common_name(own.issuer()))
+                .unwrap_or_default(),
             valid_after: leaf.valid_after.to_string(),
             valid_before: leaf.valid_before.to_string(),
         })));
@@ -80,19 +89,29 @@ impl Credentials {
                 valid_before: root.not_after.to_string(),
             });
         }
-        self.trust.store(Some(Arc::new(Trust { roots, domain: shown.trust_domain.to_string(), shown: all })));
+        self.trust.store(Some(Arc::new(Trust {
+            roots,
+            domain: shown.trust_domain.to_string(),
+            shown: all,
+        })));
         Ok(())
     }
 
     /// Returns the certificate of the service, followed by the trusted roots.
     pub(super) fn shown(&self) -> Vec<Certificate> {
         let own = self.shown.load_full().map(|own| Certificate::clone(&own));
-        own.into_iter().chain(self.trusted().iter().flat_map(|trust| trust.shown.clone())).collect()
+        own.into_iter()
+            .chain(self.trusted().iter().flat_map(|trust| trust.shown.clone()))
+            .collect()
     }
 
     /// Returns the certificate of the service, followed by its intermediate certificates.
     pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
-        self.certificate.load().as_ref().map(|own| own.cert.clone()).unwrap_or_default()
+        self.certificate
+            .load()
+            .as_ref()
+            .map(|own| own.cert.clone())
+            .unwrap_or_default()
     }
 
     pub(super) fn trusted(&self) -> Option<Arc<Trust>> {
@@ -100,13 +119,17 @@ impl Credentials {
     }
 }
 
-/// Returns the common name in a distinguished name (X.501), given as DER: its object identifier, then a short text.
+/// Returns the common name in a distinguished name (X.501), given as DER: its object identifier,
+/// then a short text.
 fn common_name(name: &[u8]) -> Option<String> {
     const COMMON_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
-    let at = name.windows(COMMON_NAME.len()).position(|window| window == COMMON_NAME)?;
+    let at = name
+        .windows(COMMON_NAME.len())
+        .position(|window| window == COMMON_NAME)?;
     let (_kind, text) = name.get(at + COMMON_NAME.len()..)?.split_first()?;
     let (length, text) = text.split_first()?;
-    text.get(..usize::from(*length)).map(|text| String::from_utf8_lossy(text).into_owned())
+    text.get(..usize::from(*length))
+        .map(|text| String::from_utf8_lossy(text).into_owned())
 }
 
 impl std::fmt::Debug for Credentials {

@@ -1,4 +1,5 @@
-//! The identity of a service in the mesh: obtains its certificate, follows renewals, and presents it in calls.
+//! The identity of a service in the mesh: obtains its certificate, follows renewals, and presents
+//! it in calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +14,8 @@ use crate::net::Tls;
 use crate::registry::RegistryHandle;
 use crate::watch::last_good_file::Store;
 
-/// The identity of a service. Its certificate is renewed before it expires, without dropping a connection; clones share
-/// it. Created by [`crate::Client::mesh`].
+/// The identity of a service. Its certificate is renewed before it expires, without dropping a
+/// connection; clones share it. Created by [`crate::Client::mesh`].
 ///
 /// ```no_run
 /// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -42,7 +43,8 @@ pub(super) struct Shared {
 }
 
 impl Mesh {
-    /// Waits until the certificate, the roots and the settings are known. `store` returns the cache file with a name.
+    /// Waits until the certificate, the roots and the settings are known. `store` returns the cache
+    /// file with a name.
     pub(crate) async fn start(
         registry: RegistryHandle,
         service: &str,
@@ -51,7 +53,11 @@ impl Mesh {
     ) -> Result<Self, Error> {
         let settings = Arc::default();
         // Followed from the start, because the first caller may come while the registry is away.
-        let intentions = Intentions::follow(&registry, service, store(&format!("mesh/intentions/{service}")))?;
+        let intentions = Intentions::follow(
+            &registry,
+            service,
+            store(&format!("mesh/intentions/{service}")),
+        )?;
         let renewals = Renewals::start(&registry, service, &settings, store, patience).await?;
         intentions.tried(patience).await;
         Ok(Self {
@@ -65,18 +71,23 @@ impl Mesh {
         })
     }
 
-    /// Returns TLS for calls to a service, which must present a certificate for this name. Where the registry's rules lead
-    /// calls to another service, that one must present a certificate for its own name.
+    /// Returns TLS for calls to a service, which must present a certificate for this name. Where
+    /// the registry's rules lead calls to another service, that one must present a certificate
+    /// for its own name.
     ///
-    /// Calls with it go to the endpoints of [`crate::Client::watch_mesh`], if their balancer is from
-    /// [`crate::Client::balancer`].
+    /// Calls with it go to the endpoints of [`crate::Client::watch_mesh`], if their balancer is
+    /// from [`crate::Client::balancer`].
     ///
     /// # Errors
-    /// For a name that cannot be called. TLS settings of the mesh that cannot be met fail each connection instead.
+    /// For a name that cannot be called. TLS settings of the mesh that cannot be met fail each
+    /// connection instead.
     pub fn calls_to(&self, service: &str) -> Result<Tls, Error> {
         // The handle keeps the certificate renewed for as long as calls use it.
         let mesh = self.clone();
-        Ok(Tls::in_mesh(&Selector::parse(service)?.service, move |service| mesh.shared.settings.calling(service)))
+        Ok(Tls::in_mesh(
+            &Selector::parse(service)?.service,
+            move |service| mesh.shared.settings.calling(service),
+        ))
     }
 
     /// Returns the certificate of the service, followed by the trusted roots.
@@ -85,18 +96,29 @@ impl Mesh {
         self.shared.settings.credentials.shown()
     }
 
-    /// Waits until the intentions for the service are known, from the registry or the cache, and returns them.
+    /// Waits until the intentions for the service are known, from the registry or the cache, and
+    /// returns them.
     ///
     /// # Errors
     /// [`Error::Answer`] when the registry refuses to list them or does not respond in time.
     pub async fn intentions(&self) -> Result<Intentions, Error> {
-        let Shared { service, registry, intentions, .. } = &*self.shared;
-        intentions.known(service, registry.api().request_timeout).await.map(|()| intentions.clone())
+        let Shared {
+            service,
+            registry,
+            intentions,
+            ..
+        } = &*self.shared;
+        intentions
+            .known(service, registry.api().request_timeout)
+            .await
+            .map(|()| intentions.clone())
     }
 }
 
 impl std::fmt::Debug for Mesh {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Mesh").field("service", &self.shared.service).finish_non_exhaustive()
+        f.debug_struct("Mesh")
+            .field("service", &self.shared.service)
+            .finish_non_exhaustive()
     }
 }

@@ -1,9 +1,10 @@
 //! Mutual TLS, with certificates from the registry's CA.
 //!
-//! A [`Mesh`] is the identity of a service: a certificate with its SPIFFE ID, which `credentials` keeps current without
-//! dropping a connection. Both sides present one, and `peer_verifier` checks the other side's: a caller verifies the
-//! name of the service that it calls, and a server decides about the caller by its intentions (see [`guide`]). Works
-//! with every proxy that has a certificate of the same CA.
+//! A [`Mesh`] is the identity of a service: a certificate with its SPIFFE ID, which `credentials`
+//! keeps current without dropping a connection. Both sides present one, and `peer_verifier` checks
+//! the other side's: a caller verifies the name of the service that it calls, and a server decides
+//! about the caller by its intentions (see [`guide`]). Works with every proxy that has a
+//! certificate of the same CA.
 
 #[doc = include_str!("../../docs/intentions.md")]
 pub mod guide {}

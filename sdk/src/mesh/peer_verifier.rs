@@ -1,4 +1,5 @@
-//! Verifies the certificate of the other side: its CA, its validity, and the service in its SPIFFE ID.
+//! Verifies the certificate of the other side: its CA, its validity, and the service in its SPIFFE
+//! ID.
 
 use std::sync::Arc;
 
@@ -25,7 +26,10 @@ pub(super) struct PeerVerifier {
 /// Returns the SPIFFE ID in a certificate.
 pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Option<String> {
     let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
-    parsed.valid_uri_names().find(|uri| uri.starts_with("spiffe://")).map(str::to_owned)
+    parsed
+        .valid_uri_names()
+        .find(|uri| uri.starts_with("spiffe://"))
+        .map(str::to_owned)
 }
 
 impl PeerVerifier {
@@ -35,13 +39,23 @@ impl PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let trust = self.credentials.trusted().ok_or_else(|| Error::General("no trusted CA yet".into()))?;
+        let trust = self
+            .credentials
+            .trusted()
+            .ok_or_else(|| Error::General("no trusted CA yet".into()))?;
         let algorithms = self.provider.signature_verification_algorithms.all;
         let parsed = ParsedCertificate::try_from(certificate)?;
         // Certificates of services are valid for both sides.
-        verify_server_cert_signed_by_trust_anchor(&parsed, &trust.roots, intermediates, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &trust.roots,
+            intermediates,
+            now,
+            algorithms,
+        )?;
         let uri = spiffe_id(certificate).unwrap_or_default();
-        let id = ServiceId::parse(&uri).filter(|id| id.trust_domain.eq_ignore_ascii_case(&trust.domain));
+        let id =
+            ServiceId::parse(&uri).filter(|id| id.trust_domain.eq_ignore_ascii_case(&trust.domain));
         let Some(id) = id else {
             return Err(Error::General(format!(
                 "the peer's certificate names {uri:?}, which is no service of this mesh"
@@ -49,7 +63,10 @@ impl PeerVerifier {
         };
         match &self.expected {
             Some(expected) if !id.service.eq_ignore_ascii_case(expected) => {
-                Err(Error::General(format!("the peer's certificate is for service {}, not {expected}", id.service)))
+                Err(Error::General(format!(
+                    "the peer's certificate is for service {}, not {expected}",
+                    id.service
+                )))
             }
             _ => Ok(()),
         }
@@ -65,7 +82,8 @@ impl ServerCertVerifier for PeerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(end_entity, intermediates, now).map(|()| ServerCertVerified::assertion())
+        self.verify(end_entity, intermediates, now)
+            .map(|()| ServerCertVerified::assertion())
     }
 
     signature_methods!(self => self.provider);
@@ -83,7 +101,8 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(end_entity, intermediates, now).map(|()| ClientCertVerified::assertion())
+        self.verify(end_entity, intermediates, now)
+            .map(|()| ClientCertVerified::assertion())
     }
 
     signature_methods!(self => self.provider);

@@ -1,5 +1,5 @@
-//! Decides what a port of the mesh serves to callers without a certificate: everything while its service is in permissive
-//! mode, and otherwise only its exposed paths.
+//! Decides what a port of the mesh serves to callers without a certificate: everything while its
+//! service is in permissive mode, and otherwise only its exposed paths.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use crate::net::remove_header;
 
 /// The first byte of a TLS connection (RFC 8446 section 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
-/// How long a TCP caller may be silent before it counts as one that waits for the server's greeting.
+/// How long a TCP caller may be silent before it counts as one that waits for the server's
+/// greeting.
 const GREETING_AFTER: Duration = Duration::from_secs(1);
 
 /// The rules for plaintext at one port.
@@ -27,23 +28,34 @@ pub struct Plaintext {
 
 impl Plaintext {
     /// The text for a caller whose request is refused.
-    pub const REFUSAL: &str = "this service accepts only mutual TLS; the caller needs a service name and a certificate";
+    pub const REFUSAL: &str =
+        "this service accepts only mutual TLS; the caller needs a service name and a certificate";
 
     /// Waits until the mode of the service is known.
     pub async fn new(declarations: Declarations, service: &str, exposed: &[String]) -> Self {
         declarations.known().await;
-        Self { declarations, service: service.into(), exposed: exposed.into() }
+        Self {
+            declarations,
+            service: service.into(),
+            exposed: exposed.into(),
+        }
     }
 
-    /// Returns whether a new connection is served in plaintext. Otherwise the TLS handshake decides about it.
+    /// Returns whether a new connection is served in plaintext. Otherwise the TLS handshake decides
+    /// about it.
     ///
     /// # Errors
     /// When the connection breaks.
     pub async fn accepts(&self, stream: &TcpStream, is_http: bool) -> io::Result<bool> {
-        if !self.declarations.is_permissive(&self.service) && (!is_http || self.exposed.is_empty()) {
+        if !self.declarations.is_permissive(&self.service) && (!is_http || self.exposed.is_empty())
+        {
             return Ok(false);
         }
-        let patience = if is_http { super::accept::HANDSHAKE_MAX } else { GREETING_AFTER };
+        let patience = if is_http {
+            super::accept::HANDSHAKE_MAX
+        } else {
+            GREETING_AFTER
+        };
         let mut first = [0];
         match tokio::time::timeout(patience, stream.peek(&mut first)).await {
             Ok(peeked) => peeked.map(|_| first != [HANDSHAKE_RECORD]),
@@ -58,7 +70,8 @@ impl Plaintext {
             && self.exposed.iter().any(|path| path == request.uri().path())
     }
 
-    /// Returns whether a plaintext request is served, and removes any claim to be a caller of the mesh from it.
+    /// Returns whether a plaintext request is served, and removes any claim to be a caller of the
+    /// mesh from it.
     pub fn admit<B>(&self, request: &mut Request<B>) -> bool {
         remove_header(request.headers_mut(), &CLIENT_CERT);
         self.exposes(request) || self.declarations.is_permissive(&self.service)

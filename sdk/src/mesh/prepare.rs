@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 
 use callboard_proto::enforce::{EscapedSlashes, IncomingHttp, Underscores, normal_path};
-use http::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{
+    AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, TE, TRANSFER_ENCODING, UPGRADE,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 
 use crate::net::remove_header;
@@ -11,17 +13,31 @@ use crate::net::remove_header;
 /// The header that tells the application who calls.
 pub(super) const CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
-/// Normalizes the path and the headers, and names the caller. Returns none if the request is not acceptable.
-pub(super) fn prepare<B>(request: &mut Request<B>, settings: IncomingHttp, caller: &HeaderValue) -> Option<()> {
+/// Normalizes the path and the headers, and names the caller. Returns none if the request is not
+/// acceptable.
+pub(super) fn prepare<B>(
+    request: &mut Request<B>,
+    settings: IncomingHttp,
+    caller: &HeaderValue,
+) -> Option<()> {
     normalize_target(request.uri_mut(), settings)?;
-    // The authority of the target is judged, so `Host` must not differ from it (RFC 9112 section 3.2.2).
-    if let Some(authority) = request.uri().authority().filter(|_| request.headers().contains_key(HOST)) {
+    // The authority of the target is judged, so `Host` must not differ from it (RFC 9112 section
+    // 3.2.2).
+    if let Some(authority) = request
+        .uri()
+        .authority()
+        .filter(|_| request.headers().contains_key(HOST))
+    {
         let host = HeaderValue::from_str(authority.as_str()).ok()?;
         request.headers_mut().insert(HOST, host);
     }
     let headers = request.headers_mut();
     remove_nominated(headers)?;
-    let with_underscore: Vec<HeaderName> = headers.keys().filter(|name| name.as_str().contains('_')).cloned().collect();
+    let with_underscore: Vec<HeaderName> = headers
+        .keys()
+        .filter(|name| name.as_str().contains('_'))
+        .cloned()
+        .collect();
     for name in with_underscore {
         match settings.underscores {
             Underscores::Reject => return None,
@@ -50,7 +66,9 @@ fn normalize_target(uri: &mut Uri, settings: IncomingHttp) -> Option<()> {
     }
     let path = normal_path(&path, settings.merges_slashes);
     if path != uri.path() {
-        let target = uri.query().map_or_else(|| path.to_string(), |query| format!("{path}?{query}"));
+        let target = uri
+            .query()
+            .map_or_else(|| path.to_string(), |query| format!("{path}?{query}"));
         let mut parts = uri.clone().into_parts();
         parts.path_and_query = Some(target.parse().ok()?);
         *uri = Uri::from_parts(parts).ok()?;
@@ -58,12 +76,26 @@ fn normalize_target(uri: &mut Uri, settings: IncomingHttp) -> Option<()> {
     Some(())
 }
 
-/// Removes the headers that `Connection` names, and their names. A proxy would otherwise remove them after the verdict.
+/// Removes the headers that `Connection` names, and their names. A proxy would otherwise remove
+/// them after the verdict.
 fn remove_nominated(headers: &mut HeaderMap) -> Option<()> {
-    let lists = headers.get_all(CONNECTION).iter().flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
-    let names: Vec<HeaderName> = lists.filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok()).collect();
+    let lists = headers
+        .get_all(CONNECTION)
+        .iter()
+        .flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
+    let names: Vec<HeaderName> = lists
+        .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
+        .collect();
     let stays = |name: &&HeaderName| {
-        [UPGRADE, TE, HOST, CONTENT_LENGTH, TRANSFER_ENCODING, AUTHORIZATION].contains(name)
+        [
+            UPGRADE,
+            TE,
+            HOST,
+            CONTENT_LENGTH,
+            TRANSFER_ENCODING,
+            AUTHORIZATION,
+        ]
+        .contains(name)
             || matches!(name.as_str(), "close" | "keep-alive")
     };
     let (kept, removed): (Vec<_>, Vec<_>) = names.iter().partition(stays);

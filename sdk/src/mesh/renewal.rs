@@ -1,6 +1,7 @@
 //! Keeps the certificate, the roots and the config entry of an identity current, and in the cache.
 //!
-//! A start uses the cache while the registry is away, but not when the registry refuses the token. Started by `identity`.
+//! A start uses the cache while the registry is away, but not when the registry refuses the token.
+//! Started by `identity`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +71,8 @@ struct Follower {
 }
 
 impl Renewals {
-    /// Fills `settings`, and waits until handshakes are possible. `store` returns the cache file with a name.
+    /// Fills `settings`, and waits until handshakes are possible. `store` returns the cache file
+    /// with a name.
     pub(super) async fn start(
         registry: &RegistryHandle,
         service: &str,
@@ -79,21 +81,32 @@ impl Renewals {
         patience: Duration,
     ) -> Result<Self, Error> {
         let stores = Part::ALL.map(|part| store(&format!("mesh/{}/{service}", part.name())));
-        let follower = Follower { settings: Arc::clone(settings), progress: watch::Sender::default(), stores };
+        let follower = Follower {
+            settings: Arc::clone(settings),
+            progress: watch::Sender::default(),
+            stores,
+        };
         let query = || BlockingQuery::new(query_settings(registry));
-        let leaf = QueryLoop::json(registry, format!("/v1/agent/connect/ca/leaf/{}", escape(service)), query());
+        let leaf = QueryLoop::json(
+            registry,
+            format!("/v1/agent/connect/ca/leaf/{}", escape(service)),
+            query(),
+        );
         let roots = QueryLoop::json(registry, "/v1/agent/connect/ca/roots".to_owned(), query());
         let entry = QueryLoop::config_entry(registry, "mesh", "mesh");
         let tasks = [
-            follower
-                .spawn(registry, Part::Certificate, leaf, |to, leaf| to.credentials.renew(leaf.ok_or("not found")?))?,
-            follower
-                .spawn(registry, Part::Roots, roots, |to, roots| to.credentials.trust(roots.ok_or("not found")?))?,
+            follower.spawn(registry, Part::Certificate, leaf, |to, leaf| {
+                to.credentials.renew(leaf.ok_or("not found")?)
+            })?,
+            follower.spawn(registry, Part::Roots, roots, |to, roots| {
+                to.credentials.trust(roots.ok_or("not found")?)
+            })?,
             follower.spawn(registry, Part::Entry, entry, Settings::set_entry)?,
         ];
         let mut progress = follower.progress.subscribe();
         let is_decided = |all: &[Progress; 3]| {
-            all.iter().any(|part| part.error.as_ref().is_some_and(Error::is_refusal))
+            all.iter()
+                .any(|part| part.error.as_ref().is_some_and(Error::is_refusal))
                 || follower.check(all, service).is_ok()
         };
         // After the timeout, the state says what is missing.
@@ -108,13 +121,26 @@ impl Follower {
     fn check(&self, all: &[Progress; 3], service: &str) -> Result<(), Error> {
         let failed = |part: Part, cache: Option<&str>| {
             let error = all[part as usize].error.as_ref();
-            let cause = error.map_or_else(|| "no response in time".to_owned(), |error| chain(error));
-            let cache = cache.map(|reason| format!("; the cache cannot be used: {reason}")).unwrap_or_default();
+            let cause =
+                error.map_or_else(|| "no response in time".to_owned(), |error| chain(error));
+            let cache = cache
+                .map(|reason| format!("; the cache cannot be used: {reason}"))
+                .unwrap_or_default();
             let doing = format!("getting the {} of service {service}", part.name());
-            Error::Answer { doing, source: (cause + &cache).into() }
+            Error::Answer {
+                doing,
+                source: (cause + &cache).into(),
+            }
         };
-        let outdated = || Part::ALL.into_iter().zip(all).filter(|(_, progress)| !progress.is_current);
-        if let Some((part, _)) = outdated().find(|(_, it)| it.error.as_ref().is_some_and(Error::is_refusal)) {
+        let outdated = || {
+            Part::ALL
+                .into_iter()
+                .zip(all)
+                .filter(|(_, progress)| !progress.is_current)
+        };
+        if let Some((part, _)) =
+            outdated().find(|(_, it)| it.error.as_ref().is_some_and(Error::is_refusal))
+        {
             return Err(failed(part, None));
         }
         for (part, progress) in outdated() {
@@ -124,10 +150,17 @@ impl Follower {
                 None => return Err(failed(part, None)),
             }
         }
-        let Some((part, _)) = outdated().next() else { return Ok(()) };
+        let Some((part, _)) = outdated().next() else {
+            return Ok(());
+        };
         let certificates = self.settings.credentials.chain();
-        let (own, intermediates) = certificates.split_first().ok_or_else(|| failed(part, None))?;
-        let verified = self.settings.verifier(Some(service)).verify(own, intermediates, UnixTime::now());
+        let (own, intermediates) = certificates
+            .split_first()
+            .ok_or_else(|| failed(part, None))?;
+        let verified =
+            self.settings
+                .verifier(Some(service))
+                .verify(own, intermediates, UnixTime::now());
         verified.map_err(|error| match error {
             rustls::Error::InvalidCertificate(reason) => failed(part, Some(&reason.to_string())),
             other => failed(part, Some(&other.to_string())),
@@ -142,15 +175,21 @@ impl Follower {
         apply: Apply<T>,
     ) -> Result<DropGuard, Error> {
         let (permit, end) = registry.follow()?;
-        let writer = self.stores[part as usize].clone().map(|store| store.start(registry.tasks()));
+        let writer = self.stores[part as usize]
+            .clone()
+            .map(|store| store.start(registry.tasks()));
         let this = self.clone();
         registry.tasks().spawn_until(&end, async move {
             let _permit = permit;
             let accept = |value: Option<T>| {
-                let unusable = |source| Error::Answer { doing: format!("reading the {}", part.name()), source };
+                let unusable = |source| Error::Answer {
+                    doing: format!("reading the {}", part.name()),
+                    source,
+                };
                 apply(&this.settings, value.as_ref()).map_err(unusable)?;
                 if let Some(writer) = &writer {
-                    let body = serde_json::to_vec(&value).map_err(|error| unusable(error.into()))?;
+                    let body =
+                        serde_json::to_vec(&value).map_err(|error| unusable(error.into()))?;
                     writer.write(LastGood::now(Index(0), body.into()));
                 }
                 Ok(())
@@ -164,7 +203,8 @@ impl Follower {
                             progress.error.take_if(|_| progress.is_current);
                         }),
                         Update::Failed(error) if part == Part::Entry && is_unknown_kind(&error) => {
-                            // An older server of a cluster must not lift the restrictions that are known.
+                            // An older server of a cluster must not lift the restrictions that are
+                            // known.
                             if this.settings.entry().is_null() {
                                 this.record(part, accept(None));
                             }
@@ -182,11 +222,17 @@ impl Follower {
 
     fn record(&self, part: Part, result: Result<(), Error>) {
         // A failure that repeats is logged once.
-        let before = self.progress.borrow()[part as usize].error.as_ref().map(|error| chain(error));
+        let before = self.progress.borrow()[part as usize]
+            .error
+            .as_ref()
+            .map(|error| chain(error));
         if let Some(error) = result.as_ref().err().map(|error| chain(error))
             && before.as_ref() != Some(&error)
         {
-            warn!(part = part.name(), error, "could not renew the mesh identity; retrying");
+            warn!(
+                part = part.name(),
+                error, "could not renew the mesh identity; retrying"
+            );
         }
         self.progress.send_modify(|all| {
             all[part as usize].is_current |= result.is_ok();
@@ -196,26 +242,42 @@ impl Follower {
 
     /// Applies the cache file if the registry fails or is late.
     async fn use_cache<T: DeserializeOwned + Send + 'static>(&self, part: Part, apply: Apply<T>) {
-        let Some(store) = self.stores[part as usize].clone() else { return };
+        let Some(store) = self.stores[part as usize].clone() else {
+            return;
+        };
         let mut progress = self.progress.subscribe();
-        let _ = tokio::time::timeout(CACHE_AFTER, progress.wait_for(|all| all[part as usize].error.is_some())).await;
+        let _ = tokio::time::timeout(
+            CACHE_AFTER,
+            progress.wait_for(|all| all[part as usize].error.is_some()),
+        )
+        .await;
         let value = read_cache::<Option<T>>(store).await;
         if progress.borrow()[part as usize].is_current {
             return;
         }
-        let applied = value.and_then(|value| apply(&self.settings, value.as_ref())).map_err(|error| chain(&*error));
+        let applied = value
+            .and_then(|value| apply(&self.settings, value.as_ref()))
+            .map_err(|error| chain(&*error));
         match &applied {
             Ok(()) => info!(part = part.name(), "read the mesh identity from the cache"),
-            Err(error) => warn!(part = part.name(), error, "no mesh identity in the cache; waiting for the registry"),
+            Err(error) => warn!(
+                part = part.name(),
+                error, "no mesh identity in the cache; waiting for the registry"
+            ),
         }
-        self.progress.send_modify(|all| all[part as usize].cached = Some(applied));
+        self.progress
+            .send_modify(|all| all[part as usize].cached = Some(applied));
     }
 }
 
 /// Reads a cache file that only this user can have written.
-pub(super) async fn read_cache<T: DeserializeOwned + Send + 'static>(store: Store) -> Result<T, Cause> {
+pub(super) async fn read_cache<T: DeserializeOwned + Send + 'static>(
+    store: Store,
+) -> Result<T, Cause> {
     let read = move || {
-        let file = store.load_private()?.ok_or_else(|| format!("{} does not exist", store.path().display()))?;
+        let file = store
+            .load_private()?
+            .ok_or_else(|| format!("{} does not exist", store.path().display()))?;
         Ok(serde_json::from_slice(&file.body)?)
     };
     tokio::task::spawn_blocking(read).await?
@@ -223,5 +285,6 @@ pub(super) async fn read_cache<T: DeserializeOwned + Send + 'static>(store: Stor
 
 /// Consul has the kind `mesh` since 1.10.
 fn is_unknown_kind(error: &Error) -> bool {
-    error.status() == Some(StatusCode::NOT_FOUND) || chain(error).contains("invalid config entry kind")
+    error.status() == Some(StatusCode::NOT_FOUND)
+        || chain(error).contains("invalid config entry kind")
 }

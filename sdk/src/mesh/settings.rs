@@ -1,7 +1,7 @@
 //! The config entry `mesh`, and the TLS configurations that follow from its `TLS` block.
 //!
-//! Each handshake gets the configuration of its moment. No session is resumed, because a resumed session is not verified
-//! again: it would outlive a certificate or a removed root.
+//! Each handshake gets the configuration of its moment. No session is resumed, because a resumed
+//! session is not verified again: it would outlive a certificate or a removed root.
 
 use std::io;
 use std::sync::Arc;
@@ -44,20 +44,31 @@ impl Settings {
         if entry.is_some_and(|entry| entry["Kind"] != "mesh") {
             return Err("not a config entry of kind mesh".into());
         }
-        self.incoming_http.store(Arc::new(IncomingHttp::stored(entry.and_then(|entry| entry.get("HTTP")))));
-        self.entry.store(Arc::new(entry.cloned().unwrap_or_default()));
+        self.incoming_http.store(Arc::new(IncomingHttp::stored(
+            entry.and_then(|entry| entry.get("HTTP")),
+        )));
+        self.entry
+            .store(Arc::new(entry.cloned().unwrap_or_default()));
         Ok(())
     }
 
     /// Performs the handshake with a caller.
-    pub(super) async fn accept(&self, stream: TcpStream, protocols: &[&str]) -> io::Result<TlsStream<TcpStream>> {
+    pub(super) async fn accept(
+        &self,
+        stream: TcpStream,
+        protocols: &[&str],
+    ) -> io::Result<TlsStream<TcpStream>> {
         let (provider, versions) = self.allowed("Incoming")?;
-        let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+        let builder =
+            ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let mut config = builder
             .map_err(io::Error::other)?
             .with_client_cert_verifier(self.verifier(None))
             .with_cert_resolver(Arc::clone(&self.credentials) as _);
-        config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+        config.alpn_protocols = protocols
+            .iter()
+            .map(|name| name.as_bytes().to_vec())
+            .collect();
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         TlsAcceptor::from(Arc::new(config)).accept(stream).await
@@ -66,7 +77,8 @@ impl Settings {
     /// Returns the configuration for a connection to a service.
     pub(super) fn calling(&self, service: &str) -> io::Result<ClientConfig> {
         let (provider, versions) = self.allowed("Outgoing")?;
-        let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+        let builder =
+            ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let mut config = builder
             .map_err(io::Error::other)?
             .dangerous()
@@ -79,17 +91,25 @@ impl Settings {
     /// Returns the verifier for the certificate of a service, or of any service.
     pub(super) fn verifier(&self, service: Option<&str>) -> Arc<PeerVerifier> {
         let (credentials, expected) = (Arc::clone(&self.credentials), service.map(str::to_owned));
-        Arc::new(PeerVerifier { credentials, expected, provider: ring::default_provider() })
+        Arc::new(PeerVerifier {
+            credentials,
+            expected,
+            provider: ring::default_provider(),
+        })
     }
 
-    /// Returns the cipher suites and versions of a direction. A block that cannot be met allows no connection.
-    fn allowed(&self, direction: &str) -> io::Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>)> {
+    /// Returns the cipher suites and versions of a direction. A block that cannot be met allows no
+    /// connection.
+    fn allowed(
+        &self,
+        direction: &str,
+    ) -> io::Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>)> {
         let entry = self.entry();
         let block = field(&entry["TLS"], direction);
         let unmet = || {
             io::Error::other(format!(
-                "TLS.{direction} of the mesh config entry is {block}; supported are TLSv1_3, and TLSv1_2 with ECDHE and \
-                 AES-GCM or ChaCha20"
+                "TLS.{direction} of the mesh config entry is {block}; supported are TLSv1_3, and \
+                 TLSv1_2 with ECDHE and AES-GCM or ChaCha20"
             ))
         };
         let min = minor_version(field(block, "TLSMinVersion"), 2).ok_or_else(unmet)?;
@@ -103,20 +123,33 @@ impl Settings {
         provider.cipher_suites.retain(|suite| match suite.tls13() {
             Some(_) => (min..=max).contains(&3),
             None => {
-                let is_named = names.iter().any(|name| name.as_str() == suite.suite().as_str());
+                let is_named = names
+                    .iter()
+                    .any(|name| name.as_str() == suite.suite().as_str());
                 (min..=max).contains(&2) && (names.is_empty() || is_named)
             }
         });
         let mut versions = vec![&TLS13, &TLS12];
-        versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
-        if versions.is_empty() { Err(unmet()) } else { Ok((Arc::new(provider), versions)) }
+        versions.retain(|version| {
+            provider
+                .cipher_suites
+                .iter()
+                .any(|suite| suite.version() == *version)
+        });
+        if versions.is_empty() {
+            Err(unmet())
+        } else {
+            Ok((Arc::new(provider), versions))
+        }
     }
 }
 
 /// Returns a field, or null. The registry stores the block as it was written, also in snake case.
 fn field<'a>(block: &'a Value, name: &str) -> &'a Value {
     let mut fields = block.as_object().into_iter().flatten();
-    fields.find(|(key, _)| key.replace('_', "").eq_ignore_ascii_case(name)).map_or(&Value::Null, |(_, value)| value)
+    fields
+        .find(|(key, _)| key.replace('_', "").eq_ignore_ascii_case(name))
+        .map_or(&Value::Null, |(_, value)| value)
 }
 
 /// Returns the `x` of TLS 1.x; none for an unknown name.
@@ -124,5 +157,7 @@ fn minor_version(name: &Value, default: usize) -> Option<usize> {
     if name.is_null() || name == "" || name == "TLS_AUTO" {
         return Some(default);
     }
-    ["TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"].iter().position(|known| name == known)
+    ["TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"]
+        .iter()
+        .position(|known| name == known)
 }

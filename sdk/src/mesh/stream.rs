@@ -12,7 +12,8 @@ use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOw
 use super::caller::Caller;
 
 /// An accepted connection, whose caller is authenticated. Reads and writes fail with
-/// [`PermissionDenied`](io::ErrorKind::PermissionDenied) once a changed intention denies what was admitted on it.
+/// [`PermissionDenied`](io::ErrorKind::PermissionDenied) once a changed intention denies what was
+/// admitted on it.
 #[derive(Debug)]
 pub struct MeshStream {
     stream: Box<TlsStream<TcpStream>>,
@@ -28,16 +29,28 @@ type Denied = Pin<Box<WaitForCancellationFutureOwned>>;
 fn unless(denied: &mut Denied, cx: &mut Context<'_>) -> io::Result<()> {
     match denied.as_mut().poll(cx) {
         Poll::Pending => Ok(()),
-        Poll::Ready(()) => {
-            Err(io::Error::new(io::ErrorKind::PermissionDenied, "the intentions no longer allow the call"))
-        }
+        Poll::Ready(()) => Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            "the intentions no longer allow the call",
+        )),
     }
 }
 
 impl MeshStream {
-    pub(super) fn new(stream: TlsStream<TcpStream>, caller: Caller, closed: CancellationToken) -> Self {
-        let [read_denied, write_denied] = [(); 2].map(|()| Box::pin(closed.clone().cancelled_owned()));
-        Self { stream: Box::new(stream), caller, read_denied, write_denied, _closed: closed.drop_guard() }
+    pub(super) fn new(
+        stream: TlsStream<TcpStream>,
+        caller: Caller,
+        closed: CancellationToken,
+    ) -> Self {
+        let [read_denied, write_denied] =
+            [(); 2].map(|()| Box::pin(closed.clone().cancelled_owned()));
+        Self {
+            stream: Box::new(stream),
+            caller,
+            read_denied,
+            write_denied,
+            _closed: closed.drop_guard(),
+        }
     }
 
     /// Returns the name of the calling service.
@@ -46,7 +59,8 @@ impl MeshStream {
         self.caller.service()
     }
 
-    /// Returns the calling service, which also [admits](Caller::admit) the requests of this connection.
+    /// Returns the calling service, which also [admits](Caller::admit) the requests of this
+    /// connection.
     #[must_use]
     pub fn peer(&self) -> &Caller {
         &self.caller
@@ -60,14 +74,22 @@ impl MeshStream {
 }
 
 impl AsyncRead for MeshStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         unless(&mut self.read_denied, cx)?;
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for MeshStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         unless(&mut self.write_denied, cx)?;
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use std::fmt;
 
 use callboard_proto::config_entry::{Action, Permission, SourceIntention};
-use callboard_proto::enforce::{Comparison, Condition, Decision, Part, decisions, normal_path, requires_jwt};
+use callboard_proto::enforce::{
+    Comparison, Condition, Decision, Part, decisions, normal_path, requires_jwt,
+};
 use callboard_proto::intention::{ANY, Intention};
 use http::HeaderValue;
 use regex::bytes::{Regex, RegexBuilder};
@@ -27,7 +29,8 @@ pub enum Refusal {
     Default,
     /// The intention has permissions for HTTP requests, and the connection is not read as HTTP.
     NotHttp,
-    /// The path or the name of a header has a form that the mesh does not accept. The status for it is 400.
+    /// The path or the name of a header has a form that the mesh does not accept. The status for it
+    /// is 400.
     Malformed,
 }
 
@@ -38,7 +41,9 @@ impl fmt::Display for Refusal {
             Refusal::Request => "an intention denies the request",
             Refusal::Default => "no intention allows it",
             Refusal::NotHttp => "its intention has permissions, which need HTTP",
-            Refusal::Malformed => "the mesh does not accept the form of the path, or of the name of a header",
+            Refusal::Malformed => {
+                "the mesh does not accept the form of the path, or of the name of a header"
+            }
         })
     }
 }
@@ -65,7 +70,9 @@ impl Row {
     /// Consul also lists intentions for services of the same name in other clusters and namespaces.
     fn is_local(&self) -> bool {
         let is_default = |name: &str| matches!(name, "" | "default" | ANY);
-        self.source_peer.is_empty() && is_default(&self.source_namespace) && is_default(&self.source_partition)
+        self.source_peer.is_empty()
+            && is_default(&self.source_namespace)
+            && is_default(&self.source_partition)
     }
 
     pub(super) fn covers_every_caller(&self) -> bool {
@@ -74,14 +81,28 @@ impl Row {
 
     fn source(&self) -> SourceIntention {
         let permissions = self.permissions.clone().unwrap_or_default();
-        if permissions.iter().filter_map(|permission| permission.jwt.as_ref()).chain([&self.jwt]).any(requires_jwt) {
+        if permissions
+            .iter()
+            .filter_map(|permission| permission.jwt.as_ref())
+            .chain([&self.jwt])
+            .any(requires_jwt)
+        {
             warn!(
                 caller = self.source_name,
                 "an intention requires a JWT, which is not verified; denying what it covers"
             );
         }
-        let action = Some(if self.action == "allow" { Action::Allow } else { Action::Deny });
-        SourceIntention { name: self.source_name.clone(), action, permissions, ..SourceIntention::default() }
+        let action = Some(if self.action == "allow" {
+            Action::Allow
+        } else {
+            Action::Deny
+        });
+        SourceIntention {
+            name: self.source_name.clone(),
+            action,
+            permissions,
+            ..SourceIntention::default()
+        }
     }
 }
 
@@ -96,16 +117,38 @@ pub(super) struct Verdicts {
 
 impl Verdicts {
     pub(super) fn new(rows: &[Row], default: Action) -> Self {
-        let sources: Vec<_> = rows.iter().filter(|row| row.is_local()).map(|row| (row, row.source())).collect();
-        let intentions = sources.iter().map(|(row, source)| Intention { destination: &row.destination_name, source });
-        let with_token: Vec<_> =
-            rows.iter().filter(|row| requires_jwt(&row.jwt)).map(|row| &*row.destination_name).collect();
-        let mut verdicts = Self { callers: Vec::new(), default, patterns: HashMap::new() };
-        for (caller, mut decision) in decisions(intentions, |intention| with_token.contains(&intention.destination)) {
+        let sources: Vec<_> = rows
+            .iter()
+            .filter(|row| row.is_local())
+            .map(|row| (row, row.source()))
+            .collect();
+        let intentions = sources.iter().map(|(row, source)| Intention {
+            destination: &row.destination_name,
+            source,
+        });
+        let with_token: Vec<_> = rows
+            .iter()
+            .filter(|row| requires_jwt(&row.jwt))
+            .map(|row| &*row.destination_name)
+            .collect();
+        let mut verdicts = Self {
+            callers: Vec::new(),
+            default,
+            patterns: HashMap::new(),
+        };
+        for (caller, mut decision) in decisions(intentions, |intention| {
+            with_token.contains(&intention.destination)
+        }) {
             if let Decision::ByRequest(permissions) = &decision
-                && let Err(error) = permissions.iter().try_for_each(|(_, condition)| verdicts.compile(condition))
+                && let Err(error) = permissions
+                    .iter()
+                    .try_for_each(|(_, condition)| verdicts.compile(condition))
             {
-                warn!(caller, %error, "could not compile a pattern of an intention; denying the caller");
+                warn!(
+                    caller,
+                    %error,
+                    "could not compile a pattern of an intention; denying the caller"
+                );
                 decision = Decision::Every(Action::Deny);
             }
             verdicts.callers.push((caller.to_owned(), decision));
@@ -115,10 +158,21 @@ impl Verdicts {
 
     fn compile(&mut self, condition: &Condition) -> Result<(), regex::Error> {
         match condition {
-            Condition::All(some) | Condition::Any(some) => some.iter().try_for_each(|one| self.compile(one))?,
+            Condition::All(some) | Condition::Any(some) => {
+                some.iter().try_for_each(|one| self.compile(one))?
+            }
             Condition::Not(one) => self.compile(one)?,
-            Condition::Text { comparison: Comparison::Regex, text, .. } if !self.patterns.contains_key(text) => {
-                self.patterns.insert(text.clone(), RegexBuilder::new(&format!("^(?:{text})$")).unicode(false).build()?);
+            Condition::Text {
+                comparison: Comparison::Regex,
+                text,
+                ..
+            } if !self.patterns.contains_key(text) => {
+                self.patterns.insert(
+                    text.clone(),
+                    RegexBuilder::new(&format!("^(?:{text})$"))
+                        .unicode(false)
+                        .build()?,
+                );
             }
             Condition::Text { .. } | Condition::Present(_) => {}
         }
@@ -134,7 +188,9 @@ impl Verdicts {
             Some((_, Decision::ByRequest(permissions))) => {
                 let call = call.ok_or(Refusal::NotHttp)?;
                 let path = normal_path(call.uri.path(), false);
-                let first = permissions.iter().find(|(_, condition)| self.holds(condition, call, &path));
+                let first = permissions
+                    .iter()
+                    .find(|(_, condition)| self.holds(condition, call, &path));
                 first.map(|(action, _)| (*action, Refusal::Request))
             }
         };
@@ -150,14 +206,20 @@ impl Verdicts {
             Condition::Any(some) => some.iter().any(|one| self.holds(one, call, path)),
             Condition::Not(one) => !self.holds(one, call, path),
             Condition::Present(name) => header(call, name).is_some(),
-            Condition::Text { part, comparison, text, ignore_case } => {
+            Condition::Text {
+                part,
+                comparison,
+                text,
+                ignore_case,
+            } => {
                 let value = match part {
                     Part::Path => Some(path.as_bytes().into()),
                     Part::Header(name) => header(call, name),
                 };
                 let Some(value) = value else { return false };
                 let same = |part: &[u8]| {
-                    part == text.as_bytes() || (*ignore_case && part.eq_ignore_ascii_case(text.as_bytes()))
+                    part == text.as_bytes()
+                        || (*ignore_case && part.eq_ignore_ascii_case(text.as_bytes()))
                 };
                 let mut parts = value.windows(text.len().max(1));
                 match comparison {
@@ -177,10 +239,22 @@ fn header<'a>(call: &CallView<'a>, name: &str) -> Option<Cow<'a, [u8]>> {
     let text = |text: &'a str| Cow::Borrowed(text.as_bytes());
     match name {
         ":method" => Some(text(call.method.as_str())),
-        ":path" => call.uri.path_and_query().map(|target| text(target.as_str())),
-        ":authority" => call.uri.authority().map(|host| text(host.as_str())).or_else(|| header(call, "host")),
+        ":path" => call
+            .uri
+            .path_and_query()
+            .map(|target| text(target.as_str())),
+        ":authority" => call
+            .uri
+            .authority()
+            .map(|host| text(host.as_str()))
+            .or_else(|| header(call, "host")),
         _ => {
-            let values: Vec<&[u8]> = call.headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
+            let values: Vec<&[u8]> = call
+                .headers
+                .get_all(name)
+                .iter()
+                .map(HeaderValue::as_bytes)
+                .collect();
             (!values.is_empty()).then(|| values.join(&b',').into())
         }
     }
@@ -200,8 +274,7 @@ mod tests {
 
     #[test]
     fn a_permission_that_cannot_be_evaluated_allows_nothing() {
-        let row =
-            |action: &str| json!({"SourceName": "a", "Permissions": [{"Action": action, "HTTP": {"PathRegex": "("}}]});
+        let row = |action: &str| json!({"SourceName": "a", "Permissions": [{"Action": action, "HTTP": {"PathRegex": "("}}]});
         assert_eq!(check(row("allow"), Action::Deny), Err(Refusal::Default));
         assert_eq!(check(row("deny"), Action::Allow), Err(Refusal::Request));
     }
@@ -210,10 +283,19 @@ mod tests {
     fn an_intention_for_a_namesake_elsewhere_does_not_apply() {
         for field in ["SourcePeer", "SourceNS", "SourcePartition"] {
             assert_eq!(
-                check(json!({"SourceName": "a", "Action": "allow", field: "x"}), Action::Deny),
+                check(
+                    json!({"SourceName": "a", "Action": "allow", field: "x"}),
+                    Action::Deny
+                ),
                 Err(Refusal::Default)
             );
-            assert_eq!(check(json!({"SourceName": "a", "Action": "allow", field: ""}), Action::Deny), Ok(()));
+            assert_eq!(
+                check(
+                    json!({"SourceName": "a", "Action": "allow", field: ""}),
+                    Action::Deny
+                ),
+                Ok(())
+            );
         }
     }
 }

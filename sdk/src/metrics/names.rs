@@ -8,16 +8,18 @@ use crate::call::{CALL_DURATION, RETRIES, TRIES_FAILED};
 pub const PICKS: &str = "callboard_client_picks_total";
 /// Counter by `service`: calls that were cancelled or dropped without an outcome.
 pub const ABANDONED: &str = "callboard_client_abandoned_total";
-/// Counter by `service`: failures recorded for endpoints, including failing statuses, broken bodies and timeouts.
+/// Counter by `service`: failures recorded for endpoints, including failing statuses, broken bodies
+/// and timeouts.
 pub const OUTCOMES_FAILED: &str = "callboard_client_outcomes_failed_total";
 /// Counter by `service`: attempts that timed out, or were cancelled before their response.
 pub const UNANSWERED: &str = "callboard_client_unanswered_total";
 /// Counter by `service` and `policy`: started calls, regardless of their attempts.
 pub const CALLS: &str = "callboard_client_calls_total";
-/// Counter by `service`, `policy` and `reason`: calls that ended without a response, including refused ones
-/// (`overloaded`).
+/// Counter by `service`, `policy` and `reason`: calls that ended without a response, including
+/// refused ones (`overloaded`).
 pub const CALLS_FAILED: &str = "callboard_client_calls_failed_total";
-/// Counter by `service` and `policy`: requests sent to a second endpoint because the first took long.
+/// Counter by `service` and `policy`: requests sent to a second endpoint because the first took
+/// long.
 pub const HEDGES: &str = "callboard_client_hedges_total";
 /// Counter by `service` and `policy`: hedges that responded first.
 pub const HEDGES_WON: &str = "callboard_client_hedges_won_total";
@@ -27,8 +29,8 @@ pub const RESPONSES: &str = "callboard_client_responses_total";
 pub const EJECTIONS: &str = "callboard_client_ejections_total";
 /// Gauge by `service`: calls in flight.
 pub const IN_FLIGHT: &str = "callboard_client_in_flight";
-/// Gauge by `service` and `state`: `healthy` endpoints may be called, `unhealthy` are all others that the registry
-/// lists, and `aside` are the healthy ones that this process has ejected.
+/// Gauge by `service` and `state`: `healthy` endpoints may be called, `unhealthy` are all others
+/// that the registry lists, and `aside` are the healthy ones that this process has ejected.
 pub const ENDPOINTS: &str = "callboard_client_endpoints";
 /// Gauge by `service` and `policy`: seconds since the registry last confirmed the snapshot.
 pub const SNAPSHOT_AGE: &str = "callboard_client_snapshot_age_seconds";
@@ -38,17 +40,31 @@ pub fn describe() {
     describe_counter!(PICKS, "endpoints picked, one per attempt");
     describe_counter!(ABANDONED, "calls dropped without an outcome");
     describe_counter!(OUTCOMES_FAILED, "failures recorded for endpoints");
-    describe_counter!(UNANSWERED, "attempts that timed out or were cancelled before their response");
+    describe_counter!(
+        UNANSWERED,
+        "attempts that timed out or were cancelled before their response"
+    );
     describe_counter!(TRIES_FAILED, "attempts without a response");
     describe_counter!(CALLS, "calls started");
     describe_counter!(CALLS_FAILED, "calls without a response");
-    describe_counter!(HEDGES, "requests sent to a second endpoint because the first took long");
+    describe_counter!(
+        HEDGES,
+        "requests sent to a second endpoint because the first took long"
+    );
     describe_counter!(HEDGES_WON, "hedges that responded first");
     describe_counter!(EJECTIONS, "ejections of endpoints");
     describe_counter!(RETRIES, "retries requested from the retry budget");
     describe_counter!(RESPONSES, "calls with an HTTP response, by status class");
-    describe_histogram!(CALL_DURATION, Unit::Seconds, "time until a call had its response headers or failed");
+    describe_histogram!(
+        CALL_DURATION,
+        Unit::Seconds,
+        "time until a call had its response headers or failed"
+    );
     describe_gauge!(IN_FLIGHT, "calls in flight");
     describe_gauge!(ENDPOINTS, "endpoints of a service by state");
-    describe_gauge!(SNAPSHOT_AGE, Unit::Seconds, "time since the registry confirmed the snapshot");
+    describe_gauge!(
+        SNAPSHOT_AGE,
+        Unit::Seconds,
+        "time since the registry confirmed the snapshot"
+    );
 }

@@ -1,7 +1,8 @@
 //! Reads the statistics of balancers and calls, and records what changed since the last report.
 //!
-//! Endpoints that left are kept until their last call has ended, and counters until no caller uses them, so that no
-//! call is missing. Retries and refusals of the retry budget are counted when they happen, not here.
+//! Endpoints that left are kept until their last call has ended, and counters until no caller uses
+//! them, so that no call is missing. Retries and refusals of the retry budget are counted when they
+//! happen, not here.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -10,8 +11,8 @@ use std::time::Duration;
 use metrics::{Counter, counter, gauge};
 
 use super::names::{
-    ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, HEDGES_WON, IN_FLIGHT, OUTCOMES_FAILED, PICKS,
-    RESPONSES, SNAPSHOT_AGE, UNANSWERED,
+    ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, HEDGES_WON, IN_FLIGHT,
+    OUTCOMES_FAILED, PICKS, RESPONSES, SNAPSHOT_AGE, UNANSWERED,
 };
 use crate::balance::Balancer;
 use crate::call::{CallCounts, ServiceCallStats};
@@ -36,7 +37,8 @@ use crate::error::Reason;
 /// ```
 #[derive(Debug, Default)]
 pub struct Reporter {
-    // By the address of a watch's state. A service has two watches if it is called through the mesh.
+    // By the address of a watch's state. A service has two watches if it is called through the
+    // mesh.
     services: HashMap<usize, Service>,
     // One entry for each set of counters.
     calls: Vec<(ServiceCallStats, CallCounts)>,
@@ -69,9 +71,9 @@ impl Reporter {
         Self::default()
     }
 
-    /// Reports to the recorder of this thread. The endpoints of a service are reported once, regardless of how many
-    /// balancers it has. Pass the same balancers each time: a service that is missing once is forgotten, and its
-    /// counters start again.
+    /// Reports to the recorder of this thread. The endpoints of a service are reported once,
+    /// regardless of how many balancers it has. Pass the same balancers each time: a service
+    /// that is missing once is forgotten, and its counters start again.
     pub fn report(&mut self, balancers: &[Balancer]) {
         let (mut watches, mut in_flight) = (HashSet::new(), HashMap::<_, f64>::new());
         for balancer in balancers {
@@ -100,16 +102,27 @@ impl Reporter {
             ("aside", snapshot.ejected_len()),
         ];
         for (state, count) in states {
-            gauge!(ENDPOINTS, "service" => Arc::clone(&service), "state" => state).set(count as f64);
+            gauge!(ENDPOINTS, "service" => Arc::clone(&service), "state" => state)
+                .set(count as f64);
         }
-        let listed: HashSet<EndpointKey> = snapshot.members().iter().map(|member| member.stats().key()).collect();
+        let listed: HashSet<EndpointKey> = snapshot
+            .members()
+            .iter()
+            .map(|member| member.stats().key())
+            .collect();
         let of_service = self.services.entry(watch).or_default();
         of_service.state = Arc::downgrade(snapshot.ejections());
         let ejections = counter!(EJECTIONS, "service" => Arc::clone(&service));
-        add(&ejections, &mut of_service.ejections, snapshot.ejections().ejections());
+        add(
+            &ejections,
+            &mut of_service.ejections,
+            snapshot.ejections().ejections(),
+        );
         let reported = &mut of_service.endpoints;
         for member in snapshot.members() {
-            reported.entry(member.stats().key()).or_insert_with(|| Reported::new(member.stats()));
+            reported
+                .entry(member.stats().key())
+                .or_insert_with(|| Reported::new(member.stats()));
         }
         let picks = counter!(PICKS, "service" => Arc::clone(&service));
         let abandoned = counter!(ABANDONED, "service" => Arc::clone(&service));
@@ -120,9 +133,17 @@ impl Reporter {
             // Read first, so that a call which ends now is reported next time.
             let now_in_flight = reported.stats.in_flight();
             add(&picks, &mut reported.picks, reported.stats.calls());
-            add(&abandoned, &mut reported.abandoned, reported.stats.abandoned());
+            add(
+                &abandoned,
+                &mut reported.abandoned,
+                reported.stats.abandoned(),
+            );
             add(&failures, &mut reported.failures, reported.stats.failures());
-            add(&unanswered, &mut reported.unanswered, reported.stats.unanswered());
+            add(
+                &unanswered,
+                &mut reported.unanswered,
+                reported.stats.unanswered(),
+            );
             in_flight += now_in_flight;
             now_in_flight > 0 || listed.contains(key)
         });
@@ -131,11 +152,15 @@ impl Reporter {
 }
 
 impl Reporter {
-    /// Reports the calls since the last report to the recorder of this thread. Counters that were passed once are
-    /// remembered and reported each time, while another owner uses them.
+    /// Reports the calls since the last report to the recorder of this thread. Counters that were
+    /// passed once are remembered and reported each time, while another owner uses them.
     pub fn report_calls(&mut self, calls: impl IntoIterator<Item = ServiceCallStats>) {
         for given in calls {
-            if !self.calls.iter().any(|(known, _)| Arc::ptr_eq(&known.stats, &given.stats)) {
+            if !self
+                .calls
+                .iter()
+                .any(|(known, _)| Arc::ptr_eq(&known.stats, &given.stats))
+            {
                 self.calls.push((given, CallCounts::default()));
             }
         }
@@ -168,7 +193,13 @@ impl Reporter {
 
 impl Reported {
     fn new(stats: &Arc<EndpointStats>) -> Self {
-        Self { stats: Arc::clone(stats), picks: 0, abandoned: 0, failures: 0, unanswered: 0 }
+        Self {
+            stats: Arc::clone(stats),
+            picks: 0,
+            abandoned: 0,
+            failures: 0,
+            unanswered: 0,
+        }
     }
 }
 
@@ -178,8 +209,9 @@ fn add(counter: &Counter, before: &mut u64, now: u64) {
 }
 
 impl Client {
-    /// Reports on all balancers and calls of this client, immediately and then at intervals, until the client is shut
-    /// down. Spawn it once per program, because two reporters count everything twice.
+    /// Reports on all balancers and calls of this client, immediately and then at intervals, until
+    /// the client is shut down. Spawn it once per program, because two reporters count
+    /// everything twice.
     pub async fn report_metrics(&self, every: Duration) {
         let mut reporter = Reporter::new();
         let mut ticks = tokio::time::interval(every.max(Duration::from_millis(10)));

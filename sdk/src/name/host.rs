@@ -1,4 +1,5 @@
-//! Parses a host with the syntax of the registry's DNS, such as `payments.service.consul:8080`. Pure.
+//! Parses a host with the syntax of the registry's DNS, such as `payments.service.consul:8080`.
+//! Pure.
 
 use callboard_proto::name::ServiceName;
 
@@ -6,15 +7,17 @@ use callboard_proto::name::ServiceName;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
     /// The request names no host.
-    #[error("the request names no host; send a Host header or an absolute URI such as http://NAME.service.{domain}/")]
+    #[error(
+        "the request names no host; send a Host header or an absolute URI such as http://NAME.service.{domain}/"
+    )]
     Missing {
         /// The catalog's domain.
         domain: String,
     },
     /// The name is outside the catalog's domain.
     #[error(
-        "host {host:?} is not a name in the catalog; expected NAME.service.{domain} \
-         (list other hosts in no_proxy)"
+        "host {host:?} is not a name in the catalog; expected NAME.service.{domain} (list other \
+         hosts in no_proxy)"
     )]
     Foreign {
         /// The host, truncated to a printable length.
@@ -23,7 +26,10 @@ pub enum HostError {
         domain: String,
     },
     /// The name is in the domain but is not a service name.
-    #[error("host {host:?} is not of the form [TAG.]NAME.service[.DATACENTER].{domain} or NAME.query.{domain}")]
+    #[error(
+        "host {host:?} is not of the form [TAG.]NAME.service[.DATACENTER].{domain} or \
+         NAME.query.{domain}"
+    )]
     Malformed {
         /// The host, truncated to a printable length.
         host: String,
@@ -46,8 +52,9 @@ pub struct Host {
 /// The longest accepted host: the longest name in DNS.
 const HOST_MAX: usize = 253;
 
-/// Parses an authority of the form `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER].DOMAIN[.][:PORT]`, in any case. A
-/// single label other than `localhost` is a service too.
+/// Parses an authority of the form
+/// `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER].DOMAIN[.][:PORT]`, in any case. A single label
+/// other than `localhost` is a service too.
 ///
 /// The port is ignored: the catalog contains the port of each instance.
 ///
@@ -56,32 +63,51 @@ const HOST_MAX: usize = 253;
 pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
     let host = host_of(authority);
     if host.is_empty() {
-        return Err(HostError::Missing { domain: domain.to_owned() });
+        return Err(HostError::Missing {
+            domain: domain.to_owned(),
+        });
     }
     let shown = || host.chars().take(100).collect::<String>();
-    let foreign = || HostError::Foreign { host: shown(), domain: domain.to_owned() };
-    let malformed = || HostError::Malformed { host: shown(), domain: domain.to_owned() };
+    let foreign = || HostError::Foreign {
+        host: shown(),
+        domain: domain.to_owned(),
+    };
+    let malformed = || HostError::Malformed {
+        host: shown(),
+        domain: domain.to_owned(),
+    };
     if host.len() > HOST_MAX {
         return Err(foreign());
     }
     let lower = host.to_ascii_lowercase();
     let lower = lower.strip_suffix('.').unwrap_or(&lower);
     if is_single_label(lower) {
-        return Ok(Host { service: ServiceName::parse(lower).map_err(|_| malformed())?, tag: None, datacenter: None });
+        return Ok(Host {
+            service: ServiceName::parse(lower).map_err(|_| malformed())?,
+            tag: None,
+            datacenter: None,
+        });
     }
-    let inside = lower.strip_suffix(domain).and_then(|rest| rest.strip_suffix('.')).ok_or_else(foreign)?;
+    let inside = lower
+        .strip_suffix(domain)
+        .and_then(|rest| rest.strip_suffix('.'))
+        .ok_or_else(foreign)?;
 
     let mut labels: Vec<&str> = inside.split('.').collect();
     if labels.iter().any(|label| label.is_empty()) {
         return Err(malformed());
     }
-    let place = labels.windows(3).position(|labels| matches!(labels, ["service", _, "port"]));
+    let place = labels
+        .windows(3)
+        .position(|labels| matches!(labels, ["service", _, "port"]));
     let port = place.and_then(|place| labels.drain(place + 1..place + 3).next());
     let (front, datacenter) = match labels.as_slice() {
         [front @ .., "service"] => (front, None),
         [front @ .., "service", datacenter] => (front, Some((*datacenter).to_owned())),
         [query @ .., "query"] => return query_host(query, None).ok_or_else(malformed),
-        [query @ .., "query", datacenter] => return query_host(query, Some(datacenter)).ok_or_else(malformed),
+        [query @ .., "query", datacenter] => {
+            return query_host(query, Some(datacenter)).ok_or_else(malformed);
+        }
         _ => return Err(malformed()),
     };
     let (name, tag) = match front {
@@ -94,14 +120,24 @@ pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
         _ => return Err(malformed()),
     };
     let at_port = port.map(|port| crate::watch::at_port(name, port));
-    let service = ServiceName::parse(at_port.as_deref().unwrap_or(name)).map_err(|_| malformed())?;
-    Ok(Host { service, tag: tag.map(str::to_owned), datacenter })
+    let service =
+        ServiceName::parse(at_port.as_deref().unwrap_or(name)).map_err(|_| malformed())?;
+    Ok(Host {
+        service,
+        tag: tag.map(str::to_owned),
+        datacenter,
+    })
 }
 
-/// Returns the meaning of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have several labels.
+/// Returns the meaning of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have
+/// several labels.
 fn query_host(query: &[&str], datacenter: Option<&str>) -> Option<Host> {
     let service = ServiceName::parse(&(query.join(".") + crate::watch::QUERY_SUFFIX)).ok()?;
-    (!query.is_empty()).then(|| Host { service, tag: None, datacenter: datacenter.map(str::to_owned) })
+    (!query.is_empty()).then(|| Host {
+        service,
+        tag: None,
+        datacenter: datacenter.map(str::to_owned),
+    })
 }
 
 pub(crate) fn is_single_label(host: &str) -> bool {

@@ -26,14 +26,27 @@ impl Selector {
     pub fn parse(name: &str) -> Result<Self, Error> {
         // In a result of `at_port`, dots belong to the name of the service.
         let may_be_host = name.contains('.') && ports::split(name).1.is_none();
-        let Some(Ok(Host { service, tag, datacenter })) = may_be_host.then(|| parse_host(name, DOMAIN)) else {
-            return Ok(Self { service: name.to_owned(), tag: None });
+        let Some(Ok(Host {
+            service,
+            tag,
+            datacenter,
+        })) = may_be_host.then(|| parse_host(name, DOMAIN))
+        else {
+            return Ok(Self {
+                service: name.to_owned(),
+                tag: None,
+            });
         };
         let service = match (datacenter, ports::split(service.as_str())) {
             (None, _) => service.to_string(),
             (Some(_), (query, _)) if query.ends_with(QUERY_SUFFIX) => {
-                let reason = format!("{name:?}: a prepared query runs in the client's datacenter; use {query:?}");
-                return Err(Error::Config { setting: "service", reason });
+                let reason = format!(
+                    "{name:?}: a prepared query runs in the client's datacenter; use {query:?}"
+                );
+                return Err(Error::Config {
+                    setting: "service",
+                    reason,
+                });
             }
             (Some(datacenter), (service, None)) => spill::in_datacenter(service, &datacenter),
             (Some(datacenter), (service, Some(port))) => {
@@ -54,9 +67,17 @@ impl Selector {
 
     /// Returns the name for a watch, which cannot select a tag.
     pub(crate) fn whole_service(self) -> Result<String, Error> {
-        let Some(tag) = self.tag else { return Ok(self.service) };
-        let reason = format!("a watch has all instances of {}; only a balancer selects the tag {tag}", self.service);
-        Err(Error::Config { setting: "service", reason })
+        let Some(tag) = self.tag else {
+            return Ok(self.service);
+        };
+        let reason = format!(
+            "a watch has all instances of {}; only a balancer selects the tag {tag}",
+            self.service
+        );
+        Err(Error::Config {
+            setting: "service",
+            reason,
+        })
     }
 }
 
@@ -70,16 +91,40 @@ mod tests {
             ("Web", "Web", None),
             ("shop.web", "shop.web", None),
             ("Web.Service.Consul.", "web", None),
-            ("primary.db.service.dc2.consul", "db.service.dc2.consul", Some("primary")),
+            (
+                "primary.db.service.dc2.consul",
+                "db.service.dc2.consul",
+                Some("primary"),
+            ),
             ("best.query.consul", "best.query.consul", None),
-            ("shop.web.service.grpc.port.consul", "shop.web.service.grpc.port.consul", None),
-            ("web.service.grpc.port.dc2.consul", "web.service.dc2.consul.service.grpc.port.consul", None),
+            (
+                "shop.web.service.grpc.port.consul",
+                "shop.web.service.grpc.port.consul",
+                None,
+            ),
+            (
+                "web.service.grpc.port.dc2.consul",
+                "web.service.dc2.consul.service.grpc.port.consul",
+                None,
+            ),
         ] {
             let selector = Selector::parse(name).unwrap();
-            assert_eq!((&*selector.service, selector.tag.as_deref()), (service, tag));
+            assert_eq!(
+                (&*selector.service, selector.tag.as_deref()),
+                (service, tag)
+            );
             assert_eq!(selector.whole_service().is_ok(), tag.is_none());
-            assert_eq!(Selector::parse(service).unwrap().service, service, "the name of a watch stays as it is");
+            assert_eq!(
+                Selector::parse(service).unwrap().service,
+                service,
+                "the name of a watch stays as it is"
+            );
         }
-        assert!(Selector::parse("best.query.dc2.consul").unwrap_err().to_string().contains("prepared query"));
+        assert!(
+            Selector::parse("best.query.dc2.consul")
+                .unwrap_err()
+                .to_string()
+                .contains("prepared query")
+        );
     }
 }

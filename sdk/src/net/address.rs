@@ -18,14 +18,17 @@ pub struct Address {
 }
 
 impl Address {
-    /// Parses `http://host:port`, `host:port` or `host`, with 8500 as the default port; `https://host:port` for TLS,
-    /// with 8501 as the default port; and `unix:///path`. A path after the port becomes the prefix of every request
-    /// path.
+    /// Parses `http://host:port`, `host:port` or `host`, with 8500 as the default port;
+    /// `https://host:port` for TLS, with 8501 as the default port; and `unix:///path`. A path after
+    /// the port becomes the prefix of every request path.
     ///
     /// # Errors
     /// [`Error::Config`] for other schemes and malformed text.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let bad = |reason: String| Error::Config { setting: "server", reason };
+        let bad = |reason: String| Error::Config {
+            setting: "server",
+            reason,
+        };
         let (rest, https) = match text.split_once("://") {
             None => (text, false),
             Some(("http", rest)) => (rest, false),
@@ -40,37 +43,61 @@ impl Address {
             }
             Some(("unix", _)) => return Err(bad(format!("{text:?} is not unix:///path"))),
             Some((scheme, _)) => {
-                return Err(bad(format!("scheme {scheme:?} of {text:?} is not supported; use http://host:port")));
+                return Err(bad(format!(
+                    "scheme {scheme:?} of {text:?} is not supported; use http://host:port"
+                )));
             }
         };
         let (rest, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let path = path.trim_end_matches('/');
-        if path.contains(['?', '#']) || !path.is_empty() && path.parse::<http::uri::PathAndQuery>().is_err() {
+        if path.contains(['?', '#'])
+            || !path.is_empty() && path.parse::<http::uri::PathAndQuery>().is_err()
+        {
             return Err(bad(format!("the path of {text:?} is not valid")));
         }
-        let parsed: http::uri::Authority =
-            rest.parse().map_err(|_| bad(format!("{text:?} is not http://host:port")))?;
+        let parsed: http::uri::Authority = rest
+            .parse()
+            .map_err(|_| bad(format!("{text:?} is not http://host:port")))?;
         if parsed.as_str().contains('@') || parsed.host().is_empty() {
             return Err(bad(format!("{text:?} is not http://host:port")));
         }
         let port = match parsed.port_u16() {
             Some(port) => port,
             None if parsed.as_str() == parsed.host() => 8500 + u16::from(https),
-            None => return Err(bad(format!("the port of {text:?} is not a number up to 65535"))),
+            None => {
+                return Err(bad(format!(
+                    "the port of {text:?} is not a number up to 65535"
+                )));
+            }
         };
-        Ok(Self { https, path: path.into(), ..Self::new(parsed.host(), port) })
+        Ok(Self {
+            https,
+            path: path.into(),
+            ..Self::new(parsed.host(), port)
+        })
     }
 
     /// Builds an address from a port and a host, which is a name or an IP address.
     #[must_use]
     pub fn new(host: &str, port: u16) -> Self {
-        let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-        let socket = bare.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, port));
+        let bare = host
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'))
+            .unwrap_or(host);
+        let socket = bare
+            .parse::<IpAddr>()
+            .ok()
+            .map(|ip| SocketAddr::new(ip, port));
         let authority = match socket {
             Some(socket) => socket.to_string(),
             None => format!("{bare}:{port}"),
         };
-        Self { authority: authority.into(), socket, https: false, path: "".into() }
+        Self {
+            authority: authority.into(),
+            socket,
+            https: false,
+            path: "".into(),
+        }
     }
 
     /// Returns `host:port`, or `unix:/path`.
@@ -121,9 +148,18 @@ mod tests {
             ("https://a", "a:8501"),
             ("https://[::1]:1", "[::1]:1"),
         ] {
-            assert_eq!(Address::parse(text).unwrap().authority(), authority, "{text}");
+            assert_eq!(
+                Address::parse(text).unwrap().authority(),
+                authority,
+                "{text}"
+            );
         }
-        for (text, path) in [("http://a", ""), ("a:1/", ""), ("https://a/b/c/", "/b/c"), ("a:1/b", "/b")] {
+        for (text, path) in [
+            ("http://a", ""),
+            ("a:1/", ""),
+            ("https://a/b/c/", "/b/c"),
+            ("a:1/b", "/b"),
+        ] {
             assert_eq!(Address::parse(text).unwrap().path(), path, "{text}");
         }
         for text in [

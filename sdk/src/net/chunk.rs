@@ -57,7 +57,11 @@ pub(super) fn size_hint<B: Body>(ahead: &VecDeque<Frame<Bytes>>, body: &B) -> Si
     if ahead.is_empty() {
         return rest;
     }
-    let read = ahead.iter().filter_map(Frame::data_ref).map(|data| data.len() as u64).sum::<u64>();
+    let read = ahead
+        .iter()
+        .filter_map(Frame::data_ref)
+        .map(|data| data.len() as u64)
+        .sum::<u64>();
     let mut hint = SizeHint::new();
     hint.set_lower(rest.lower() + read);
     if let Some(upper) = rest.upper() {

@@ -82,8 +82,14 @@ pub(crate) async fn open(
 ) -> Result<Stream, ConnectError> {
     match tokio::time::timeout(timeout, dialer.dial(authority, socket)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(source)) => Err(ConnectError::Tcp { authority: authority.to_owned(), source }),
-        Err(_) => Err(ConnectError::Timeout { authority: authority.to_owned(), after: timeout }),
+        Ok(Err(source)) => Err(ConnectError::Tcp {
+            authority: authority.to_owned(),
+            source,
+        }),
+        Err(_) => Err(ConnectError::Timeout {
+            authority: authority.to_owned(),
+            after: timeout,
+        }),
     }
 }
 
@@ -101,8 +107,10 @@ pub(super) async fn http1<B: RequestBody>(
         .max_headers(HEADER_LINES_MAX)
         .handshake(TokioIo::new(stream))
         .await;
-    let (sender, connection) =
-        handshake.map_err(|error| ConnectError::Handshake { authority: authority.to_owned(), source: error.into() })?;
+    let (sender, connection) = handshake.map_err(|error| ConnectError::Handshake {
+        authority: authority.to_owned(),
+        source: error.into(),
+    })?;
     tasks::spawn(async move {
         // The pending request receives the error; the end of an idle connection needs no report.
         let _ = connection.with_upgrades().await;
@@ -124,8 +132,8 @@ pub(super) async fn http2<B: RequestBody>(
     }
     let handshake = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
-        // Fixed windows, because adaptive ones cost a ping per round trip. Each stream can be full without an effect on
-        // the others.
+        // Fixed windows, because adaptive ones cost a ping per round trip. Each stream can be full
+        // without an effect on the others.
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX)
         .max_send_buf_size(SEND_BUFFER)
@@ -135,8 +143,10 @@ pub(super) async fn http2<B: RequestBody>(
         .keep_alive_while_idle(ping.while_idle)
         .handshake(TokioIo::new(stream))
         .await;
-    let (sender, connection) =
-        handshake.map_err(|error| ConnectError::Handshake { authority: authority.to_owned(), source: error.into() })?;
+    let (sender, connection) = handshake.map_err(|error| ConnectError::Handshake {
+        authority: authority.to_owned(),
+        source: error.into(),
+    })?;
     tasks::spawn(async move {
         let mut connection = pin!(connection);
         // The limit of the server may arrive and change at any time.

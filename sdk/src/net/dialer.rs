@@ -52,7 +52,8 @@ pub fn memory() -> (Memory, MemoryListener) {
 }
 
 impl MemoryListener {
-    /// Returns the next connection with the dialed `host:port`; none when every [`Memory`] is dropped.
+    /// Returns the next connection with the dialed `host:port`; none when every [`Memory`] is
+    /// dropped.
     pub async fn accept(&mut self) -> Option<(String, DuplexStream)> {
         self.0.recv().await
     }
@@ -74,12 +75,20 @@ impl Dialer {
     }
 
     /// Returns whether a connection is accepted in time. The connection is closed immediately.
-    pub(crate) async fn accepts(&self, authority: &str, socket: Option<SocketAddr>, timeout: Duration) -> bool {
-        matches!(tokio::time::timeout(timeout, self.dial(authority, socket)).await, Ok(Ok(_)))
+    pub(crate) async fn accepts(
+        &self,
+        authority: &str,
+        socket: Option<SocketAddr>,
+        timeout: Duration,
+    ) -> bool {
+        matches!(
+            tokio::time::timeout(timeout, self.dial(authority, socket)).await,
+            Ok(Ok(_))
+        )
     }
 
-    /// Returns the dialer for another service, to which rules lead calls: with TLS, it expects the certificate of that
-    /// service.
+    /// Returns the dialer for another service, to which rules lead calls: with TLS, it expects the
+    /// certificate of that service.
     pub(crate) fn for_service(&self, service: &str) -> Self {
         match self {
             #[cfg(feature = "tls")]
@@ -91,7 +100,11 @@ impl Dialer {
         }
     }
 
-    pub(super) async fn dial(&self, authority: &str, socket: Option<SocketAddr>) -> io::Result<Stream> {
+    pub(super) async fn dial(
+        &self,
+        authority: &str,
+        socket: Option<SocketAddr>,
+    ) -> io::Result<Stream> {
         match self {
             Dialer::Tcp => {
                 if let Some(path) = authority.strip_prefix(UNIX) {
@@ -102,12 +115,15 @@ impl Dialer {
             #[cfg(feature = "tls")]
             Dialer::Tls(tls) => {
                 let stream = tcp(authority, socket).await?;
-                tls.wrap(stream, authority).await.map(|stream| Stream::Tls(Box::new(stream)))
+                tls.wrap(stream, authority)
+                    .await
+                    .map(|stream| Stream::Tls(Box::new(stream)))
             }
             Dialer::Memory(memory) => {
                 let (ours, theirs) = tokio::io::duplex(PIPE);
                 let sent = memory.0.send((authority.to_owned(), theirs)).await;
-                sent.map(|()| Stream::Memory(ours)).map_err(|_| io::ErrorKind::ConnectionRefused.into())
+                sent.map(|()| Stream::Memory(ours))
+                    .map_err(|_| io::ErrorKind::ConnectionRefused.into())
             }
         }
     }
@@ -141,8 +157,9 @@ trait Io: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Io for T {}
 
 impl Stream {
-    /// Has the system end the connection when its host acknowledges nothing for [`SILENCE_MAX`]. Only for protocols whose
-    /// peer always reads, because a full receive window counts as silence.
+    /// Has the system end the connection when its host acknowledges nothing for [`SILENCE_MAX`].
+    /// Only for protocols whose peer always reads, because a full receive window counts as
+    /// silence.
     pub(super) fn detect_dead_host(&self) -> io::Result<()> {
         let socket = SockRef::from(match self {
             Stream::Tcp(stream) => stream,
@@ -152,7 +169,11 @@ impl Stream {
         });
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(SILENCE_MAX))?;
-        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE_MAX / 2).with_interval(SILENCE_MAX / 6))
+        socket.set_tcp_keepalive(
+            &TcpKeepalive::new()
+                .with_time(SILENCE_MAX / 2)
+                .with_interval(SILENCE_MAX / 6),
+        )
     }
 
     fn io(self: Pin<&mut Self>) -> Pin<&mut dyn Io> {
@@ -167,13 +188,21 @@ impl Stream {
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         self.io().poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.io().poll_write(cx, bytes)
     }
 

@@ -1,8 +1,9 @@
 //! Reads the rest of a request body after the response.
 //!
-//! Closing a socket with unread bytes makes the kernel send a reset, and the reset discards what the client has not
-//! read yet: the response. So an HTTP/1 server reads the rest of the body in parallel to the response, up to a limit
-//! (RFC 9112, section 9.6). Used by the control node and the sidecar.
+//! Closing a socket with unread bytes makes the kernel send a reset, and the reset discards what
+//! the client has not read yet: the response. So an HTTP/1 server reads the rest of the body in
+//! parallel to the response, up to a limit (RFC 9112, section 9.6). Used by the control node and
+//! the sidecar.
 
 use std::time::Duration;
 
@@ -11,12 +12,13 @@ use http_body_util::BodyExt as _;
 
 /// Maximum number of bytes that are read.
 const BYTES_MAX: u64 = 64 << 20;
-/// Maximum pause of the client, and maximum total time: less than the time a stopping server waits for its requests.
+/// Maximum pause of the client, and maximum total time: less than the time a stopping server waits
+/// for its requests.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 const TIME_MAX: Duration = Duration::from_secs(4);
 
-/// Reads and drops the rest of a request body. Returns whether its end was reached; otherwise it was too long, too slow
-/// or cut off, and the connection must be closed.
+/// Reads and drops the rest of a request body. Returns whether its end was reached; otherwise it
+/// was too long, too slow or cut off, and the connection must be closed.
 pub async fn discard<B>(mut body: B) -> bool
 where
     B: Body + Unpin,
@@ -26,7 +28,11 @@ where
         loop {
             match tokio::time::timeout(IDLE_MAX, body.frame()).await {
                 Ok(None) => return true,
-                Ok(Some(Ok(frame))) => read += frame.data_ref().map_or(0, |data| bytes::Buf::remaining(data) as u64),
+                Ok(Some(Ok(frame))) => {
+                    read += frame
+                        .data_ref()
+                        .map_or(0, |data| bytes::Buf::remaining(data) as u64)
+                }
                 Ok(Some(Err(_))) | Err(_) => return false,
             }
             if read > BYTES_MAX {

@@ -9,7 +9,11 @@ const SCAN_MAX: usize = 12;
 #[inline]
 #[must_use]
 pub fn has_header(headers: &HeaderMap, name: &HeaderName) -> bool {
-    if headers.keys_len() <= SCAN_MAX { headers.keys().any(|key| key == name) } else { headers.contains_key(name) }
+    if headers.keys_len() <= SCAN_MAX {
+        headers.keys().any(|key| key == name)
+    } else {
+        headers.contains_key(name)
+    }
 }
 
 /// As [`HeaderMap::get`].
@@ -17,16 +21,22 @@ pub fn has_header(headers: &HeaderMap, name: &HeaderName) -> bool {
 #[must_use]
 pub fn find_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
     if headers.len() <= SCAN_MAX {
-        headers.iter().find_map(|(key, value)| (key == name).then_some(value))
+        headers
+            .iter()
+            .find_map(|(key, value)| (key == name).then_some(value))
     } else {
         headers.get(name)
     }
 }
 
-/// Removes a header in every spelling, because CGI and its descendants read an underscore as a hyphen.
+/// Removes a header in every spelling, because CGI and its descendants read an underscore as a
+/// hyphen.
 pub fn remove_header(headers: &mut HeaderMap, name: &HeaderName) {
     let is_it = |key: &&HeaderName| {
-        key.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte }).eq(name.as_str().bytes())
+        key.as_str()
+            .bytes()
+            .map(|byte| if byte == b'_' { b'-' } else { byte })
+            .eq(name.as_str().bytes())
     };
     while let Some(key) = headers.keys().find(is_it).cloned() {
         headers.remove(key);

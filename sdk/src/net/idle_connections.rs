@@ -1,8 +1,8 @@
 //! The connections of a pool, by key: the idle ones, and the number of open ones.
 //!
-//! Idle connections are reused last in, first out, so that a few stay warm and the others time out. A sweep closes
-//! those; it runs only while there are idle connections, or several to one HTTP/2 server. Used by [`super::Pool`] and,
-//! to return a connection, by [`super::PooledConnection`].
+//! Idle connections are reused last in, first out, so that a few stay warm and the others time out.
+//! A sweep closes those; it runs only while there are idle connections, or several to one HTTP/2
+//! server. Used by [`super::Pool`] and, to return a connection, by [`super::PooledConnection`].
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -29,13 +29,16 @@ pub(super) struct IdleConnections<K, B> {
     _drop_guard: DropGuard,
 }
 
-/// Each call hashes its key twice. This process generates the keys, so the hash need not resist collision attacks.
+/// Each call hashes its key twice. This process generates the keys, so the hash need not resist
+/// collision attacks.
 #[derive(Default)]
 struct KeyHasher(u64);
 
 impl Hasher for KeyHasher {
     fn write(&mut self, bytes: &[u8]) {
-        self.0 = bytes.iter().fold(self.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        self.0 = bytes.iter().fold(self.0, |hash, byte| {
+            (hash ^ u64::from(*byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        });
     }
 
     fn finish(&self) -> u64 {
@@ -69,7 +72,12 @@ pub(super) enum Reuse<B> {
 
 impl<B> Default for KeyConnections<B> {
     fn default() -> Self {
-        Self { open: Arc::default(), opening: Arc::default(), idle: Vec::new(), shared: None }
+        Self {
+            open: Arc::default(),
+            opening: Arc::default(),
+            idle: Vec::new(),
+            shared: None,
+        }
     }
 }
 
@@ -98,12 +106,16 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         Arc::strong_count(&self.open) - 1
     }
 
-    /// Counts a connection that is about to be opened. Returns the count to hold while it is open, and the one to hold
-    /// until it is open.
+    /// Counts a connection that is about to be opened. Returns the count to hold while it is open,
+    /// and the one to hold until it is open.
     ///
     /// # Errors
     /// The limit that was reached: its description and value.
-    pub(super) fn reserve(&self, key: K, bounds: Bounds) -> Result<(ConnectionCount, Arc<()>), (&'static str, usize)> {
+    pub(super) fn reserve(
+        &self,
+        key: K,
+        bounds: Bounds,
+    ) -> Result<(ConnectionCount, Arc<()>), (&'static str, usize)> {
         let max = self.settings.connections_max;
         if self.count() >= max {
             return Err(("connections in total", max));
@@ -115,29 +127,52 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
             return Err(("connections to the endpoint", bounds.connections as usize));
         }
         if Arc::strong_count(&key.opening) > bounds.opening as usize {
-            return Err(("requests waiting for a connection to the endpoint", bounds.opening as usize));
+            return Err((
+                "requests waiting for a connection to the endpoint",
+                bounds.opening as usize,
+            ));
         }
-        Ok(((Arc::clone(&self.open), Arc::clone(&key.open)), Arc::clone(&key.opening)))
+        Ok((
+            (Arc::clone(&self.open), Arc::clone(&key.open)),
+            Arc::clone(&key.opening),
+        ))
     }
 
     /// Takes the connection that was used last, and drops closed and expired ones on the way.
     pub(super) fn take(&self, key: K) -> Reuse<B> {
         let mut keys = self.keys.lock();
-        let Some(key) = keys.get_mut(&key) else { return Reuse::None };
+        let Some(key) = keys.get_mut(&key) else {
+            return Reuse::None;
+        };
         for position in (0..key.idle.len()).rev() {
-            let IdleConnection { ref sender, since, keep_alive } = key.idle[position];
+            let IdleConnection {
+                ref sender,
+                since,
+                keep_alive,
+            } = key.idle[position];
             if sender.is_closed() || keep_alive.is_some_and(|max| since.elapsed() >= max) {
                 key.idle.remove(position);
             } else if sender.is_ready() {
                 return Reuse::Ready(key.idle.remove(position).sender, keep_alive);
             }
         }
-        if key.idle.is_empty() { Reuse::None } else { Reuse::Busy }
+        if key.idle.is_empty() {
+            Reuse::None
+        } else {
+            Reuse::Busy
+        }
     }
 
     /// Returns the shared HTTP/2 connections of a key; none may be open yet.
     pub(super) fn shared(&self, key: K) -> Arc<SharedConnections<B>> {
-        Arc::clone(self.keys.lock().entry(key).or_default().shared.get_or_insert_default())
+        Arc::clone(
+            self.keys
+                .lock()
+                .entry(key)
+                .or_default()
+                .shared
+                .get_or_insert_default(),
+        )
     }
 
     /// Closes the idle connections of keys that `keep` rejects.
@@ -154,13 +189,16 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         });
     }
 
-    /// Closes connections that have been idle for too long; returns whether no idle connection is left.
+    /// Closes connections that have been idle for too long; returns whether no idle connection is
+    /// left.
     fn sweep(&self, now: Instant) -> bool {
         let idle_timeout = self.settings.idle_timeout;
         let mut keys = self.keys.lock();
         let mut surplus = false;
         keys.retain(|_, key| {
-            key.idle.retain(|idle| !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout);
+            key.idle.retain(|idle| {
+                !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout
+            });
             surplus |= key.shared.as_ref().is_some_and(|shared| shared.sweep());
             !key.idle.is_empty() || key.shared.is_some() || key.is_used()
         });
@@ -175,7 +213,12 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
 impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K, B> {
     /// Keeps a connection for the next request.
-    pub(super) fn put(self: &Arc<Self>, key: K, sender: Http1Sender<B>, keep_alive: Option<Duration>) {
+    pub(super) fn put(
+        self: &Arc<Self>,
+        key: K,
+        sender: Http1Sender<B>,
+        keep_alive: Option<Duration>,
+    ) {
         if self.settings.idle_timeout.is_zero() || keep_alive == Some(Duration::ZERO) {
             return;
         }
@@ -185,7 +228,11 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
             if idle.len() >= self.settings.idle_max {
                 return;
             }
-            idle.push(IdleConnection { sender, since: Instant::now(), keep_alive });
+            idle.push(IdleConnection {
+                sender,
+                since: Instant::now(),
+                keep_alive,
+            });
         }
         self.keep_sweeping();
     }
@@ -199,14 +246,19 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
 
     fn start_sweeping(self: &Arc<Self>) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
-            // The response was read outside a runtime; the next returned connection starts the sweep.
+            // The response was read outside a runtime; the next returned connection starts the
+            // sweep.
             self.sweeping.store(false, Relaxed);
             return;
         };
         let (pool, dropped) = (Arc::downgrade(self), self.dropped.clone());
         let interval = (self.settings.idle_timeout / 4).max(Duration::from_millis(10));
         runtime.spawn(async move {
-            while dropped.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
+            while dropped
+                .run_until_cancelled(tokio::time::sleep(interval))
+                .await
+                .is_some()
+            {
                 let Some(pool) = pool.upgrade() else { return };
                 if pool.sweep(Instant::now()) {
                     return;

@@ -1,7 +1,8 @@
-//! Network connections: dialing, TLS, the connection pool and request bodies that can be sent again.
+//! Network connections: dialing, TLS, the connection pool and request bodies that can be sent
+//! again.
 //!
-//! [`Pool`] and [`ReplayBody`] carry both the calls to services and the requests to the registry. Nothing here chooses
-//! an endpoint or decides about retries.
+//! [`Pool`] and [`ReplayBody`] carry both the calls to services and the requests to the registry.
+//! Nothing here chooses an endpoint or decides about retries.
 
 mod address;
 mod chunk;

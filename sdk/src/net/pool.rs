@@ -1,9 +1,9 @@
 //! The connection pool.
 //!
-//! A connection returns to the pool when its response has ended, without a task per request. Requests over HTTP/2 share
-//! connections. The pool does not retry: it reports whether a connection was used before, and returns an unsent
-//! request. Used by [`crate::http::Transport`] and by `call`. A program with several runtimes builds one pool per
-//! runtime.
+//! A connection returns to the pool when its response has ended, without a task per request.
+//! Requests over HTTP/2 share connections. The pool does not retry: it reports whether a connection
+//! was used before, and returns an unsent request. Used by [`crate::http::Transport`] and by
+//! `call`. A program with several runtimes builds one pool per runtime.
 
 use std::fmt;
 use std::hash::Hash;
@@ -24,7 +24,8 @@ pub(crate) struct Peer<'a> {
     pub(crate) authority: &'a str,
     pub(crate) socket: Option<SocketAddr>,
     pub(crate) bounds: Bounds,
-    /// A dialer of the mesh, which replaces that of the pool, and the service in the peer's certificate.
+    /// A dialer of the mesh, which replaces that of the pool, and the service in the peer's
+    /// certificate.
     pub(crate) mesh: Option<(&'a Dialer, &'a str)>,
 }
 
@@ -35,13 +36,17 @@ pub struct Pool<K, B> {
 
 impl<K, B> Clone for Pool<K, B> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared) }
+        Self {
+            shared: Arc::clone(&self.shared),
+        }
     }
 }
 
 impl<K, B> fmt::Debug for Pool<K, B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pool").field("settings", &self.shared.settings).finish_non_exhaustive()
+        f.debug_struct("Pool")
+            .field("settings", &self.shared.settings)
+            .finish_non_exhaustive()
     }
 }
 
@@ -54,7 +59,9 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
 
     /// Builds an empty pool that checks silent HTTP/2 connections with the given intervals.
     pub(crate) fn pinging(settings: PoolSettings, ping: Ping) -> Self {
-        Self { shared: Arc::new(IdleConnections::new(settings, ping)) }
+        Self {
+            shared: Arc::new(IdleConnections::new(settings, ping)),
+        }
     }
 
     /// Returns the settings.
@@ -75,7 +82,17 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         socket: Option<SocketAddr>,
         bounds: Bounds,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
-        self.lease_to(key, &Peer { authority, socket, bounds, mesh: None }, false).await
+        self.lease_to(
+            key,
+            &Peer {
+                authority,
+                socket,
+                bounds,
+                mesh: None,
+            },
+            false,
+        )
+        .await
     }
 
     /// Returns a connection that no request has used. With HTTP/2 it is a shared one.
@@ -90,7 +107,17 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         socket: Option<SocketAddr>,
         bounds: Bounds,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
-        self.lease_to(key, &Peer { authority, socket, bounds, mesh: None }, true).await
+        self.lease_to(
+            key,
+            &Peer {
+                authority,
+                socket,
+                bounds,
+                mesh: None,
+            },
+            true,
+        )
+        .await
     }
 
     /// Returns a connection as [`Self::lease_fresh`] if `fresh`, otherwise as [`Self::lease`].
@@ -103,7 +130,11 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         if self.settings().protocol == Protocol::Http2 {
             return self.lease_shared(key, peer).await;
         }
-        let mut found = if fresh { Reuse::None } else { self.shared.take(key) };
+        let mut found = if fresh {
+            Reuse::None
+        } else {
+            self.shared.take(key)
+        };
         if matches!(found, Reuse::Busy) {
             // A connection whose response has just ended becomes ready once its task has run.
             tokio::task::yield_now().await;
@@ -119,9 +150,16 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         Ok(self.http1(key, sender, None, false))
     }
 
-    async fn lease_shared(&self, key: K, peer: &Peer<'_>) -> Result<PooledConnection<K, B>, ConnectError> {
+    async fn lease_shared(
+        &self,
+        key: K,
+        peer: &Peer<'_>,
+    ) -> Result<PooledConnection<K, B>, ConnectError> {
         let shared = self.shared.shared(key);
-        let pooled = |(sender, stream), reused| PooledConnection { sender: Sender::Http2 { sender, stream }, reused };
+        let pooled = |(sender, stream), reused| PooledConnection {
+            sender: Sender::Http2 { sender, stream },
+            reused,
+        };
         if let Some(leased) = shared.lease() {
             return Ok(pooled(leased, true));
         }
@@ -133,13 +171,22 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             Ok(opened) => opened,
             // The request waits for a stream of an open connection.
             Err(error @ ConnectError::Bound { .. }) => {
-                return shared.lease_any().map(|leased| pooled(leased, true)).ok_or(error);
+                return shared
+                    .lease_any()
+                    .map(|leased| pooled(leased, true))
+                    .ok_or(error);
             }
             Err(error) => return Err(error),
         };
         let usage = Usage::new();
-        let sender =
-            Box::pin(connect::http2(stream, peer.authority, count, Arc::clone(&usage), self.shared.ping)).await?;
+        let sender = Box::pin(connect::http2(
+            stream,
+            peer.authority,
+            count,
+            Arc::clone(&usage),
+            self.shared.ping,
+        ))
+        .await?;
         drop(opening);
         let (leased, surplus) = shared.add(sender, usage);
         if surplus {
@@ -149,14 +196,33 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
     }
 
     /// Opens a connection within the limits.
-    async fn open(&self, key: K, peer: &Peer<'_>) -> Result<(Stream, ConnectionCount, Arc<()>), ConnectError> {
-        let Peer { authority, socket, bounds, mesh } = *peer;
-        let reached = |(what, max)| ConnectError::Bound { authority: authority.to_owned(), what, max };
+    async fn open(
+        &self,
+        key: K,
+        peer: &Peer<'_>,
+    ) -> Result<(Stream, ConnectionCount, Arc<()>), ConnectError> {
+        let Peer {
+            authority,
+            socket,
+            bounds,
+            mesh,
+        } = *peer;
+        let reached = |(what, max)| ConnectError::Bound {
+            authority: authority.to_owned(),
+            what,
+            max,
+        };
         let (count, opening) = self.shared.reserve(key, bounds).map_err(reached)?;
         let settings = self.settings();
         let timeout = bounds.connect_timeout.unwrap_or(settings.connect_timeout);
         let mesh = mesh.map(|(dialer, service)| dialer.for_service(service));
-        let stream = connect::open(mesh.as_ref().unwrap_or(&settings.dialer), authority, socket, timeout).await?;
+        let stream = connect::open(
+            mesh.as_ref().unwrap_or(&settings.dialer),
+            authority,
+            socket,
+            timeout,
+        )
+        .await?;
         Ok((stream, count, opening))
     }
 
@@ -167,7 +233,15 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         keep_alive: Option<Duration>,
         reused: bool,
     ) -> PooledConnection<K, B> {
-        PooledConnection { sender: Sender::Http1 { sender, key, pool: Arc::clone(&self.shared), keep_alive }, reused }
+        PooledConnection {
+            sender: Sender::Http1 {
+                sender,
+                key,
+                pool: Arc::clone(&self.shared),
+                keep_alive,
+            },
+            reused,
+        }
     }
 
     /// Returns the number of open connections: in use, idle or being opened.
@@ -181,7 +255,8 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         self.shared.retain(keep);
     }
 
-    /// Closes every idle connection. Connections in use return to the pool when their response has ended.
+    /// Closes every idle connection. Connections in use return to the pool when their response has
+    /// ended.
     pub fn clear(&self) {
         self.shared.clear();
     }

@@ -21,8 +21,8 @@ pub struct PoolSettings {
     pub protocol: Protocol,
     /// The time allowed for opening a connection.
     pub connect_timeout: Duration,
-    /// How long an idle connection is kept. Should be shorter than the keep-alive of the servers; otherwise they close
-    /// first and requests meet closed connections.
+    /// How long an idle connection is kept. Should be shorter than the keep-alive of the servers;
+    /// otherwise they close first and requests meet closed connections.
     pub idle_timeout: Duration,
     /// Maximum number of idle connections per key.
     pub idle_max: usize,
@@ -57,9 +57,14 @@ pub(crate) struct Ping {
 }
 
 impl Default for Ping {
-    /// A gRPC server ends a connection that pings more often than every five minutes, or without a call (gRFC A8).
+    /// A gRPC server ends a connection that pings more often than every five minutes, or without a
+    /// call (gRFC A8).
     fn default() -> Self {
-        Self { interval: Duration::from_secs(310), timeout: Duration::from_secs(20), while_idle: false }
+        Self {
+            interval: Duration::from_secs(310),
+            timeout: Duration::from_secs(20),
+            while_idle: false,
+        }
     }
 }
 
@@ -76,5 +81,9 @@ pub struct Bounds {
 
 impl Bounds {
     /// No limits except those of the pool.
-    pub const NONE: Self = Self { connections: u32::MAX, opening: u32::MAX, connect_timeout: None };
+    pub const NONE: Self = Self {
+        connections: u32::MAX,
+        opening: u32::MAX,
+        connect_timeout: None,
+    };
 }

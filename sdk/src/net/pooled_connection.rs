@@ -21,8 +21,16 @@ use super::shared_connections::Stream;
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
 pub(super) enum Sender<K, B> {
-    Http1 { sender: Http1Sender<B>, key: K, pool: Arc<IdleConnections<K, B>>, keep_alive: Option<Duration> },
-    Http2 { sender: http2::SendRequest<ReplayBody<B>>, stream: Stream },
+    Http1 {
+        sender: Http1Sender<B>,
+        key: K,
+        pool: Arc<IdleConnections<K, B>>,
+        keep_alive: Option<Duration>,
+    },
+    Http2 {
+        sender: http2::SendRequest<ReplayBody<B>>,
+        stream: Stream,
+    },
 }
 
 /// A connection held for one request.
@@ -33,7 +41,9 @@ pub struct PooledConnection<K, B> {
 
 impl<K, B> fmt::Debug for PooledConnection<K, B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PooledConnection").field("reused", &self.reused).finish_non_exhaustive()
+        f.debug_struct("PooledConnection")
+            .field("reused", &self.reused)
+            .finish_non_exhaustive()
     }
 }
 
@@ -47,7 +57,8 @@ pub struct SendError<B> {
 }
 
 impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B> {
-    /// Returns whether an earlier request used the connection, so that the server may have closed it since.
+    /// Returns whether an earlier request used the connection, so that the server may have closed
+    /// it since.
     #[must_use]
     pub fn is_reused(&self) -> bool {
         self.reused
@@ -62,20 +73,29 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
         }
     }
 
-    /// Sends a request and returns the response once its headers have arrived. For HTTP/1.1 the request needs a `Host`
-    /// header and an origin-form target, for HTTP/2 an absolute target.
+    /// Sends a request and returns the response once its headers have arrived. For HTTP/1.1 the
+    /// request needs a `Host` header and an origin-form target, for HTTP/2 an absolute target.
     ///
     /// # Errors
     /// [`SendError`] when the connection closed or broke before the response headers were complete.
-    pub async fn send(&mut self, request: Request<ReplayBody<B>>) -> Result<Response<Incoming>, SendError<B>> {
+    pub async fn send(
+        &mut self,
+        request: Request<ReplayBody<B>>,
+    ) -> Result<Response<Incoming>, SendError<B>> {
         let sent = match &mut self.sender {
-            Sender::Http1 { sender, keep_alive, .. } => {
+            Sender::Http1 {
+                sender, keep_alive, ..
+            } => {
                 let logs_in = authenticates_connection(request.headers());
                 let mut sent = sender.try_send_request(request).await;
                 if let Ok(headers) = sent.as_mut().map(Response::headers_mut) {
-                    *keep_alive =
-                        if logs_in { Some(Duration::ZERO) } else { announced_keep_alive(headers).or(*keep_alive) };
-                    // RFC 9112 section 6.3: the length does not apply, and would cut the body off at the next hop.
+                    *keep_alive = if logs_in {
+                        Some(Duration::ZERO)
+                    } else {
+                        announced_keep_alive(headers).or(*keep_alive)
+                    };
+                    // RFC 9112 section 6.3: the length does not apply, and would cut the body off
+                    // at the next hop.
                     if has_header(headers, &TRANSFER_ENCODING) {
                         headers.remove(CONTENT_LENGTH);
                     }
@@ -84,11 +104,14 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
             }
             Sender::Http2 { sender, .. } => sender.try_send_request(request).await,
         };
-        sent.map_err(|mut error| SendError { request: error.take_message().map(Box::new), cause: error.into_error() })
+        sent.map_err(|mut error| SendError {
+            request: error.take_message().map(Box::new),
+            cause: error.into_error(),
+        })
     }
 
-    /// Ends the use of an HTTP/2 connection for further requests, because its server refuses them or it broke. Its other
-    /// streams continue.
+    /// Ends the use of an HTTP/2 connection for further requests, because its server refuses them
+    /// or it broke. Its other streams continue.
     pub(crate) fn retire(&self) {
         if let Sender::Http2 { stream, .. } = &self.sender {
             stream.retire_connection();
@@ -97,33 +120,52 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
 
     /// Returns the connection to the pool. Call it when the response has been read to its end.
     pub fn give_back(self) {
-        if let Sender::Http1 { sender, key, pool, keep_alive } = self.sender {
+        if let Sender::Http1 {
+            sender,
+            key,
+            pool,
+            keep_alive,
+        } = self.sender
+        {
             pool.put(key, sender, keep_alive);
         }
     }
 }
 
-/// Returns whether the server may serve all later requests of the connection as the user of this one (RFC 4559 section 6).
+/// Returns whether the server may serve all later requests of the connection as the user of this
+/// one (RFC 4559 section 6).
 fn authenticates_connection(headers: &HeaderMap) -> bool {
-    /// The beginning of NTLM's first message in Base64. It names no user, and the login continues on its connection.
+    /// The beginning of NTLM's first message in Base64. It names no user, and the login continues
+    /// on its connection.
     const NTLM_OPENING: &[u8] = b"TlRMTVNTUAABAAAA";
     has_header(headers, &AUTHORIZATION)
         && headers.get_all(AUTHORIZATION).iter().any(|value| {
             let mut words = value.as_bytes().trim_ascii().split(u8::is_ascii_whitespace);
             let scheme = words.next().unwrap_or_default();
-            ["ntlm", "negotiate", "kerberos"].iter().any(|name| scheme.eq_ignore_ascii_case(name.as_bytes()))
-                && !words.next().is_some_and(|token| token.starts_with(NTLM_OPENING))
+            ["ntlm", "negotiate", "kerberos"]
+                .iter()
+                .any(|name| scheme.eq_ignore_ascii_case(name.as_bytes()))
+                && !words
+                    .next()
+                    .is_some_and(|token| token.starts_with(NTLM_OPENING))
         })
 }
 
-/// Returns how long a connection may be idle by `Keep-Alive: timeout=N`: a second less, and at least half, because a
-/// request that meets the server's close cannot be repeated safely.
+/// Returns how long a connection may be idle by `Keep-Alive: timeout=N`: a second less, and at
+/// least half, because a request that meets the server's close cannot be repeated safely.
 fn announced_keep_alive(headers: &HeaderMap) -> Option<Duration> {
-    let mut parameters =
-        find_header(headers, &KEEP_ALIVE)?.to_str().ok()?.split([',', ';']).filter_map(|it| it.split_once('='));
+    let mut parameters = find_header(headers, &KEEP_ALIVE)?
+        .to_str()
+        .ok()?
+        .split([',', ';'])
+        .filter_map(|it| it.split_once('='));
     let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
     let timeout = Duration::from_secs(seconds.trim().trim_matches('"').parse().ok()?);
-    Some(timeout.saturating_sub(Duration::from_secs(1)).max(timeout / 2))
+    Some(
+        timeout
+            .saturating_sub(Duration::from_secs(1))
+            .max(timeout / 2),
+    )
 }
 
 #[cfg(test)]
@@ -140,7 +182,11 @@ mod tests {
             ("300", None),
         ] {
             let headers = HeaderMap::from_iter([(KEEP_ALIVE.clone(), value.parse().unwrap())]);
-            assert_eq!(announced_keep_alive(&headers), millis.map(Duration::from_millis), "{value}");
+            assert_eq!(
+                announced_keep_alive(&headers),
+                millis.map(Duration::from_millis),
+                "{value}"
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
 //! A request body that can be sent again, for retries.
 //!
-//! [`ReplayBody::keep`] buffers a body that is known to be small, or is available without waiting and small. The caller
-//! decides whether a request may be sent twice. Used by `call` and by the transport to the registry.
+//! [`ReplayBody::keep`] buffers a body that is known to be small, or is available without waiting
+//! and small. The caller decides whether a request may be sent twice. Used by `call` and by the
+//! transport to the registry.
 
 use std::collections::VecDeque;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -19,7 +20,8 @@ use super::upload::{SendingBody, Upload};
 #[derive(Debug)]
 pub struct ReplayBody<B>(Content<B>);
 
-// A streamed body is shared with the task that sends it, by a lock that no panic can leave inconsistent.
+// A streamed body is shared with the task that sends it, by a lock that no panic can leave
+// inconsistent.
 impl<B: UnwindSafe> UnwindSafe for ReplayBody<B> {}
 impl<B: RefUnwindSafe> RefUnwindSafe for ReplayBody<B> {}
 
@@ -57,7 +59,8 @@ impl<B> ReplayBody<B> {
         Self(Content::Stream(VecDeque::new(), body))
     }
 
-    /// Takes back the whole body of a request that its server refused; none when it was too long to be kept.
+    /// Takes back the whole body of a request that its server refused; none when it was too long to
+    /// be kept.
     pub(crate) fn reclaim(upload: &Upload<B>) -> Option<Self> {
         let reclaimed = upload.reclaim()?;
         Some(Self(match reclaimed.rest {
@@ -66,11 +69,13 @@ impl<B> ReplayBody<B> {
         }))
     }
 
-    /// Lets the call observe a streamed body while a connection sends it, and keep up to `keep_max` bytes for a
-    /// repetition. None for other bodies.
+    /// Lets the call observe a streamed body while a connection sends it, and keep up to `keep_max`
+    /// bytes for a repetition. None for other bodies.
     pub(crate) fn share(&mut self, keep_max: usize) -> Option<Upload<B>> {
         match std::mem::replace(&mut self.0, Content::Empty) {
-            Content::Stream(ahead, body) => self.0 = Content::Sending(SendingBody::new(ahead, body, keep_max)),
+            Content::Stream(ahead, body) => {
+                self.0 = Content::Sending(SendingBody::new(ahead, body, keep_max))
+            }
             other => self.0 = other,
         }
         match &self.0 {
@@ -89,7 +94,10 @@ impl<B> ReplayBody<B> {
     #[cfg(feature = "reqwest")]
     pub(crate) fn bytes(&self) -> Option<Bytes> {
         match &self.0 {
-            Content::Buffered(Buffered { data, trailers: None }) => data.clone(),
+            Content::Buffered(Buffered {
+                data,
+                trailers: None,
+            }) => data.clone(),
             _ => None,
         }
     }
@@ -106,8 +114,9 @@ impl<B> ReplayBody<B> {
 }
 
 impl<B: Body + Unpin> ReplayBody<B> {
-    /// Buffers a body of at most `max` bytes. Waits for a body of known length; from others it reads only what is
-    /// available immediately, because they may last as long as the call. What is not buffered is streamed.
+    /// Buffers a body of at most `max` bytes. Waits for a body of known length; from others it
+    /// reads only what is available immediately, because they may last as long as the call.
+    /// What is not buffered is streamed.
     ///
     /// # Errors
     /// When the body fails.
@@ -118,15 +127,26 @@ impl<B: Body + Unpin> ReplayBody<B> {
 
     /// Buffers a body of a known length of at most `max` bytes, if it is there in one piece.
     pub(crate) fn keep_ready(&mut self, max: usize) -> Result<(), B::Error> {
-        let Content::Stream(ahead, body) = &mut self.0 else { return Ok(()) };
-        if !ahead.is_empty() || body.size_hint().exact().is_none_or(|length| length > max as u64) {
+        let Content::Stream(ahead, body) = &mut self.0 else {
+            return Ok(());
+        };
+        if !ahead.is_empty()
+            || body
+                .size_hint()
+                .exact()
+                .is_none_or(|length| length > max as u64)
+        {
             return Ok(());
         }
-        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(&mut Context::from_waker(Waker::noop()))? else {
+        let Poll::Ready(frame) =
+            Pin::new(&mut *body).poll_frame(&mut Context::from_waker(Waker::noop()))?
+        else {
             return Ok(());
         };
         let has_ended = frame.is_none() || body.is_end_stream();
-        ahead.extend(frame.map(|frame| frame.map_data(|mut data| data.copy_to_bytes(data.remaining()))));
+        ahead.extend(
+            frame.map(|frame| frame.map_data(|mut data| data.copy_to_bytes(data.remaining()))),
+        );
         if has_ended {
             self.0 = Content::Buffered(join(std::mem::take(ahead)));
         }
@@ -134,14 +154,24 @@ impl<B: Body + Unpin> ReplayBody<B> {
     }
 
     /// Buffers a body as [`Self::keep`], and reports each frame.
-    pub(crate) async fn keep_observed(self, max: usize, moved: &mut (dyn FnMut() + Send)) -> Result<Self, B::Error> {
-        let Content::Stream(mut ahead, mut body) = self.0 else { return Ok(self) };
+    pub(crate) async fn keep_observed(
+        self,
+        max: usize,
+        moved: &mut (dyn FnMut() + Send),
+    ) -> Result<Self, B::Error> {
+        let Content::Stream(mut ahead, mut body) = self.0 else {
+            return Ok(self);
+        };
         let size = body.size_hint();
         if size.lower() > max as u64 {
             return Ok(Self(Content::Stream(ahead, body)));
         }
         let known = size.exact().is_some();
-        let mut len = ahead.iter().filter_map(Frame::data_ref).map(Bytes::len).sum::<usize>();
+        let mut len = ahead
+            .iter()
+            .filter_map(Frame::data_ref)
+            .map(Bytes::len)
+            .sum::<usize>();
         let ended = std::future::poll_fn(|cx| {
             loop {
                 if body.is_end_stream() {
@@ -166,12 +196,19 @@ impl<B: Body + Unpin> ReplayBody<B> {
             }
         })
         .await?;
-        Ok(Self(if ended { Content::Buffered(join(ahead)) } else { Content::Stream(ahead, body) }))
+        Ok(Self(if ended {
+            Content::Buffered(join(ahead))
+        } else {
+            Content::Stream(ahead, body)
+        }))
     }
 }
 
 fn join(frames: VecDeque<Frame<Bytes>>) -> Buffered {
-    let mut kept = Buffered { data: None, trailers: None };
+    let mut kept = Buffered {
+        data: None,
+        trailers: None,
+    };
     let mut parts = Vec::new();
     for frame in frames {
         match frame.into_data() {
@@ -192,16 +229,24 @@ impl<B: Body + Unpin> Body for ReplayBody<B> {
     type Data = Chunk<B::Data>;
     type Error = B::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Self::Data>, B::Error>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Self::Data>, B::Error>>> {
         match &mut self.get_mut().0 {
             Content::Empty => Poll::Ready(None),
             Content::Buffered(kept) => {
                 let data = kept.data.take().map(|data| Frame::data(Chunk::Kept(data)));
-                Poll::Ready(data.or_else(|| kept.trailers.take().map(Frame::trailers)).map(Ok))
+                Poll::Ready(
+                    data.or_else(|| kept.trailers.take().map(Frame::trailers))
+                        .map(Ok),
+                )
             }
             Content::Stream(ahead, body) => match ahead.pop_front() {
                 Some(frame) => Poll::Ready(Some(Ok(frame.map_data(Chunk::Kept)))),
-                None => Pin::new(body).poll_frame(cx).map_ok(|frame| frame.map_data(Chunk::Own)),
+                None => Pin::new(body)
+                    .poll_frame(cx)
+                    .map_ok(|frame| frame.map_data(Chunk::Own)),
             },
             Content::Sending(body) => body.poll(cx),
         }
@@ -219,7 +264,9 @@ impl<B: Body + Unpin> Body for ReplayBody<B> {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Content::Empty => SizeHint::with_exact(0),
-            Content::Buffered(kept) => SizeHint::with_exact(kept.data.as_ref().map_or(0, |data| data.len() as u64)),
+            Content::Buffered(kept) => {
+                SizeHint::with_exact(kept.data.as_ref().map_or(0, |data| data.len() as u64))
+            }
             Content::Stream(ahead, body) => size_hint(ahead, body),
             Content::Sending(body) => body.size_hint(),
         }
@@ -250,7 +297,9 @@ mod tests {
                 return Poll::Ready(None);
             }
             match self.0.remove(0) {
-                Some(text) => Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(text.as_bytes()))))),
+                Some(text) => {
+                    Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(text.as_bytes())))))
+                }
                 None => {
                     cx.waker().wake_by_ref();
                     Poll::Pending
@@ -265,24 +314,45 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_body_is_buffered_and_can_be_sent_again() {
-        let payload = ReplayBody::new(Full::<Bytes>::from("once")).keep(4).await.unwrap();
+        let payload = ReplayBody::new(Full::<Bytes>::from("once"))
+            .keep(4)
+            .await
+            .unwrap();
         let again = payload.try_clone().unwrap();
-        assert_eq!((payload.size_hint().exact(), payload.is_end_stream()), (Some(4), false));
-        assert_eq!((read(payload).await, read(again).await), ("once".into(), "once".into()));
-        let large = ReplayBody::new(Full::<Bytes>::from("twice")).keep(4).await.unwrap();
+        assert_eq!(
+            (payload.size_hint().exact(), payload.is_end_stream()),
+            (Some(4), false)
+        );
+        assert_eq!(
+            (read(payload).await, read(again).await),
+            ("once".into(), "once".into())
+        );
+        let large = ReplayBody::new(Full::<Bytes>::from("twice"))
+            .keep(4)
+            .await
+            .unwrap();
         assert!(large.try_clone().is_none());
         assert_eq!(read(large).await, "twice");
     }
 
     #[tokio::test]
     async fn keep_does_not_wait_for_a_body_without_a_length() {
-        let whole = ReplayBody::new(Slow(vec![Some("a"), Some("b")])).keep(9).await.unwrap();
+        let whole = ReplayBody::new(Slow(vec![Some("a"), Some("b")]))
+            .keep(9)
+            .await
+            .unwrap();
         assert_eq!(read(whole.try_clone().unwrap()).await, "ab");
-        let slow = ReplayBody::new(Slow(vec![Some("a"), None, Some("b")])).keep(9).await.unwrap();
+        let slow = ReplayBody::new(Slow(vec![Some("a"), None, Some("b")]))
+            .keep(9)
+            .await
+            .unwrap();
         assert!(slow.try_clone().is_none());
         assert_eq!(slow.size_hint().lower(), 1);
         assert_eq!(read(slow).await, "ab");
-        let long = ReplayBody::new(Slow(vec![Some("abc"), Some("def"), Some("g")])).keep(4).await.unwrap();
+        let long = ReplayBody::new(Slow(vec![Some("abc"), Some("def"), Some("g")]))
+            .keep(4)
+            .await
+            .unwrap();
         assert!(long.try_clone().is_none());
         assert_eq!(read(long).await, "abcdefg");
     }
@@ -291,7 +361,8 @@ mod tests {
     async fn trailers_are_buffered() {
         let mut trailers = HeaderMap::new();
         trailers.insert("x", "y".parse().unwrap());
-        let with = Full::<Bytes>::from("a").with_trailers(std::future::ready(Some(Ok(trailers.clone()))));
+        let with =
+            Full::<Bytes>::from("a").with_trailers(std::future::ready(Some(Ok(trailers.clone()))));
         let payload = ReplayBody::new(Box::pin(with)).keep(4).await.unwrap();
         let collected = payload.try_clone().unwrap().collect().await.unwrap();
         assert_eq!(collected.trailers(), Some(&trailers));

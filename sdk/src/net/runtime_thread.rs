@@ -1,4 +1,5 @@
-//! A thread with its own small runtime, for tasks that must not depend on a runtime of the application.
+//! A thread with its own small runtime, for tasks that must not depend on a runtime of the
+//! application.
 
 use std::io;
 
@@ -18,7 +19,12 @@ impl RuntimeThread {
         let handle = runtime.handle().clone();
         let end = CancellationToken::new();
         let ended = end.clone().cancelled_owned();
-        std::thread::Builder::new().name(name.into()).spawn(move || runtime.block_on(ended))?;
-        Ok(Self { handle, _end: end.drop_guard() })
+        std::thread::Builder::new()
+            .name(name.into())
+            .spawn(move || runtime.block_on(ended))?;
+        Ok(Self {
+            handle,
+            _end: end.drop_guard(),
+        })
     }
 }

@@ -1,7 +1,8 @@
 //! The HTTP/2 connections of one key, each shared by many requests.
 //!
-//! Requests fill the first connection before the next one is opened, so that surplus connections become idle and are
-//! closed. A connection takes as many streams as the server allows, at most [`STREAMS_MAX`]. Used by [`super::Pool`].
+//! Requests fill the first connection before the next one is opened, so that surplus connections
+//! become idle and are closed. A connection takes as many streams as the server allows, at most
+//! [`STREAMS_MAX`]. Used by [`super::Pool`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
@@ -11,15 +12,16 @@ use parking_lot::Mutex;
 
 use super::replay_body::ReplayBody;
 
-/// Streams of one connection. The window of a connection is as large as those of all its streams together, so that
-/// responses that are not read cannot stop the others.
+/// Streams of one connection. The window of a connection is as large as those of all its streams
+/// together, so that responses that are not read cannot stop the others.
 pub(super) const STREAMS_MAX: u32 = 1_000;
 /// Sweeps without a stream after which a surplus connection is closed.
 const IDLE_SWEEPS: u32 = 4;
 
 pub(super) struct SharedConnections<B> {
     open: Mutex<Vec<SharedConnection<B>>>,
-    /// Held while a connection is opened, so that a burst of requests opens only as many as it needs.
+    /// Held while a connection is opened, so that a burst of requests opens only as many as it
+    /// needs.
     pub(super) opening: tokio::sync::Mutex<()>,
 }
 
@@ -84,7 +86,10 @@ pub(super) type LeasedStream<B> = (http2::SendRequest<ReplayBody<B>>, Stream);
 
 impl<B> Default for SharedConnections<B> {
     fn default() -> Self {
-        Self { open: Mutex::default(), opening: tokio::sync::Mutex::default() }
+        Self {
+            open: Mutex::default(),
+            opening: tokio::sync::Mutex::default(),
+        }
     }
 }
 
@@ -93,20 +98,32 @@ impl<B> SharedConnections<B> {
     pub(super) fn lease(&self) -> Option<LeasedStream<B>> {
         let mut open = self.open.lock();
         open.retain(SharedConnection::is_usable);
-        open.iter().find(|connection| connection.usage.has_room()).map(SharedConnection::lease)
+        open.iter()
+            .find(|connection| connection.usage.has_room())
+            .map(SharedConnection::lease)
     }
 
-    /// Returns a stream of the least used connection, which may have to wait for the end of another one. For when no
-    /// further connection may be opened.
+    /// Returns a stream of the least used connection, which may have to wait for the end of another
+    /// one. For when no further connection may be opened.
     pub(super) fn lease_any(&self) -> Option<LeasedStream<B>> {
         let open = self.open.lock();
         let usable = open.iter().filter(|connection| connection.is_usable());
-        usable.min_by_key(|connection| connection.usage.streams.load(Relaxed)).map(SharedConnection::lease)
+        usable
+            .min_by_key(|connection| connection.usage.streams.load(Relaxed))
+            .map(SharedConnection::lease)
     }
 
     /// Adds an open connection and returns its first stream, and whether it is a surplus one.
-    pub(super) fn add(&self, sender: http2::SendRequest<ReplayBody<B>>, usage: Arc<Usage>) -> (LeasedStream<B>, bool) {
-        let connection = SharedConnection { sender, usage, idle_sweeps: 0 };
+    pub(super) fn add(
+        &self,
+        sender: http2::SendRequest<ReplayBody<B>>,
+        usage: Arc<Usage>,
+    ) -> (LeasedStream<B>, bool) {
+        let connection = SharedConnection {
+            sender,
+            usage,
+            idle_sweeps: 0,
+        };
         let leased = connection.lease();
         let mut open = self.open.lock();
         open.push(connection);
@@ -150,6 +167,9 @@ mod tests {
         drop(streams);
         assert!(usage.has_room());
         usage.limit(0);
-        assert!(usage.has_room(), "one request shows whether the server still takes none");
+        assert!(
+            usage.has_room(),
+            "one request shows whether the server still takes none"
+        );
     }
 }

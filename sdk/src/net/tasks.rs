@@ -20,7 +20,8 @@ pub(crate) struct Tasks {
     thread: Option<Arc<RuntimeThread>>,
 }
 
-/// All tasks have one type, because tokio's code for tasks is compiled for each type: an eighth of the code of this crate.
+/// All tasks have one type, because tokio's code for tasks is compiled for each type: an eighth of
+/// the code of this crate.
 type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A task that has not ended. It keeps its thread alive.
@@ -34,17 +35,24 @@ impl Drop for Running {
 }
 
 impl Tasks {
-    /// Returns a clone whose tasks run on a new thread. The thread ends after its last task and the last clone.
+    /// Returns a clone whose tasks run on a new thread. The thread ends after its last task and the
+    /// last clone.
     ///
     /// # Errors
     /// When the system refuses a thread, or the resources for its runtime.
     pub(crate) fn on_new_thread(&self, name: &str) -> io::Result<Self> {
-        Ok(Self { running: self.running.clone(), thread: Some(Arc::new(RuntimeThread::start(name)?)) })
+        Ok(Self {
+            running: self.running.clone(),
+            thread: Some(Arc::new(RuntimeThread::start(name)?)),
+        })
     }
 
     /// Returns a clone whose tasks run on the runtime that starts them, and stop when that does.
     pub(crate) fn on_current_runtime(&self) -> Self {
-        Self { running: self.running.clone(), thread: None }
+        Self {
+            running: self.running.clone(),
+            thread: None,
+        }
     }
 
     /// Waits for a future whose sockets, timers and tasks then belong to the thread.
@@ -62,7 +70,9 @@ impl Tasks {
     }
 
     fn runtime(&self) -> Handle {
-        self.thread.as_ref().map_or_else(Handle::current, |thread| thread.handle.clone())
+        self.thread
+            .as_ref()
+            .map_or_else(Handle::current, |thread| thread.handle.clone())
     }
 
     /// Runs a task.
@@ -71,7 +81,11 @@ impl Tasks {
     }
 
     /// Runs a task until it ends or the token is cancelled.
-    pub(crate) fn spawn_until(&self, end: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn_until(
+        &self,
+        end: &CancellationToken,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         let end = end.clone();
         self.spawn(async move {
             end.run_until_cancelled(task).await;
@@ -98,7 +112,11 @@ impl Tasks {
     /// Waits until no task is running.
     pub(crate) async fn wait(&self) {
         // Cannot fail, because `self` keeps the channel open.
-        let _ = self.running.subscribe().wait_for(|running| *running == 0).await;
+        let _ = self
+            .running
+            .subscribe()
+            .wait_for(|running| *running == 0)
+            .await;
     }
 }
 
@@ -118,7 +136,9 @@ mod tests {
         let (sender, receiver) = std::sync::mpsc::channel();
         let (open, gate) = tokio::sync::oneshot::channel::<()>();
         tasks.spawn(async move {
-            sender.send(std::thread::current().name().map(str::to_owned)).unwrap();
+            sender
+                .send(std::thread::current().name().map(str::to_owned))
+                .unwrap();
             gate.await.unwrap();
             sender.send(None).unwrap();
         });

@@ -1,7 +1,7 @@
 //! TLS connections to the registry's servers.
 //!
-//! [`Tls`] is built from [`TlsOptions`], and again when their files change. Health probes have their own settings
-//! (`check::tls`).
+//! [`Tls`] is built from [`TlsOptions`], and again when their files change. Health probes have
+//! their own settings (`check::tls`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,8 @@ use super::tls_files::{Build, TlsFiles};
 use super::tls_options::TlsOptions;
 use crate::error::Error;
 
-/// Implements the signature methods of a client or server certificate verifier with a crypto provider.
+/// Implements the signature methods of a client or server certificate verifier with a crypto
+/// provider.
 macro_rules! signature_methods {
     ($self:ident => $provider:expr) => {
         fn verify_tls12_signature(
@@ -69,25 +70,39 @@ impl TlsOptions {
         let builder = if self.verify {
             builder.with_root_certificates(self.roots()?)
         } else {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(ring::default_provider())))
+            builder
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(
+                    AnyCertificate(ring::default_provider()),
+                ))
         };
         match (&self.client_cert, &self.client_key) {
             (None, None) => Ok(builder.with_no_client_auth()),
             (Some(cert), Some(key)) => {
                 let chain = certificates(cert)?;
-                let bytes = std::fs::read(key).map_err(|error| bad(format!("reading {}: {error}", key.display())))?;
+                let bytes = std::fs::read(key)
+                    .map_err(|error| bad(format!("reading {}: {error}", key.display())))?;
                 let key = PrivateKeyDer::from_pem_slice(&bytes)
                     .map_err(|_| bad(format!("{} holds no private key in PEM", key.display())))?;
-                builder.with_client_auth_cert(chain, key).map_err(|error| failed(&error))
+                builder
+                    .with_client_auth_cert(chain, key)
+                    .map_err(|error| failed(&error))
             }
-            (Some(_), None) => Err(bad("a client certificate needs its key (client_key)".to_owned())),
-            (None, Some(_)) => Err(bad("a client key needs its certificate (client_cert)".to_owned())),
+            (Some(_), None) => Err(bad(
+                "a client certificate needs its key (client_key)".to_owned()
+            )),
+            (None, Some(_)) => Err(bad(
+                "a client key needs its certificate (client_cert)".to_owned()
+            )),
         }
     }
 
     fn follow(&self, build: Build) -> Result<Tls, Error> {
         let source = Source::Files(Arc::new(TlsFiles::load(self, build)?));
-        Ok(Tls { source, server_name: server_name(self.server_name.as_deref())? })
+        Ok(Tls {
+            source,
+            server_name: server_name(self.server_name.as_deref())?,
+        })
     }
 
     fn roots(&self) -> Result<RootCertStore, Error> {
@@ -98,18 +113,24 @@ impl TlsOptions {
         }
         let mut files: Vec<PathBuf> = self.ca_file.iter().cloned().collect();
         if let Some(directory) = &self.ca_path {
-            let failed = |error: io::Error| bad(format!("reading {}: {error}", directory.display()));
+            let failed =
+                |error: io::Error| bad(format!("reading {}: {error}", directory.display()));
             for entry in std::fs::read_dir(directory).map_err(failed)? {
                 files.push(entry.map_err(failed)?.path());
             }
         }
         for file in files.iter().filter(|file| file.is_file()) {
             for certificate in certificates(file)? {
-                store.add(certificate).map_err(|error| bad(format!("{}: {error}", file.display())))?;
+                store
+                    .add(certificate)
+                    .map_err(|error| bad(format!("{}: {error}", file.display())))?;
             }
         }
         if store.is_empty() {
-            let files: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
+            let files: Vec<String> = files
+                .iter()
+                .map(|file| file.display().to_string())
+                .collect();
             return Err(bad(format!("no trusted CA in: {}", files.join(", "))));
         }
         Ok(store)
@@ -117,17 +138,25 @@ impl TlsOptions {
 }
 
 fn server_name(name: Option<&str>) -> Result<Option<ServerName<'static>>, Error> {
-    let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };
+    let Some(name) = name.filter(|name| !name.is_empty()) else {
+        return Ok(None);
+    };
     let parsed = ServerName::try_from(name.to_owned());
-    parsed.map(Some).map_err(|_| bad(format!("{name:?} is neither a DNS name nor an address")))
+    parsed
+        .map(Some)
+        .map_err(|_| bad(format!("{name:?} is neither a DNS name nor an address")))
 }
 
 fn bad(reason: String) -> Error {
-    Error::Config { setting: "tls", reason }
+    Error::Config {
+        setting: "tls",
+        reason,
+    }
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let bytes = std::fs::read(path).map_err(|error| bad(format!("reading {}: {error}", path.display())))?;
+    let bytes =
+        std::fs::read(path).map_err(|error| bad(format!("reading {}: {error}", path.display())))?;
     parse_certificates(&bytes, &path.display().to_string())
 }
 
@@ -141,7 +170,9 @@ fn parse_certificates(pem: &[u8], name: &str) -> Result<Vec<CertificateDer<'stat
 }
 
 /// Starts a configuration with TLS 1.2 and 1.3.
-pub(crate) fn versions(provider: CryptoProvider) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, rustls::Error> {
+pub(crate) fn versions(
+    provider: CryptoProvider,
+) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, rustls::Error> {
     ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions()
 }
 
@@ -167,13 +198,15 @@ type MeshConfig = dyn Fn(&str) -> io::Result<ClientConfig> + Send + Sync;
 impl std::fmt::Debug for Tls {
     // The configuration holds the private key, so it is not shown.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Tls").field("server_name", &self.server_name).finish_non_exhaustive()
+        f.debug_struct("Tls")
+            .field("server_name", &self.server_name)
+            .finish_non_exhaustive()
     }
 }
 
 impl Tls {
-    /// Reads the files of the options, for connections to services that have certificates of their own. When a
-    /// file is replaced, new connections use it.
+    /// Reads the files of the options, for connections to services that have certificates of their
+    /// own. When a file is replaced, new connections use it.
     ///
     /// # Errors
     /// [`Error::Config`] names the file or setting that cannot be used.
@@ -182,32 +215,46 @@ impl Tls {
         options.follow(TlsOptions::config)
     }
 
-    /// Takes PEM texts in place of files: the trusted CAs, and a client certificate followed by its key.
+    /// Takes PEM texts in place of files: the trusted CAs, and a client certificate followed by its
+    /// key.
     ///
     /// # Errors
     /// [`Error::Config`] names the text that cannot be used.
     #[doc(hidden)]
-    pub fn from_pem(ca: Option<&str>, identity: Option<&str>, name: Option<&str>) -> Result<Self, Error> {
+    pub fn from_pem(
+        ca: Option<&str>,
+        identity: Option<&str>,
+        name: Option<&str>,
+    ) -> Result<Self, Error> {
         let failed = |error: rustls::Error| bad(error.to_string());
-        let mut roots = if ca.is_some() { RootCertStore::empty() } else { TlsOptions::default().roots()? };
+        let mut roots = if ca.is_some() {
+            RootCertStore::empty()
+        } else {
+            TlsOptions::default().roots()?
+        };
         if let Some(ca) = ca {
             parse_certificates(ca.as_bytes(), "the CA")?
                 .into_iter()
                 .try_for_each(|one| roots.add(one))
                 .map_err(failed)?;
         }
-        let builder = versions(ring::default_provider()).map_err(failed)?.with_root_certificates(roots);
+        let builder = versions(ring::default_provider())
+            .map_err(failed)?
+            .with_root_certificates(roots);
         let config = match identity.map(str::as_bytes) {
             None => builder.with_no_client_auth(),
             Some(pem) => {
-                let key =
-                    PrivateKeyDer::from_pem_slice(pem).map_err(|error| bad(format!("the client key: {error}")))?;
+                let key = PrivateKeyDer::from_pem_slice(pem)
+                    .map_err(|error| bad(format!("the client key: {error}")))?;
                 builder
                     .with_client_auth_cert(parse_certificates(pem, "the client certificate")?, key)
                     .map_err(failed)?
             }
         };
-        Ok(Self { source: Source::Fixed(Arc::new(config)), server_name: server_name(name)? })
+        Ok(Self {
+            source: Source::Fixed(Arc::new(config)),
+            server_name: server_name(name)?,
+        })
     }
 
     /// Uses configurations that verify the service in the certificate, not the name of the server.
@@ -217,7 +264,10 @@ impl Tls {
     ) -> Self {
         let (service, _port) = callboard_proto::ports::split(service);
         let (service, _datacenter) = callboard_proto::spill::split(service);
-        Self { source: Source::Mesh(service.into(), Arc::new(config)), server_name: None }
+        Self {
+            source: Source::Mesh(service.into(), Arc::new(config)),
+            server_name: None,
+        }
     }
 
     pub(super) fn is_mesh(&self) -> bool {
@@ -226,25 +276,46 @@ impl Tls {
 
     /// Returns the TLS configuration for another service, to which rules lead calls.
     pub(super) fn for_service(&self, service: &str) -> Self {
-        let Source::Mesh(_, config) = &self.source else { return self.clone() };
+        let Source::Mesh(_, config) = &self.source else {
+            return self.clone();
+        };
         let (service, _datacenter) = callboard_proto::spill::split(service);
-        Self { source: Source::Mesh(service.into(), Arc::clone(config)), server_name: None }
+        Self {
+            source: Source::Mesh(service.into(), Arc::clone(config)),
+            server_name: None,
+        }
     }
 
     /// Performs the TLS handshake and returns the certificates of the server.
-    pub(crate) async fn presented(&self, stream: TcpStream, authority: &str) -> io::Result<Vec<Vec<u8>>> {
+    pub(crate) async fn presented(
+        &self,
+        stream: TcpStream,
+        authority: &str,
+    ) -> io::Result<Vec<Vec<u8>>> {
         let stream = self.wrap(stream, authority).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        Ok(chain.iter().map(|certificate| certificate.to_vec()).collect())
+        Ok(chain
+            .iter()
+            .map(|certificate| certificate.to_vec())
+            .collect())
     }
 
     /// Performs the TLS handshake on a connection to `authority`.
-    pub(super) async fn wrap(&self, stream: TcpStream, authority: &str) -> io::Result<TlsStream<TcpStream>> {
+    pub(super) async fn wrap(
+        &self,
+        stream: TcpStream,
+        authority: &str,
+    ) -> io::Result<TlsStream<TcpStream>> {
         let name = match &self.server_name {
             Some(name) => name.clone(),
             None => {
-                let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
-                let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+                let host = authority
+                    .rsplit_once(':')
+                    .map_or(authority, |(host, _)| host);
+                let bare = host
+                    .strip_prefix('[')
+                    .and_then(|rest| rest.strip_suffix(']'))
+                    .unwrap_or(host);
                 ServerName::try_from(bare.to_owned())
                     .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?
             }

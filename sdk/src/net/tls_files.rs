@@ -1,7 +1,7 @@
 //! Follows the files of a TLS configuration, so that a renewed certificate or CA needs no restart.
 //!
-//! The files are examined before each handshake. Files that cannot be used, such as a certificate whose key is not
-//! written yet, leave the previous configuration in effect.
+//! The files are examined before each handshake. Files that cannot be used, such as a certificate
+//! whose key is not written yet, leave the previous configuration in effect.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -45,8 +45,16 @@ impl TlsFiles {
     pub(super) fn load(options: &TlsOptions, build: Build) -> Result<Self, Error> {
         // Before the files are read, so that a change in between is noticed later.
         let versions = versions(options);
-        let loaded = Loaded { config: Arc::new(build(options)?), versions, failure: None };
-        Ok(Self { options: options.clone(), build, loaded: Mutex::new(loaded) })
+        let loaded = Loaded {
+            config: Arc::new(build(options)?),
+            versions,
+            failure: None,
+        };
+        Ok(Self {
+            options: options.clone(),
+            build,
+            loaded: Mutex::new(loaded),
+        })
     }
 
     /// Returns the configuration for a handshake. Blocks on the file system.
@@ -58,11 +66,18 @@ impl TlsFiles {
                 Ok(config) => {
                     info!("TLS files changed; new connections use them");
                     // Its session cache is empty, so no session of the old certificate is resumed.
-                    *loaded = Loaded { config: Arc::new(config), versions, failure: None };
+                    *loaded = Loaded {
+                        config: Arc::new(config),
+                        versions,
+                        failure: None,
+                    };
                 }
                 Err(error) if loaded.failure.as_ref() == Some(&error) => {}
                 Err(error) => {
-                    warn!(error, "could not use the changed TLS files; keeping the previous ones");
+                    warn!(
+                        error,
+                        "could not use the changed TLS files; keeping the previous ones"
+                    );
                     loaded.failure = Some(error);
                 }
             }
@@ -71,13 +86,24 @@ impl TlsFiles {
     }
 }
 
-/// Returns the versions of all files. One that cannot be examined has none; reading it then reports the reason.
+/// Returns the versions of all files. One that cannot be examined has none; reading it then reports
+/// the reason.
 fn versions(options: &TlsOptions) -> Vec<Option<Version>> {
-    let entries = options.ca_path.iter().filter_map(|directory| directory.read_dir().ok()).flatten().flatten();
+    let entries = options
+        .ca_path
+        .iter()
+        .filter_map(|directory| directory.read_dir().ok())
+        .flatten()
+        .flatten();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     paths.sort();
     let named = [&options.ca_file, &options.client_cert, &options.client_key];
-    named.into_iter().flatten().chain(&paths).map(|path| version(path)).collect()
+    named
+        .into_iter()
+        .flatten()
+        .chain(&paths)
+        .map(|path| version(path))
+        .collect()
 }
 
 fn version(path: &Path) -> Option<Version> {

@@ -24,7 +24,14 @@ pub struct TlsOptions {
 
 impl Default for TlsOptions {
     fn default() -> Self {
-        Self { ca_file: None, ca_path: None, client_cert: None, client_key: None, server_name: None, verify: true }
+        Self {
+            ca_file: None,
+            ca_path: None,
+            client_cert: None,
+            client_key: None,
+            server_name: None,
+            verify: true,
+        }
     }
 }
 
@@ -36,6 +43,9 @@ impl TlsOptions {
     /// Always.
     pub(crate) fn load(&self) -> Result<std::convert::Infallible, Error> {
         let reason = "https:// needs the feature `tls` of this crate".to_owned();
-        Err(Error::Config { setting: "tls", reason })
+        Err(Error::Config {
+            setting: "tls",
+            reason,
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! Follows a file with an ACL token, so that a new token needs no restart.
 //!
-//! The file is read at each use. One that is missing, empty or malformed, as while it is being replaced, leaves the
-//! previous token in effect.
+//! The file is read at each use. One that is missing, empty or malformed, as while it is being
+//! replaced, leaves the previous token in effect.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,11 +31,16 @@ impl TokenFile {
     /// # Errors
     /// A message that names the file, if it cannot be read or holds more than a token.
     pub fn open(path: &Path) -> Result<Self, String> {
-        let token = read(path).map_err(|error| format!("reading the token from {}: {error}", path.display()))?;
+        let token = read(path)
+            .map_err(|error| format!("reading the token from {}: {error}", path.display()))?;
         Ok(Self {
             path: path.to_owned(),
             is_followed: path.is_file(),
-            state: State { token, is_failing: false }.into(),
+            state: State {
+                token,
+                is_failing: false,
+            }
+            .into(),
         })
     }
 
@@ -46,13 +51,21 @@ impl TokenFile {
 
     /// Returns the token; none if the file has always been empty.
     pub fn token(&self) -> Option<String> {
-        self.header().map(|token| String::from_utf8_lossy(token.as_bytes()).into_owned())
+        self.header()
+            .map(|token| String::from_utf8_lossy(token.as_bytes()).into_owned())
     }
 
     pub(crate) fn header(&self) -> Option<HeaderValue> {
         let mut state = self.state.lock();
-        let read = if self.is_followed { read(&self.path) } else { Ok(None) };
-        let (was_failing, path) = (std::mem::replace(&mut state.is_failing, read.is_err()), self.path.display());
+        let read = if self.is_followed {
+            read(&self.path)
+        } else {
+            Ok(None)
+        };
+        let (was_failing, path) = (
+            std::mem::replace(&mut state.is_failing, read.is_err()),
+            self.path.display(),
+        );
         match read {
             Ok(token @ Some(_)) if token != state.token => {
                 info!(%path, "token file changed; using the new token");
@@ -69,8 +82,13 @@ impl TokenFile {
 
 fn read(path: &Path) -> io::Result<Option<HeaderValue>> {
     let text = std::fs::read_to_string(path)?;
-    let mut token = HeaderValue::from_str(text.trim_start_matches('\u{feff}').trim())
-        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "expected one line with the secret of a token"))?;
+    let mut token =
+        HeaderValue::from_str(text.trim_start_matches('\u{feff}').trim()).map_err(|_| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "expected one line with the secret of a token",
+            )
+        })?;
     token.set_sensitive(true);
     Ok(Some(token).filter(|token| !token.is_empty()))
 }
@@ -85,7 +103,11 @@ mod tests {
         let path = directory.path().join("token");
         std::fs::write(&path, "first\n").unwrap();
         let file = TokenFile::open(&path).unwrap();
-        for (text, expected) in [("", "first"), ("two\nlines", "first"), ("\u{feff}second\r\n", "second")] {
+        for (text, expected) in [
+            ("", "first"),
+            ("two\nlines", "first"),
+            ("\u{feff}second\r\n", "second"),
+        ] {
             std::fs::write(&path, text).unwrap();
             assert_eq!(file.token().as_deref(), Some(expected), "{text:?}");
         }

@@ -1,5 +1,5 @@
-//! Takes the socket out of a connection that has switched protocols, so that its bytes can be copied without HTTP in
-//! between.
+//! Takes the socket out of a connection that has switched protocols, so that its bytes can be
+//! copied without HTTP in between.
 
 use std::pin::Pin;
 

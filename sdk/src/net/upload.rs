@@ -1,8 +1,9 @@
 //! A streamed request body while it is being sent.
 //!
-//! Two sides share it: the connection reads the frames, and the call learns from it who is at fault when no response
-//! arrives. Its first frames can be kept, because a server may refuse a request after it received a part of the body,
-//! and such a request is safe to repeat. Made by [`super::ReplayBody::share`].
+//! Two sides share it: the connection reads the frames, and the call learns from it who is at fault
+//! when no response arrives. Its first frames can be kept, because a server may refuse a request
+//! after it received a part of the body, and such a request is safe to repeat. Made by
+//! [`super::ReplayBody::share`].
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -18,7 +19,8 @@ use tokio::time::Instant;
 
 use super::chunk::{Chunk, size_hint};
 
-/// The caller of a request stopped sending its body before a response arrived. The endpoint is not at fault.
+/// The caller of a request stopped sending its body before a response arrived. The endpoint is not
+/// at fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the request body stopped for {0:?}")]
 pub struct UploadStalled(pub Duration);
@@ -56,8 +58,8 @@ struct State<B> {
     released: bool,
     /// Whether the request will not be repeated.
     settled: bool,
-    /// Whether the call has taken the body back and still holds its handle. The connection waits meanwhile: a body that
-    /// ends early would break the response that refused it.
+    /// Whether the call has taken the body back and still holds its handle. The connection waits
+    /// meanwhile: a body that ends early would break the response that refused it.
     reclaimed: bool,
     /// The task of the connection, once it has waited.
     waker: Option<Waker>,
@@ -75,7 +77,8 @@ enum Step {
 }
 
 impl<B> SendingBody<B> {
-    /// Begins to send a body after the frames that were read ahead. Keeps up to `keep_max` bytes of it.
+    /// Begins to send a body after the frames that were read ahead. Keeps up to `keep_max` bytes of
+    /// it.
     pub(super) fn new(ahead: VecDeque<Frame<Bytes>>, body: B, keep_max: usize) -> Self {
         Self(Arc::new(Mutex::new(State {
             ahead,
@@ -100,7 +103,10 @@ impl<B> SendingBody<B> {
 
 impl<B: Body + Unpin> SendingBody<B> {
     /// Reads the next frame.
-    pub(super) fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<Result<SentFrame<B>, B::Error>>> {
+    pub(super) fn poll(
+        &self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<SentFrame<B>, B::Error>>> {
         let state = &mut *self.0.lock();
         if let Some(frame) = state.ahead.pop_front() {
             state.keep(&frame);
@@ -111,7 +117,12 @@ impl<B: Body + Unpin> SendingBody<B> {
             None if state.reclaimed => Poll::Pending,
             None => return Poll::Ready(None),
         };
-        if polled.is_pending() && !state.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+        if polled.is_pending()
+            && !state
+                .waker
+                .as_ref()
+                .is_some_and(|waker| waker.will_wake(cx.waker()))
+        {
             state.waker = Some(cx.waker().clone());
         }
         state.step = match &polled {
@@ -136,12 +147,19 @@ impl<B: Body + Unpin> SendingBody<B> {
 
     pub(super) fn is_end_stream(&self) -> bool {
         let state = self.0.lock();
-        state.ahead.is_empty() && state.body.as_ref().map_or(!state.reclaimed, Body::is_end_stream)
+        state.ahead.is_empty()
+            && state
+                .body
+                .as_ref()
+                .map_or(!state.reclaimed, Body::is_end_stream)
     }
 
     pub(super) fn size_hint(&self) -> SizeHint {
         let state = self.0.lock();
-        state.body.as_ref().map_or_else(|| SizeHint::with_exact(0), |body| size_hint(&state.ahead, body))
+        state.body.as_ref().map_or_else(
+            || SizeHint::with_exact(0),
+            |body| size_hint(&state.ahead, body),
+        )
     }
 }
 
@@ -149,7 +167,11 @@ impl<B> Drop for SendingBody<B> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         state.released = true;
-        let unneeded = if state.settled { state.body.take() } else { None };
+        let unneeded = if state.settled {
+            state.body.take()
+        } else {
+            None
+        };
         drop(state);
         drop(unneeded);
     }
@@ -186,35 +208,52 @@ impl<B> Upload<B> {
         self.0.lock().step == Step::Failed
     }
 
-    /// States that the request will not be repeated, so that its body is dropped with the connection's handle.
+    /// States that the request will not be repeated, so that its body is dropped with the
+    /// connection's handle.
     pub(crate) fn settle(&self) {
         let mut state = self.0.lock();
         state.settled = true;
         state.room = None;
         (state.kept, state.kept_trailers) = (Vec::new(), None);
-        let unneeded = if state.released { state.body.take() } else { None };
+        let unneeded = if state.released {
+            state.body.take()
+        } else {
+            None
+        };
         drop(state);
         drop(unneeded);
     }
 
-    /// Returns the whole body to send it again; none when it was too long to be kept, or has failed.
+    /// Returns the whole body to send it again; none when it was too long to be kept, or has
+    /// failed.
     pub(super) fn reclaim(&self) -> Option<Reclaimed<B>> {
         let mut state = self.0.lock();
         state.room.filter(|_| state.step != Step::Failed)?;
-        let data = Some(Bytes::from(std::mem::take(&mut state.kept))).filter(|data| !data.is_empty());
-        let trailers = state.kept_trailers.take().map(|trailers| Frame::trailers(*trailers));
+        let data =
+            Some(Bytes::from(std::mem::take(&mut state.kept))).filter(|data| !data.is_empty());
+        let trailers = state
+            .kept_trailers
+            .take()
+            .map(|trailers| Frame::trailers(*trailers));
         let mut frames: VecDeque<_> = data.map(Frame::data).into_iter().chain(trailers).collect();
         frames.append(&mut state.ahead);
         let body = state.body.take()?;
         state.reclaimed = true;
-        Some(Reclaimed { frames, rest: (state.step != Step::Ended).then_some(body) })
+        Some(Reclaimed {
+            frames,
+            rest: (state.step != Step::Ended).then_some(body),
+        })
     }
 }
 
 impl<B> Drop for Upload<B> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
-        let waiting = if std::mem::take(&mut state.reclaimed) { state.waker.take() } else { None };
+        let waiting = if std::mem::take(&mut state.reclaimed) {
+            state.waker.take()
+        } else {
+            None
+        };
         drop(state);
         if let Some(connection) = waiting {
             connection.wake();
@@ -238,8 +277,15 @@ mod tests {
         type Data = Bytes;
         type Error = Infallible;
 
-        fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-            Poll::Ready(self.0.pop_front().map(|text| Ok(Frame::data(Bytes::from_static(text.as_bytes())))))
+        fn poll_frame(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+            Poll::Ready(
+                self.0
+                    .pop_front()
+                    .map(|text| Ok(Frame::data(Bytes::from_static(text.as_bytes())))),
+            )
         }
     }
 
@@ -269,7 +315,10 @@ mod tests {
         tokio::task::yield_now().await;
         assert!(!connection.is_finished());
         drop(upload);
-        assert_eq!((connection.await.unwrap(), read(again).await), ("".into(), "ab".into()));
+        assert_eq!(
+            (connection.await.unwrap(), read(again).await),
+            ("".into(), "ab".into())
+        );
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! The task that takes part in the group of a service's clients, while its session lives.
 //!
-//! It claims a number for this client (`client_ordinal`). Without the registry, balancers keep the last number.
+//! It claims a number for this client (`client_ordinal`). Without the registry, balancers keep the
+//! last number.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,11 @@ impl ClientGroup {
                 Ok(session) => {
                     failures = 0;
                     tokio::select! {
-                        lost = session.lost() => debug!(service = self.service, reason = ?lost, "session of the client group lost"),
+                        lost = session.lost() => debug!(
+                            service = self.service,
+                            reason = ?lost,
+                            "session of the client group lost"
+                        ),
                         () = self.claim_ordinal(&session) => {}
                     }
                 }
@@ -72,14 +77,24 @@ impl ClientGroup {
                 Update::Changed(keys) => {
                     let number = |key: &String| key.strip_prefix(&prefix)?.parse().ok();
                     let keys = keys.unwrap_or_default();
-                    claims.update(keys.iter().filter_map(number).filter(|n| *n < CLIENTS_MAX).collect());
+                    claims.update(
+                        keys.iter()
+                            .filter_map(number)
+                            .filter(|n| *n < CLIENTS_MAX)
+                            .collect(),
+                    );
                 }
                 Update::Unchanged => {}
                 Update::Failed(_) => continue,
             }
             while let Some(number) = claims.next_claim(fastrand::u32(..)) {
                 let name = Bytes::from(std::process::id().to_string());
-                match self.registry.api().kv_put(&format!("{prefix}{number}"), name, &acquire(session)).await {
+                match self
+                    .registry
+                    .api()
+                    .kv_put(&format!("{prefix}{number}"), name, &acquire(session))
+                    .await
+                {
                     Ok(won) => {
                         if let Some(old) = claims.record(number, won) {
                             self.delete(&format!("{prefix}{old}")).await;
@@ -102,7 +117,11 @@ impl ClientGroup {
                 Some(ordinal) => self.shared.set_ordinal(ordinal),
                 None if !full && claims.clients() == CLIENTS_MAX => {
                     full = true;
-                    warn!(service = self.service, max = CLIENTS_MAX, "too many clients; using a random client number");
+                    warn!(
+                        service = self.service,
+                        max = CLIENTS_MAX,
+                        "too many clients; using a random client number"
+                    );
                 }
                 None => {}
             }
@@ -112,7 +131,11 @@ impl ClientGroup {
     async fn delete(&self, key: &str) {
         let deleted = self.registry.api().kv_delete(key, KvRemove::One).await;
         if let Err(error) = &deleted {
-            debug!(key, error = chain(error), "could not delete a key; it is deleted with the session");
+            debug!(
+                key,
+                error = chain(error),
+                "could not delete a key; it is deleted with the session"
+            );
         }
     }
 
@@ -120,16 +143,27 @@ impl ClientGroup {
         let read = |response: &ApiResponse| {
             let keys: Vec<String> = from_json(response)?;
             if keys.len() > KEYS_MAX {
-                return Err(Error::Bound { what: "keys of the clients of one service", max: KEYS_MAX });
+                return Err(Error::Bound {
+                    what: "keys of the clients of one service",
+                    max: KEYS_MAX,
+                });
             }
             Ok(Some(keys))
         };
         // A list that is older than this client's own write would make the write look undone.
         let query = BlockingQuery::new(leader_only(&self.registry));
-        QueryLoop::new(&self.registry, format!("{}?keys", kv_path(prefix)), query, read)
+        QueryLoop::new(
+            &self.registry,
+            format!("{}?keys", kv_path(prefix)),
+            query,
+            read,
+        )
     }
 }
 
 fn acquire(session: &Session) -> KvPut {
-    KvPut { acquire: Some(session.id().to_owned()), ..KvPut::default() }
+    KvPut {
+        acquire: Some(session.id().to_owned()),
+        ..KvPut::default()
+    }
 }

@@ -1,8 +1,10 @@
-//! The number of this client among the clients of a service, held as a key under the client's session.
+//! The number of this client among the clients of a service, held as a key under the client's
+//! session.
 //!
-//! Endpoints are divided among clients by these numbers, so the numbers should be dense: a new client takes a low free
-//! one, and where many are free the client with the highest number moves down. The registry decides which client gets a
-//! number; this decides which one to claim. Pure. Used by `client_group`.
+//! Endpoints are divided among clients by these numbers, so the numbers should be dense: a new
+//! client takes a low free one, and where many are free the client with the highest number moves
+//! down. The registry decides which client gets a number; this decides which one to claim. Pure.
+//! Used by `client_group`.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +14,8 @@ use crate::balance::Ordinal;
 pub(super) const CLIENTS_MAX: u32 = 1 << 16;
 /// The client with the highest number moves down when more than one in this many numbers is free.
 const FREE_SHARE: usize = 8;
-/// The maximum number of lowest free ordinals among which a client chooses, as a power of two: 1024.
+/// The maximum number of lowest free ordinals among which a client chooses, as a power of two:
+/// 1024.
 const SPREAD_BITS: u32 = 10;
 
 /// Which numbers are taken, and which one this client has.
@@ -20,19 +23,22 @@ const SPREAD_BITS: u32 = 10;
 pub(super) struct OrdinalClaims {
     taken: BTreeSet<u32>,
     own: Option<u32>,
-    /// Claims refused since the last success. They spread the clients that start together over more numbers.
+    /// Claims refused since the last success. They spread the clients that start together over
+    /// more numbers.
     refused: u32,
 }
 
 impl OrdinalClaims {
-    /// Applies the list of all taken numbers, which the registry reports after every response to this client.
+    /// Applies the list of all taken numbers, which the registry reports after every response to
+    /// this client.
     pub(super) fn update(&mut self, taken: BTreeSet<u32>) {
         // If the key was deleted, the number is free again.
         self.own = self.own.filter(|own| taken.contains(own));
         self.taken = taken;
     }
 
-    /// Returns the number to claim, if this client needs another one. `random` is any random number.
+    /// Returns the number to claim, if this client needs another one. `random` is any random
+    /// number.
     pub(super) fn next_claim(&self, random: u32) -> Option<u32> {
         let free = || (0..CLIENTS_MAX).filter(|number| !self.taken.contains(number));
         let lowest = free().next()?;
@@ -86,9 +92,22 @@ mod tests {
         claims.update([0, 1, 3].into());
         assert_eq!(claims.next_claim(7), Some(2));
         assert_eq!(claims.record(2, true), None);
-        assert_eq!((claims.ordinal(), claims.next_claim(0)), (Some(Ordinal { ordinal: 2, clients: 4 }), None));
+        assert_eq!(
+            (claims.ordinal(), claims.next_claim(0)),
+            (
+                Some(Ordinal {
+                    ordinal: 2,
+                    clients: 4
+                }),
+                None
+            )
+        );
         claims.update([0, 1, 3].into());
-        assert_eq!((claims.ordinal(), claims.next_claim(0)), (None, Some(2)), "its key was deleted");
+        assert_eq!(
+            (claims.ordinal(), claims.next_claim(0)),
+            (None, Some(2)),
+            "its key was deleted"
+        );
     }
 
     #[test]
@@ -97,7 +116,10 @@ mod tests {
         claims.update(BTreeSet::new());
         claims.record(0, false);
         claims.record(1, false);
-        assert_eq!((claims.next_claim(0), claims.next_claim(u32::MAX)), (Some(2), Some(5)));
+        assert_eq!(
+            (claims.next_claim(0), claims.next_claim(u32::MAX)),
+            (Some(2), Some(5))
+        );
     }
 
     #[test]
@@ -109,13 +131,23 @@ mod tests {
         assert_eq!(claims.next_claim(0), None, "one in ten may be free");
         claims.update([0, 1, 2, 3, 5, 6, 8, 9].into());
         assert_eq!(claims.next_claim(0), Some(4));
-        assert_eq!(claims.record(4, true), Some(9), "the old number is released");
-        assert_eq!(claims.ordinal(), Some(Ordinal { ordinal: 4, clients: 9 }));
+        assert_eq!(
+            claims.record(4, true),
+            Some(9),
+            "the old number is released"
+        );
+        assert_eq!(
+            claims.ordinal(),
+            Some(Ordinal {
+                ordinal: 4,
+                clients: 9
+            })
+        );
     }
 
     proptest! {
-        /// Regardless of how many clients start and stop at the same time, each finally has a unique number, and few
-        /// numbers are free.
+        /// Regardless of how many clients start and stop at the same time, each finally has a
+        /// unique number, and few numbers are free.
         #[test]
         fn numbers_are_unique_and_dense(clients in 1usize..40, leave in proptest::collection::vec(any::<bool>(), 40), seed: u32) {
             let mut taken: BTreeSet<u32> = BTreeSet::new();

@@ -23,17 +23,29 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn new(service: &str, limits: Arc<ArcSwap<Limits>>) -> Self {
-        Self { service: service.to_owned(), limits, written: Value::Null }
+        Self {
+            service: service.to_owned(),
+            limits,
+            written: Value::Null,
+        }
     }
 
     /// Applies the limits that an earlier process has saved.
     pub(super) fn restore(&mut self, store: &Store) {
         let read = || -> Result<Value, Cause> {
-            Ok(store.load()?.map_or(Ok(Value::Null), |saved| serde_json::from_slice(&saved.body))?)
+            Ok(store
+                .load()?
+                .map_or(Ok(Value::Null), |saved| serde_json::from_slice(&saved.body))?)
         };
         match read() {
             Ok(written) => _ = self.apply(written),
-            Err(error) => warn!(service = self.service, %error, "could not read cached rate limits; ignoring them"),
+            Err(error) => {
+                warn!(
+                    service = self.service,
+                    %error,
+                    "could not read cached rate limits; ignoring them"
+                )
+            }
         }
     }
 
@@ -53,7 +65,10 @@ impl Follower {
                 }
                 Update::Failed(error) if !was_failing => {
                     let error = chain(&error);
-                    warn!(service = self.service, error, "could not read rate limits; keeping the previous ones");
+                    warn!(
+                        service = self.service,
+                        error, "could not read rate limits; keeping the previous ones"
+                    );
                 }
                 Update::Failed(_) | Update::Unchanged => {}
             }
@@ -73,7 +88,10 @@ impl Follower {
                 true
             }
             Err(error) => {
-                warn!(service = self.service, error, "invalid rate limits; keeping the previous ones");
+                warn!(
+                    service = self.service,
+                    error, "invalid rate limits; keeping the previous ones"
+                );
                 false
             }
         }

@@ -11,8 +11,8 @@ use tower_service::Service;
 use super::limiter::RateLimiter;
 use crate::call::is_grpc;
 
-/// Wraps services in [`RateLimit`]. Put it outside of [`crate::load::ReportLoadLayer`], to which refusals would look
-/// like fast responses.
+/// Wraps services in [`RateLimit`]. Put it outside of [`crate::load::ReportLoadLayer`], to which
+/// refusals would look like fast responses.
 #[derive(Clone, Debug)]
 pub struct RateLimitLayer {
     limiter: RateLimiter,
@@ -30,7 +30,10 @@ impl<S> Layer<S> for RateLimitLayer {
     type Service = RateLimit<S>;
 
     fn layer(&self, inner: S) -> RateLimit<S> {
-        RateLimit { inner, limiter: self.limiter.clone() }
+        RateLimit {
+            inner,
+            limiter: self.limiter.clone(),
+        }
     }
 }
 
@@ -66,13 +69,19 @@ where
 fn refusal<R: Default>(as_grpc: bool) -> Response<R> {
     let mut response = Response::default();
     let headers = response.headers_mut();
-    headers.insert("x-callboard-error", HeaderValue::from_static("rate-limited"));
+    headers.insert(
+        "x-callboard-error",
+        HeaderValue::from_static("rate-limited"),
+    );
     // Every bucket gains a token within a second.
     headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
     if as_grpc {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         headers.insert("grpc-status", HeaderValue::from_static("8"));
-        headers.insert("grpc-message", HeaderValue::from_static("rate limit reached"));
+        headers.insert(
+            "grpc-message",
+            HeaderValue::from_static("rate limit reached"),
+        );
     } else {
         *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
     }

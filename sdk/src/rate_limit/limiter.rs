@@ -1,4 +1,5 @@
-//! Decides whether an instance serves a request. Used by the server layer and by the sidecar's inbound port.
+//! Decides whether an instance serves a request. Used by the server layer and by the sidecar's
+//! inbound port.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use crate::route::CallView;
 use crate::watch::QueryLoop;
 use crate::watch::last_good_file::Store;
 
-/// The live rate limits of one instance; clones share its buckets. Created by [`crate::Client::rate_limiter`].
+/// The live rate limits of one instance; clones share its buckets. Created by
+/// [`crate::Client::rate_limiter`].
 #[derive(Clone)]
 pub struct RateLimiter {
     limits: Arc<ArcSwap<Limits>>,
@@ -34,18 +36,25 @@ impl RateLimiter {
         let (permit, end) = registry.follow()?;
         let limits = Arc::default();
         let mut follower = Follower::new(service, Arc::clone(&limits));
-        let cache = store.inspect(|store| follower.restore(store)).map(|store| store.start(registry.tasks()));
+        let cache = store
+            .inspect(|store| follower.restore(store))
+            .map(|store| store.start(registry.tasks()));
         let query = QueryLoop::config_entry(registry, "service-defaults", service);
         let alive = Arc::new((end.clone().drop_guard(), client));
         registry.tasks().spawn(async move {
             end.run_until_cancelled(follower.run(query, cache)).await;
             drop(permit);
         });
-        Ok(Self { limits, health_paths: Arc::default(), _alive: alive })
+        Ok(Self {
+            limits,
+            health_paths: Arc::default(),
+            _alive: alive,
+        })
     }
 
-    /// Exempts `GET` and `HEAD` requests for the path of a health check. A query in `path` is ignored. Callers use `/`
-    /// too, so that path is exempt only for the checks of a control node.
+    /// Exempts `GET` and `HEAD` requests for the path of a health check. A query in `path` is
+    /// ignored. Callers use `/` too, so that path is exempt only for the checks of a control
+    /// node.
     #[must_use]
     pub fn health_path(mut self, path: &str) -> Self {
         let path = path.split_once('?').map_or(path, |(path, _)| path);
@@ -67,15 +76,23 @@ impl RateLimiter {
     fn is_health_check(&self, call: &CallView<'_>) -> bool {
         let path = call.uri.path();
         if !self.health_paths.iter().any(|health| health == path) {
-            return matches!(path.strip_prefix("/grpc.health.v1.Health/"), Some("Check" | "Watch" | "List"));
+            return matches!(
+                path.strip_prefix("/grpc.health.v1.Health/"),
+                Some("Check" | "Watch" | "List")
+            );
         }
         (path != "/" && matches!(*call.method, Method::GET | Method::HEAD))
-            || call.headers.get(USER_AGENT).is_some_and(|agent| agent == "Consul Health Check")
+            || call
+                .headers
+                .get(USER_AGENT)
+                .is_some_and(|agent| agent == "Consul Health Check")
     }
 }
 
 impl fmt::Debug for RateLimiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RateLimiter").field("limits", &self.limits).finish_non_exhaustive()
+        f.debug_struct("RateLimiter")
+            .field("limits", &self.limits)
+            .finish_non_exhaustive()
     }
 }

@@ -1,5 +1,4 @@
 //! Limits the rate of the requests that an instance serves.
-//!
 #![doc = include_str!("../../docs/rate-limits.md")]
 
 mod follow;

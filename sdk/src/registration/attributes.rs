@@ -37,14 +37,29 @@ struct Versions {
 
 impl DesiredAttributes {
     pub(super) fn of(request: &ServiceRequest) -> Self {
-        let attributes =
-            Attributes { tags: request.tags.clone(), meta: request.meta.clone(), weights: request.weights };
-        let versions = watch::Sender::new(Versions { attributes, latest: 1, confirmed: 0 });
-        Self { versions, tag_override: request.enable_tag_override }
+        let attributes = Attributes {
+            tags: request.tags.clone(),
+            meta: request.meta.clone(),
+            weights: request.weights,
+        };
+        let versions = watch::Sender::new(Versions {
+            attributes,
+            latest: 1,
+            confirmed: 0,
+        });
+        Self {
+            versions,
+            tag_override: request.enable_tag_override,
+        }
     }
 
-    /// Applies a change, unless the registry would refuse it: then a lost instance could not be registered again.
-    pub(super) fn change(&self, setting: &'static str, change: impl FnOnce(&mut Attributes)) -> Result<(), Error> {
+    /// Applies a change, unless the registry would refuse it: then a lost instance could not be
+    /// registered again.
+    pub(super) fn change(
+        &self,
+        setting: &'static str,
+        change: impl FnOnce(&mut Attributes),
+    ) -> Result<(), Error> {
         let mut result = Ok(());
         self.versions.send_if_modified(|versions| {
             let mut new = versions.attributes.clone();
@@ -62,14 +77,22 @@ impl DesiredAttributes {
 
     fn check(&self, old: &Attributes, new: &Attributes) -> Result<(), String> {
         if new.meta.get(OWNER_META) != old.meta.get(OWNER_META) {
-            return Err(format!("the key {OWNER_META} identifies this process and cannot be changed"));
+            return Err(format!(
+                "the key {OWNER_META} identifies this process and cannot be changed"
+            ));
         }
         if self.tag_override && new.tags != old.tags {
             return Err("with EnableTagOverride, tags are changed in the catalog".to_owned());
         }
-        let mut request = ServiceRequest { name: "any".to_owned(), ..ServiceRequest::default() };
+        let mut request = ServiceRequest {
+            name: "any".to_owned(),
+            ..ServiceRequest::default()
+        };
         new.clone().write_to(&mut request);
-        request.instance().map(drop).map_err(|error| error.to_string())
+        request
+            .instance()
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
     /// Writes the latest attributes into a request, and returns their version.
@@ -86,12 +109,14 @@ impl DesiredAttributes {
 
     /// Records that the registry has accepted a version.
     pub(super) fn confirm(&self, version: u64) {
-        self.versions.send_modify(|versions| versions.confirmed = version);
+        self.versions
+            .send_modify(|versions| versions.confirmed = version);
     }
 
     /// Waits until there is a change to send.
     pub(super) async fn unconfirmed(&self) {
-        self.wait_for(|versions| versions.confirmed < versions.latest).await;
+        self.wait_for(|versions| versions.confirmed < versions.latest)
+            .await;
     }
 
     /// Waits until the registry has accepted the changes made so far.

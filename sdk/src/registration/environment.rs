@@ -22,13 +22,20 @@ impl Service {
     }
 
     fn or_variables(mut self, read: impl Fn(&str) -> Option<String>) -> Self {
-        let filled = |name: &str| read(&format!("CALLBOARD_SIDECAR_{name}")).filter(|text| !text.is_empty());
+        let filled =
+            |name: &str| read(&format!("CALLBOARD_SIDECAR_{name}")).filter(|text| !text.is_empty());
         let list = |name: &str| -> Vec<String> {
             let text = filled(name).unwrap_or_default();
-            text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
+            text.split(',')
+                .map(str::trim)
+                .filter(|part| !part.is_empty())
+                .map(str::to_owned)
+                .collect()
         };
         let mut wrong = |name: &str, text: &str, accepted: &str| {
-            self.invalid.get_or_insert(format!("CALLBOARD_SIDECAR_{name} is {text:?}; accepted: {accepted}"));
+            self.invalid.get_or_insert(format!(
+                "CALLBOARD_SIDECAR_{name} is {text:?}; accepted: {accepted}"
+            ));
         };
         let request = &mut self.request;
         if let Some(text) = filled("PORT").filter(|_| request.port == 0) {
@@ -49,7 +56,12 @@ impl Service {
         }
         for pair in list("META") {
             match pair.split_once('=') {
-                Some((key, value)) => drop(request.meta.entry(key.to_owned()).or_insert_with(|| value.to_owned())),
+                Some((key, value)) => drop(
+                    request
+                        .meta
+                        .entry(key.to_owned())
+                        .or_insert_with(|| value.to_owned()),
+                ),
                 None => wrong("META", &pair, "KEY=VALUE"),
             }
         }
@@ -72,7 +84,11 @@ mod tests {
     #[test]
     fn variables_fill_in_what_is_not_set() {
         let from = |service: Service, variables: &[(&str, &str)]| {
-            let find = |name: &str| variables.iter().find(|(given, _)| name == format!("CALLBOARD_SIDECAR_{given}"));
+            let find = |name: &str| {
+                variables
+                    .iter()
+                    .find(|(given, _)| name == format!("CALLBOARD_SIDECAR_{given}"))
+            };
             service.or_variables(|name| find(name).map(|(_, value)| (*value).to_owned()))
         };
         let all = [
@@ -85,17 +101,29 @@ mod tests {
         ];
         let service = from(Service::new("web").port(81).meta("k", "own"), &all);
         let request = &service.request;
-        assert_eq!((request.port, request.address.as_str(), request.id.as_str()), (81, "10.0.0.1", "web-1"));
+        assert_eq!(
+            (request.port, request.address.as_str(), request.id.as_str()),
+            (81, "10.0.0.1", "web-1")
+        );
         assert_eq!(
             (request.tags.as_slice(), request.meta["k"].as_str()),
             (&["a".to_owned(), "b".to_owned()][..], "own")
         );
-        assert_eq!((request.meta["zone"].as_str(), service.ttl), ("a", Some(Duration::from_secs(5))));
+        assert_eq!(
+            (request.meta["zone"].as_str(), service.ttl),
+            ("a", Some(Duration::from_secs(5)))
+        );
         assert_eq!(from(Service::new("web"), &all).request.port, 80);
-        assert_eq!(from(Service::new("web"), &[("PORT", "tcp://10.0.0.1:80")]).invalid, None);
+        assert_eq!(
+            from(Service::new("web"), &[("PORT", "tcp://10.0.0.1:80")]).invalid,
+            None
+        );
         for (name, text) in [("PORT", "x"), ("META", "k"), ("TTL", "soon")] {
             let reason = from(Service::new("web"), &[(name, text)]).invalid.unwrap();
-            assert!(reason.contains(name) && reason.contains(text) && reason.contains("accepted"), "{reason}");
+            assert!(
+                reason.contains(name) && reason.contains(text) && reason.contains("accepted"),
+                "{reason}"
+            );
         }
     }
 }

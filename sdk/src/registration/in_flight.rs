@@ -1,7 +1,8 @@
-//! Counts and measures the requests that this process serves, so that a drain knows when the last one is done.
+//! Counts and measures the requests that this process serves, so that a drain knows when the last
+//! one is done.
 //!
-//! The caller reports failures. For servers with tower services `tower::FlightLayer` does it; other servers call
-//! [`InFlight::enter`] themselves.
+//! The caller reports failures. For servers with tower services `tower::FlightLayer` does it; other
+//! servers call [`InFlight::enter`] themselves.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,7 +39,11 @@ impl InFlight {
     /// Counts one more request while the returned value is held.
     pub fn enter(&self) -> InFlightRequest {
         self.shared.count.fetch_add(1, Ordering::AcqRel);
-        InFlightRequest { shared: Arc::clone(&self.shared), began: Instant::now(), failed: false }
+        InFlightRequest {
+            shared: Arc::clone(&self.shared),
+            began: Instant::now(),
+            failed: false,
+        }
     }
 
     /// Returns the number of requests in flight.
@@ -47,7 +52,8 @@ impl InFlight {
         self.shared.count.load(Ordering::Acquire)
     }
 
-    /// Returns the service quality of the last half minute; none before the first request has ended.
+    /// Returns the service quality of the last half minute; none before the first request has
+    /// ended.
     #[must_use]
     pub fn quality(&self) -> Option<Quality> {
         self.shared.meter.lock().quality(Instant::now())
@@ -76,7 +82,11 @@ impl InFlightRequest {
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
         let now = Instant::now();
-        self.shared.meter.lock().record(now.saturating_duration_since(self.began), self.failed, now);
+        self.shared.meter.lock().record(
+            now.saturating_duration_since(self.began),
+            self.failed,
+            now,
+        );
         if self.shared.count.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.shared.idle.notify_waiters();
         }

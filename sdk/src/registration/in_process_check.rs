@@ -55,8 +55,13 @@ impl fmt::Debug for InProcessCheck {
 }
 
 impl InProcessCheck {
-    /// Builds a check of an async function: `Ok` is passing, `Err` is critical with the error's text as output.
-    pub fn new<R, E>(name: impl Into<String>, interval: Duration, run: impl Fn() -> R + Send + Sync + 'static) -> Self
+    /// Builds a check of an async function: `Ok` is passing, `Err` is critical with the error's
+    /// text as output.
+    pub fn new<R, E>(
+        name: impl Into<String>,
+        interval: Duration,
+        run: impl Fn() -> R + Send + Sync + 'static,
+    ) -> Self
     where
         R: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display,
@@ -73,7 +78,11 @@ impl InProcessCheck {
     }
 
     /// Builds a check of an async function that returns status and output.
-    pub fn graded<R>(name: impl Into<String>, interval: Duration, run: impl Fn() -> R + Send + Sync + 'static) -> Self
+    pub fn graded<R>(
+        name: impl Into<String>,
+        interval: Duration,
+        run: impl Fn() -> R + Send + Sync + 'static,
+    ) -> Self
     where
         R: Future<Output = (CheckStatus, String)> + Send + 'static,
     {
@@ -95,14 +104,21 @@ impl InProcessCheck {
         })
     }
 
-    /// Builds a check from a definition as the registry uses them (HTTP, TCP, gRPC, script and so on, with thresholds
-    /// and limits), run by this process. All checks share one `context`.
+    /// Builds a check from a definition as the registry uses them (HTTP, TCP, gRPC, script and so
+    /// on, with thresholds and limits), run by this process. All checks share one `context`.
     ///
     /// # Errors
     /// [`Error::Config`] when the definition is invalid, or of a kind that is not run (TTL, alias).
     #[cfg(feature = "check")]
-    pub fn defined(name: impl Into<String>, check: &CheckRequest, context: Context) -> Result<Self, Error> {
-        let bad = |reason: String| Error::Config { setting: "check", reason };
+    pub fn defined(
+        name: impl Into<String>,
+        check: &CheckRequest,
+        context: Context,
+    ) -> Result<Self, Error> {
+        let bad = |reason: String| Error::Config {
+            setting: "check",
+            reason,
+        };
         let definition = check.definition().map_err(|error| bad(error.to_string()))?;
         // Validates the definition before the task starts.
         Runner::new(definition.clone(), context.clone(), CheckStatus::Critical)
@@ -116,14 +132,15 @@ impl InProcessCheck {
         })
     }
 
-    /// Sets the timeout of one run of a function, 10 s by default. A run that takes longer is critical.
+    /// Sets the timeout of one run of a function, 10 s by default. A run that takes longer is
+    /// critical.
     pub fn timeout(mut self, time: Duration) -> Self {
         self.timeout = time;
         self
     }
 
-    /// Sets the status before the first run, critical by default: for a process that replaces another one, whose check
-    /// passed.
+    /// Sets the status before the first run, critical by default: for a process that replaces
+    /// another one, whose check passed.
     pub fn initially(mut self, status: CheckStatus) -> Self {
         self.before = status;
         self
@@ -146,7 +163,9 @@ impl InProcessCheck {
             #[cfg(feature = "check")]
             Kind::Defined(definition, context) => {
                 // `defined` has validated the definition.
-                let Ok(runner) = Runner::new(*definition, context, self.before) else { return };
+                let Ok(runner) = Runner::new(*definition, context, self.before) else {
+                    return;
+                };
                 let sink = |verdict: Verdict| report(verdict.status, verdict.output.to_string());
                 runner.run(sink, CancellationToken::new()).await;
             }
@@ -154,7 +173,12 @@ impl InProcessCheck {
     }
 }
 
-async fn repeat(run: &Arc<Run>, interval: Duration, timeout: Duration, report: impl Fn(CheckStatus, String)) {
+async fn repeat(
+    run: &Arc<Run>,
+    interval: Duration,
+    timeout: Duration,
+    report: impl Fn(CheckStatus, String),
+) {
     loop {
         let run = Arc::clone(run);
         // A separate task converts a panic into a result. It ends with the set.
@@ -163,7 +187,10 @@ async fn repeat(run: &Arc<Run>, interval: Duration, timeout: Duration, report: i
         let (status, mut output) = match tokio::time::timeout(timeout, task.join_next()).await {
             Ok(Some(Ok(answer))) => answer,
             Ok(Some(Err(_)) | None) => (CheckStatus::Critical, "the check panicked".to_owned()),
-            Err(_) => (CheckStatus::Critical, format!("no result within {timeout:?}")),
+            Err(_) => (
+                CheckStatus::Critical,
+                format!("no result within {timeout:?}"),
+            ),
         };
         output.truncate(output.floor_char_boundary(OUTPUT_MAX));
         report(status, output);

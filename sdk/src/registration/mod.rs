@@ -1,10 +1,10 @@
 //! Registering an instance, keeping the registration correct, and leaving without losing a call.
 //!
-//! A registration is a desired state that a task reconciles for as long as its guard lives: it sends heartbeats and
-//! registers again when the registry has lost or changed the instance. `reconcile_plan` decides what is due and is
-//! pure; `reconcile` is the task, on its own thread that also detects when the application's
-//! runtime is stuck (`runtime_watchdog`). `identity` settles ID and address. [`Registered`] is the guard; [`InFlight`]
-//! counts and measures requests.
+//! A registration is a desired state that a task reconciles for as long as its guard lives: it
+//! sends heartbeats and registers again when the registry has lost or changed the instance.
+//! `reconcile_plan` decides what is due and is pure; `reconcile` is the task, on its own thread
+//! that also detects when the application's runtime is stuck (`runtime_watchdog`). `identity`
+//! settles ID and address. [`Registered`] is the guard; [`InFlight`] counts and measures requests.
 
 mod attributes;
 mod environment;
@@ -29,7 +29,8 @@ pub use service::Service;
 pub use service_quality::Quality;
 pub use state::{Phase, Standing};
 
-// Internals, public for the other crates of this workspace and for programs written for earlier releases.
+// Internals, public for the other crates of this workspace and for programs written for earlier
+// releases.
 #[doc(hidden)]
 pub use self::{
     reconcile_plan::{Act, ActResult, PlanSettings, ReconcilePlan},

@@ -1,5 +1,5 @@
-//! The task that keeps one registration correct: carries out what the [`ReconcilePlan`] says, and reports the results
-//! to it.
+//! The task that keeps one registration correct: carries out what the [`ReconcilePlan`] says, and
+//! reports the results to it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,8 @@ use crate::registry::{Api, ApiResponse, Idempotency, decode, encode};
 /// How often deregistering is tried.
 const DEREGISTER_ATTEMPTS: u32 = 2;
 
-/// The wait after a failed attempt to send changed attributes, before up to as much again is added at random.
+/// The wait after a failed attempt to send changed attributes, before up to as much again is added
+/// at random.
 const UPDATE_RETRY: Duration = Duration::from_secs(1);
 
 pub(super) struct Reconciler {
@@ -39,7 +40,8 @@ pub(super) struct Reconciler {
     presence: Option<PresenceId>,
     // A heartbeat that takes longer counts as missed.
     timeout: Duration,
-    // The watch may show a state from before a server restart, so the next comparison must query the server.
+    // The watch may show a state from before a server restart, so the next comparison must query
+    // the server.
     query_server: bool,
     // Another process has the ID; the instance is registered again under a new one.
     renamed: bool,
@@ -58,7 +60,10 @@ impl Reconciler {
         presence: Option<PresenceId>,
     ) -> Self {
         let heartbeat = service.ttl.map_or(api.request_timeout, |ttl| ttl / 2);
-        let timeout = api.request_timeout.min(heartbeat).max(Duration::from_millis(500));
+        let timeout = api
+            .request_timeout
+            .min(heartbeat)
+            .max(Duration::from_millis(500));
         Self {
             api,
             service,
@@ -105,13 +110,16 @@ impl Reconciler {
                         () = end.cancelled() => {}
                     }
                 }
-                // Requests are never cancelled: a registration in flight could arrive after the deregistration.
+                // Requests are never cancelled: a registration in flight could arrive after the
+                // deregistration.
                 act => self.carry_out(act).await,
             }
         }
         if self.state.is_handed_over() {
             self.release_presence().await;
-            self.state.standing.send_modify(|standing| standing.phase = Phase::Gone);
+            self.state
+                .standing
+                .send_modify(|standing| standing.phase = Phase::Gone);
             return;
         }
         self.deregister().await;
@@ -119,7 +127,8 @@ impl Reconciler {
 
     /// Returns whether the registry shows the instance as it was registered; none without a watch.
     fn observed_matches(&self) -> Option<bool> {
-        self.observed.matches(&self.service.request, self.service.instance_id())
+        self.observed
+            .matches(&self.service.request, self.service.instance_id())
     }
 
     async fn carry_out(&mut self, act: Act) {
@@ -158,10 +167,13 @@ impl Reconciler {
         }
         self.log(act, &result, again);
         self.update_standing(act, result, status);
-        // A registration carries the status without its output, metrics and presence; a heartbeat carries all of them.
+        // A registration carries the status without its output, metrics and presence; a heartbeat
+        // carries all of them.
         if act == Act::Register
             && outcome == ActResult::Done
-            && (!self.state.status().1.is_empty() || self.state.has_reported_figures() || self.presence_id().is_some())
+            && (!self.state.status().1.is_empty()
+                || self.state.has_reported_figures()
+                || self.presence_id().is_some())
         {
             self.plan.news();
         }
@@ -175,16 +187,32 @@ impl Reconciler {
             Ok(false) if renamed => {}
             Ok(true) if again => info!(instance, "registered again"),
             Ok(true) => debug!(instance, ?act, "registration is correct"),
-            Ok(false) => warn!(instance, "registry lost or changed the instance; registering again"),
+            Ok(false) => warn!(
+                instance,
+                "registry lost or changed the instance; registering again"
+            ),
             Err(error) if self.state.standing.borrow().error.is_none() => {
-                warn!(instance, ?act, error = chain(error), "could not update the registration; retrying");
+                warn!(
+                    instance,
+                    ?act,
+                    error = chain(error),
+                    "could not update the registration; retrying"
+                );
             }
-            Err(error) => debug!(instance, ?act, error = chain(error), "could not update the registration; retrying"),
+            Err(error) => debug!(
+                instance,
+                ?act,
+                error = chain(error),
+                "could not update the registration; retrying"
+            ),
         }
     }
 
     fn update_standing(&self, act: Act, result: Result<bool, Error>, status: CheckStatus) {
-        let (done, refused) = (matches!(result, Ok(true)), result.as_ref().err().is_some_and(Error::is_refusal));
+        let (done, refused) = (
+            matches!(result, Ok(true)),
+            result.as_ref().err().is_some_and(Error::is_refusal),
+        );
         self.state.standing.send_modify(|standing| {
             standing.registrations += u64::from(done && act == Act::Register);
             standing.beats += u64::from(done && act == Act::Beat);
@@ -211,63 +239,93 @@ impl Reconciler {
         }
         // Without heartbeats, only maintenance mode stops callers from using the instance.
         let id = escape(self.service.instance_id());
-        let target = self.api.agent_target(&format!("/v1/agent/service/maintenance/{id}?enable=true&reason=draining"));
+        let target = self.api.agent_target(&format!(
+            "/v1/agent/service/maintenance/{id}?enable=true&reason=draining"
+        ));
         match self.put(&target, Bytes::new()).await {
-            Ok(_) => self.state.standing.send_modify(|standing| standing.status = Some(CheckStatus::Critical)),
+            Ok(_) => self
+                .state
+                .standing
+                .send_modify(|standing| standing.status = Some(CheckStatus::Critical)),
             Err(error) => warn!(
                 instance = self.state.instance(),
                 error = chain(&error),
-                "could not enable maintenance mode before draining; callers may still use the instance"
+                "could not enable maintenance mode before draining; callers may still use the \
+                 instance"
             ),
         }
     }
 
     async fn register(&mut self, status: CheckStatus) -> Result<bool, Error> {
-        self.identity.settle_address(&self.api, &mut self.service.request).await?;
+        self.identity
+            .settle_address(&self.api, &mut self.service.request)
+            .await?;
         while self.identity.shares_id()
             && let Some(row) = self.read_row().await?
             && self.identity.is_foreign(&row, &self.service.request)
             && !self.identity.is_abandoned(&self.api, &row).await
             && self.rename()
         {}
-        self.send_definition("/v1/agent/service/register?replace-existing-checks=true", status).await.map(|()| true)
+        self.send_definition(
+            "/v1/agent/service/register?replace-existing-checks=true",
+            status,
+        )
+        .await
+        .map(|()| true)
     }
 
-    /// Sends changed attributes. This is no act of the plan, because heartbeats must continue if it fails.
+    /// Sends changed attributes. This is no act of the plan, because heartbeats must continue if it
+    /// fails.
     async fn update(&mut self) {
-        let retry = self.update_at.replace(Instant::now() + UPDATE_RETRY.mul_f64(1.0 + fastrand::f64()));
+        let retry = self
+            .update_at
+            .replace(Instant::now() + UPDATE_RETRY.mul_f64(1.0 + fastrand::f64()));
         let result = match self.read_row().await {
             Ok(Some(row)) if self.identity.is_foreign(&row, &self.service.request) => {
                 self.query_server = true;
                 return self.plan.doubt(Instant::now());
             }
             // Checks that others have added stay, maintenance mode among them.
-            Ok(_) => self.send_definition("/v1/agent/service/register", self.state.status().0).await,
+            Ok(_) => {
+                self.send_definition("/v1/agent/service/register", self.state.status().0)
+                    .await
+            }
             Err(error) => Err(error),
         };
         match result {
             Ok(()) => {
-                self.plan.told(Act::Audit, ActResult::Done, Instant::now(), 0);
+                self.plan
+                    .told(Act::Audit, ActResult::Done, Instant::now(), 0);
                 self.plan.news();
-                self.state.standing.send_modify(|standing| standing.error = None);
+                self.state
+                    .standing
+                    .send_modify(|standing| standing.error = None);
             }
             Err(error) => {
                 if retry.is_none() {
                     let (instance, error) = (self.state.instance(), chain(&error));
-                    warn!(instance, error, "could not change tags, metadata or weights; retrying");
+                    warn!(
+                        instance,
+                        error, "could not change tags, metadata or weights; retrying"
+                    );
                 }
-                self.state.standing.send_modify(|standing| standing.error = Some(Arc::new(error)));
+                self.state
+                    .standing
+                    .send_modify(|standing| standing.error = Some(Arc::new(error)));
             }
         }
     }
 
-    /// Sends the whole registration with the latest attributes. Comparisons use them once they are accepted.
+    /// Sends the whole registration with the latest attributes. Comparisons use them once they are
+    /// accepted.
     async fn send_definition(&mut self, path: &str, status: CheckStatus) -> Result<(), Error> {
-        let extended = !self.service.has_limits() || self.api.transport.is_callboard(self.timeout).await;
+        let extended =
+            !self.service.has_limits() || self.api.transport.is_callboard(self.timeout).await;
         if !extended {
             warn!(
                 instance = self.state.instance(),
-                "registered without the limits of its checks: the agent is not a Callboard control node"
+                "registered without the limits of its checks: the agent is not a Callboard \
+                 control node"
             );
         }
         let mut service = Box::new(self.service.clone());
@@ -281,11 +339,18 @@ impl Reconciler {
 
     /// Continues under another ID, since another process has this one. Returns whether it did.
     fn rename(&mut self) -> bool {
-        let (taken, id) = (self.service.instance_id().to_owned(), self.identity.further_id(&self.service.request));
+        let (taken, id) = (
+            self.service.instance_id().to_owned(),
+            self.identity.further_id(&self.service.request),
+        );
         if !self.state.rename(&id) {
             return false;
         }
-        warn!(taken, instance = id, "another process on this node has this instance's ID; continuing under another ID");
+        warn!(
+            taken,
+            instance = id,
+            "another process on this node has this instance's ID; continuing under another ID"
+        );
         self.service.request.id = id;
         self.renamed = true;
         true
@@ -298,31 +363,63 @@ impl Reconciler {
     /// Lets the instance outlive this process, by a heartbeat that names no presence.
     async fn release_presence(&mut self) {
         // Keep the presence open until the heartbeat's response arrives.
-        let Some(_open) = self.presence.take().filter(|id| id.borrow().is_some()) else { return };
+        let Some(_open) = self.presence.take().filter(|id| id.borrow().is_some()) else {
+            return;
+        };
         let (status, output) = self.state.status();
         if let Err(error) = self.send_heartbeat(status, output).await {
             let (instance, error) = (self.state.instance(), chain(&error));
-            warn!(instance, error, "last heartbeat failed; the instance may be critical until its successor registers");
+            warn!(
+                instance,
+                error,
+                "last heartbeat failed; the instance may be critical until its successor registers"
+            );
         }
     }
 
-    async fn send_heartbeat(&self, status: CheckStatus, output: String) -> Result<ApiResponse, Error> {
+    async fn send_heartbeat(
+        &self,
+        status: CheckStatus,
+        output: String,
+    ) -> Result<ApiResponse, Error> {
         let check = self.service.check_id();
-        let presence = self.presence_id().map(|id| format!("?presence={id}")).unwrap_or_default();
-        let target = self.api.agent_target(&format!("/v1/agent/check/update/{}{presence}", escape(&check)));
-        let mut update = CheckUpdate { status: status.as_str().to_owned(), output, figures: self.state.figures() };
+        let presence = self
+            .presence_id()
+            .map(|id| format!("?presence={id}"))
+            .unwrap_or_default();
+        let target = self.api.agent_target(&format!(
+            "/v1/agent/check/update/{}{presence}",
+            escape(&check)
+        ));
+        let mut update = CheckUpdate {
+            status: status.as_str().to_owned(),
+            output,
+            figures: self.state.figures(),
+        };
         // A Consul agent refuses fields that it does not know.
         if update.figures.is_some() && !self.api.transport.is_callboard(self.timeout).await {
             update.figures = None;
         }
-        self.put(&target, encode("sending a heartbeat", &update)?).await
+        self.put(&target, encode("sending a heartbeat", &update)?)
+            .await
     }
 
     /// Reads the instance from the server; none when it does not know the ID.
     async fn read_row(&self) -> Result<Option<AgentService>, Error> {
-        let target = self.api.agent_target(&format!("/v1/agent/service/{}", escape(self.service.instance_id())));
+        let target = self.api.agent_target(&format!(
+            "/v1/agent/service/{}",
+            escape(self.service.instance_id())
+        ));
         let transport = &self.api.transport;
-        let response = transport.send(&Method::GET, &target, &Bytes::new(), Idempotency::Safe, self.timeout).await?;
+        let response = transport
+            .send(
+                &Method::GET,
+                &target,
+                &Bytes::new(),
+                Idempotency::Safe,
+                self.timeout,
+            )
+            .await?;
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
@@ -333,7 +430,9 @@ impl Reconciler {
 
     /// Queries the server and compares the instance with what was registered.
     async fn compare(&mut self) -> Result<bool, Error> {
-        let Some(row) = self.read_row().await? else { return Ok(false) };
+        let Some(row) = self.read_row().await? else {
+            return Ok(false);
+        };
         if self.identity.is_foreign(&row, &self.service.request) && self.rename() {
             return Ok(false);
         }
@@ -343,8 +442,12 @@ impl Reconciler {
     fn matches(&self, row: &AgentService) -> bool {
         let wanted = &self.service.request;
         let weights = wanted.weights.unwrap_or_default();
-        let tags =
-            wanted.enable_tag_override || row.tags.iter().map(|tag| &**tag).eq(wanted.tags.iter().map(String::as_str));
+        let tags = wanted.enable_tag_override
+            || row
+                .tags
+                .iter()
+                .map(|tag| &**tag)
+                .eq(wanted.tags.iter().map(String::as_str));
         row.service.as_str() == wanted.name
             && *row.address == *wanted.address
             && row.port == wanted.port
@@ -353,8 +456,14 @@ impl Reconciler {
                 .meta
                 .iter()
                 .map(|(key, value)| (&**key, &**value))
-                .eq(wanted.meta.iter().map(|(key, value)| (key.as_str(), value.as_str())))
-            && (i64::from(row.weights.passing), i64::from(row.weights.warning)) == (weights.passing, weights.warning)
+                .eq(wanted
+                    .meta
+                    .iter()
+                    .map(|(key, value)| (key.as_str(), value.as_str())))
+            && (
+                i64::from(row.weights.passing),
+                i64::from(row.weights.warning),
+            ) == (weights.passing, weights.warning)
     }
 
     async fn deregister(&self) {
@@ -364,11 +473,15 @@ impl Reconciler {
         };
         if refused {
             // Never registered. An instance with the same ID belongs to another process.
-            self.state.standing.send_modify(|standing| standing.phase = Phase::Gone);
+            self.state
+                .standing
+                .send_modify(|standing| standing.phase = Phase::Gone);
             return;
         }
-        let target =
-            self.api.agent_target(&format!("/v1/agent/service/deregister/{}", escape(self.service.instance_id())));
+        let target = self.api.agent_target(&format!(
+            "/v1/agent/service/deregister/{}",
+            escape(self.service.instance_id())
+        ));
         let mut error = None;
         for _ in 0..DEREGISTER_ATTEMPTS {
             let removed = match self.read_row().await {
@@ -393,12 +506,21 @@ impl Reconciler {
             instance = self.state.instance(),
             "could not deregister; the instance turns critical when its heartbeats are missing"
         );
-        self.state.standing.send_modify(|standing| (standing.phase, standing.error) = (Phase::Abandoned, error));
+        self.state
+            .standing
+            .send_modify(|standing| (standing.phase, standing.error) = (Phase::Abandoned, error));
     }
 
     async fn put(&self, target: &str, body: Bytes) -> Result<ApiResponse, Error> {
-        let response = self.api.transport.send(&Method::PUT, target, &body, Idempotency::Safe, self.timeout).await?;
-        response.success(&format!("PUT {}", target.split('?').next().unwrap_or(target)))
+        let response = self
+            .api
+            .transport
+            .send(&Method::PUT, target, &body, Idempotency::Safe, self.timeout)
+            .await?;
+        response.success(&format!(
+            "PUT {}",
+            target.split('?').next().unwrap_or(target)
+        ))
     }
 }
 
@@ -408,7 +530,9 @@ fn exists(result: Result<ApiResponse, Error>) -> Result<bool, Error> {
         Ok(_) => Ok(true),
         Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(false),
         // Consul 1.7 reports an unknown check with status 500.
-        Err(Error::Status { text, .. }) if text.contains("does not have associated TTL") => Ok(false),
+        Err(Error::Status { text, .. }) if text.contains("does not have associated TTL") => {
+            Ok(false)
+        }
         Err(error) => Err(error),
     }
 }

@@ -1,10 +1,12 @@
-//! Decides the next step of a registration, and what a response means for it. Pure, without a socket or a clock.
+//! Decides the next step of a registration, and what a response means for it. Pure, without a
+//! socket or a clock.
 //!
-//! The instance is registered until that is confirmed. From then on heartbeats follow at a third of the TTL with 10 %
-//! jitter, and immediately when the status changes, and the registration is compared periodically. A heartbeat that
-//! gets a 404 means that the registry lost the instance: it is registered again immediately. After any other failure
-//! the whole registration is sent again, since the server may have lost it too; the wait grows, up to half the
-//! heartbeat interval. A heartbeat over a new connection may have reached a server with older data, so the registration
+//! The instance is registered until that is confirmed. From then on heartbeats follow at a third of
+//! the TTL with 10 % jitter, and immediately when the status changes, and the registration is
+//! compared periodically. A heartbeat that gets a 404 means that the registry lost the instance: it
+//! is registered again immediately. After any other failure the whole registration is sent again,
+//! since the server may have lost it too; the wait grows, up to half the heartbeat interval. A
+//! heartbeat over a new connection may have reached a server with older data, so the registration
 //! is compared immediately. There is no limit of attempts.
 
 use std::time::Duration;
@@ -56,8 +58,8 @@ pub enum ActResult {
 pub struct ReconcilePlan {
     settings: PlanSettings,
     registered: bool,
-    // Whether a heartbeat was accepted since the registration. If none ever is, registering again immediately would
-    // loop.
+    // Whether a heartbeat was accepted since the registration. If none ever is, registering again
+    // immediately would loop.
     beaten: bool,
     failures: u32,
     news: bool,
@@ -99,22 +101,25 @@ impl ReconcilePlan {
         self.news = true;
     }
 
-    /// Records that a presence was opened or has ended. Either way the registry has to hear of the instance now: a
-    /// server that has just returned waits only briefly.
+    /// Records that a presence was opened or has ended. Either way the registry has to hear of the
+    /// instance now: a server that has just returned waits only briefly.
     pub(super) fn presence_changed(&mut self, now: Instant) {
         (self.news, self.register_at) = (true, now);
     }
 
-    /// Records that the registry may publish wrong data. The registration is compared within a second.
+    /// Records that the registry may publish wrong data. The registration is compared within a
+    /// second.
     pub fn doubt(&mut self, now: Instant) {
-        let soon = self.audited.map_or(now, |then| now.max(then + AUDIT_EVERY_MIN));
+        let soon = self
+            .audited
+            .map_or(now, |then| now.max(then + AUDIT_EVERY_MIN));
         self.audit_at = self.audit_at.min(soon);
     }
 
-    /// Records whether a heartbeat used a new connection, and returns whether the registration must be compared for
-    /// that reason: a control node that restarted with an older copy of its data knows the check, but may publish
-    /// another address. Where every heartbeat uses a new connection this is no indication, and the periodic comparison
-    /// remains.
+    /// Records whether a heartbeat used a new connection, and returns whether the registration must
+    /// be compared for that reason: a control node that restarted with an older copy of its
+    /// data knows the check, but may publish another address. Where every heartbeat uses a new
+    /// connection this is no indication, and the periodic comparison remains.
     pub fn beaten_over(&mut self, fresh: bool, now: Instant) -> bool {
         let doubtful = fresh && !self.anew;
         self.anew = fresh;
@@ -128,14 +133,22 @@ impl ReconcilePlan {
     #[must_use]
     pub fn next(&self, now: Instant) -> Act {
         if !self.registered {
-            return if now >= self.register_at { Act::Register } else { Act::Rest(self.register_at) };
+            return if now >= self.register_at {
+                Act::Register
+            } else {
+                Act::Rest(self.register_at)
+            };
         }
         let rest = match self.settings.ttl {
             Some(_) if self.news || now >= self.beat_at => return Act::Beat,
             Some(_) => self.beat_at.min(self.audit_at),
             None => self.audit_at,
         };
-        if now >= self.audit_at { Act::Audit } else { Act::Rest(rest) }
+        if now >= self.audit_at {
+            Act::Audit
+        } else {
+            Act::Rest(rest)
+        }
     }
 
     /// Records that an act begins, which carries the current status.
@@ -160,7 +173,9 @@ impl ReconcilePlan {
                 (self.beaten, self.failures) = (true, 0);
                 self.beat_at = now + self.beat_after(random);
             }
-            (Act::Beat, ActResult::Missing) if self.beaten => (self.registered, self.register_at) = (false, now),
+            (Act::Beat, ActResult::Missing) if self.beaten => {
+                (self.registered, self.register_at) = (false, now)
+            }
             (Act::Audit, ActResult::Missing) => (self.registered, self.register_at) = (false, now),
             (Act::Audit, ActResult::Done) => self.audit_at = now + self.settings.audit_every,
             (Act::Audit, ActResult::Failed) if self.settings.ttl.is_some() => {
@@ -174,12 +189,16 @@ impl ReconcilePlan {
         }
     }
 
-    /// A registration costs the registry little more than a heartbeat, so it is tried at least twice as often. With the
-    /// time of a failed connection before it, the registry has the instance back within one heartbeat interval.
+    /// A registration costs the registry little more than a heartbeat, so it is tried at least
+    /// twice as often. With the time of a failed connection before it, the registry has the
+    /// instance back within one heartbeat interval.
     fn backoff(&self) -> Backoff {
         let Backoff { base, max } = self.settings.backoff;
         let max = self.settings.ttl.map_or(max, |ttl| max.min(ttl / 6));
-        Backoff { base: base.min(max), max }
+        Backoff {
+            base: base.min(max),
+            max,
+        }
     }
 
     /// A third of the TTL, with 10 % jitter.
@@ -199,12 +218,18 @@ mod tests {
 
     fn plan(ttl: Option<Duration>) -> (ReconcilePlan, Instant) {
         let now = Instant::now();
-        let settings = PlanSettings { ttl, audit_every: Duration::from_secs(30), backoff: Backoff::default() };
+        let settings = PlanSettings {
+            ttl,
+            audit_every: Duration::from_secs(30),
+            backoff: Backoff::default(),
+        };
         (ReconcilePlan::new(settings, now), now)
     }
 
     fn seconds(from: Instant, act: Act) -> f64 {
-        let Act::Rest(until) = act else { panic!("{act:?} is not a rest") };
+        let Act::Rest(until) = act else {
+            panic!("{act:?} is not a rest")
+        };
         (until - from).as_secs_f64()
     }
 
@@ -264,14 +289,23 @@ mod tests {
         let (mut plan, now) = plan(Some(TTL));
         plan.told(Act::Register, ActResult::Done, now, 0);
         plan.doubt(now);
-        assert!((seconds(now, plan.next(now)) - 1.0).abs() < 0.001, "the registration was just sent");
+        assert!(
+            (seconds(now, plan.next(now)) - 1.0).abs() < 0.001,
+            "the registration was just sent"
+        );
         let then = now + Duration::from_secs(2);
         plan.doubt(then);
         assert_eq!(plan.next(then), Act::Audit);
         plan.told(Act::Audit, ActResult::Done, then, 0);
         plan.doubt(then);
-        assert!((seconds(then, plan.next(then)) - 0.7).abs() < 0.001, "the next heartbeat comes first");
-        assert_eq!(plan.next(then + Duration::from_millis(600)), plan.next(then));
+        assert!(
+            (seconds(then, plan.next(then)) - 0.7).abs() < 0.001,
+            "the next heartbeat comes first"
+        );
+        assert_eq!(
+            plan.next(then + Duration::from_millis(600)),
+            plan.next(then)
+        );
     }
 
     #[test]
@@ -290,14 +324,17 @@ mod tests {
         };
         assert!(!beat(&mut plan, false), "the connection is reused");
         assert!(beat(&mut plan, true), "another server may have responded");
-        assert!(!beat(&mut plan, true) && !beat(&mut plan, true), "the server closes each connection");
+        assert!(
+            !beat(&mut plan, true) && !beat(&mut plan, true),
+            "the server closes each connection"
+        );
         assert!(!beat(&mut plan, false));
         assert!(beat(&mut plan, true));
     }
 
     proptest! {
-        /// Whatever the responses, the next act is due in bounded time, and successful heartbeats are never further
-        /// apart than half the TTL.
+        /// Whatever the responses, the next act is due in bounded time, and successful heartbeats
+        /// are never further apart than half the TTL.
         #[test]
         fn the_plan_never_gives_up(answers in proptest::collection::vec((0u8..3, any::<u32>()), 1..80)) {
             let (mut plan, mut now) = plan(Some(TTL));

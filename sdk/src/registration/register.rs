@@ -1,4 +1,5 @@
-//! Starts a registration: its checks, its reconciler and, on the heartbeat thread, the runtime watchdog.
+//! Starts a registration: its checks, its reconciler and, on the heartbeat thread, the runtime
+//! watchdog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +29,8 @@ pub(crate) struct RegistrationContext<'a> {
     /// Runs the application's checks on its own runtime.
     pub(crate) tasks: Tasks,
     pub(crate) shutdown: &'a CancellationToken,
-    /// Sends the heartbeats; the application's own runtime does if there is none. Then `api` must be used only there,
-    /// since a connection lives on the runtime that opened it.
+    /// Sends the heartbeats; the application's own runtime does if there is none. Then `api` must
+    /// be used only there, since a connection lives on the runtime that opened it.
     pub(crate) thread: Option<&'a Tasks>,
     /// None where connections do not end with the process.
     pub(crate) presence: Option<PresenceId>,
@@ -42,21 +43,34 @@ pub(crate) struct RegistrationContext<'a> {
 }
 
 /// Starts to reconcile a registration, and waits until the registry has confirmed it.
-pub(crate) async fn register(context: RegistrationContext<'_>, service: Service) -> Result<Registered, Error> {
+pub(crate) async fn register(
+    context: RegistrationContext<'_>,
+    service: Service,
+) -> Result<Registered, Error> {
     if let Some(reason) = service.invalid {
-        return Err(Error::Config { setting: "environment", reason });
+        return Err(Error::Config {
+            setting: "environment",
+            reason,
+        });
     }
     let patience = service.patience;
     let instance = service.instance_id().to_owned();
     let guard = start(context, service);
-    let Some(after) = patience else { return Ok(guard) };
+    let Some(after) = patience else {
+        return Ok(guard);
+    };
     match tokio::time::timeout(after, guard.confirmed()).await {
         Ok(confirmed) => confirmed.map(|()| guard),
         Err(_) => {
             let source = guard.standing().error;
-            // Dropping the guard ends the task, which deregisters in case the confirmation was lost.
+            // Dropping the guard ends the task, which deregisters in case the confirmation was
+            // lost.
             drop(guard);
-            Err(Error::NotRegistered { instance, after, source })
+            Err(Error::NotRegistered {
+                instance,
+                after,
+                source,
+            })
         }
     }
 }
@@ -69,20 +83,40 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     let end = context.shutdown.child_token();
     for (position, check) in checks.into_iter().enumerate() {
         let state = state.clone();
-        let run = async move { check.run(|status, output| state.set_check(position, status, output)).await };
+        let run = async move {
+            check
+                .run(|status, output| state.set_check(position, status, output))
+                .await
+        };
         context.tasks.spawn_until(&end, run);
     }
-    let settings = PlanSettings { ttl: service.ttl, audit_every: context.audit_every, backoff: context.backoff };
+    let settings = PlanSettings {
+        ttl: service.ttl,
+        audit_every: context.audit_every,
+        backoff: context.backoff,
+    };
     let observed = ObservedState::new(context.find_watch, context.node, context.silence_max);
     let stuck_after = service.ttl.map(|ttl| service.stuck_after.unwrap_or(ttl));
     let plan = ReconcilePlan::new(settings, Instant::now());
-    let reconciler = Reconciler::new(context.api, service, identity, state.clone(), plan, observed, context.presence)
-        .run(end.clone());
+    let reconciler = Reconciler::new(
+        context.api,
+        service,
+        identity,
+        state.clone(),
+        plan,
+        observed,
+        context.presence,
+    )
+    .run(end.clone());
     match context.thread {
         Some(thread) => {
             thread.spawn(reconciler);
             if let Some(limit) = stuck_after {
-                let watchdog = watch_runtime(Handle::current(), state.clone(), RuntimeWatchdog::new(limit));
+                let watchdog = watch_runtime(
+                    Handle::current(),
+                    state.clone(),
+                    RuntimeWatchdog::new(limit),
+                );
                 thread.spawn_until(&end, watchdog);
             }
         }

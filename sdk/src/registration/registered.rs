@@ -14,8 +14,9 @@ use crate::error::Error;
 /// How an instance leaves.
 #[derive(Debug, Clone, Copy)]
 pub struct Drain {
-    /// How long the instance serves on after it turned critical, so that callers notice: 2 s by default. Callers with a
-    /// watch notice in milliseconds; those that poll or use DNS need longer.
+    /// How long the instance serves on after it turned critical, so that callers notice: 2 s by
+    /// default. Callers with a watch notice in milliseconds; those that poll or use DNS need
+    /// longer.
     pub settle: Duration,
     /// How long requests in flight may take to finish, 30 s by default.
     pub grace: Duration,
@@ -23,7 +24,10 @@ pub struct Drain {
 
 impl Default for Drain {
     fn default() -> Self {
-        Self { settle: Duration::from_secs(2), grace: Duration::from_secs(30) }
+        Self {
+            settle: Duration::from_secs(2),
+            grace: Duration::from_secs(30),
+        }
     }
 }
 
@@ -33,13 +37,13 @@ impl Default for Drain {
 pub struct Drained {
     /// Whether all requests in flight finished within the grace time.
     pub finished: bool,
-    /// Whether the registry confirmed the deregistration. Otherwise the instance turns critical when its heartbeats are
-    /// missing.
+    /// Whether the registry confirmed the deregistration. Otherwise the instance turns critical
+    /// when its heartbeats are missing.
     pub deregistered: bool,
 }
 
-/// Keeps an instance registered. [`Self::drain`] leaves without losing a call. Dropping the guard deregisters in the
-/// background, as far as the runtime still runs.
+/// Keeps an instance registered. [`Self::drain`] leaves without losing a call. Dropping the guard
+/// deregisters in the background, as far as the runtime still runs.
 #[derive(Debug)]
 #[must_use = "dropping the guard deregisters the instance"]
 pub struct Registered {
@@ -52,7 +56,8 @@ impl Registered {
         Self { state, end }
     }
 
-    /// Returns the ID of the instance. It changes when another process on the node has the same one.
+    /// Returns the ID of the instance. It changes when another process on the node has the same
+    /// one.
     #[must_use]
     pub fn id(&self) -> &str {
         self.state.instance()
@@ -82,26 +87,34 @@ impl Registered {
 
     /// Waits until the registry has confirmed or refused the registration.
     pub(super) async fn confirmed(&self) -> Result<(), Error> {
-        let standing = self.wait_for(|standing| !matches!(standing.phase, Phase::Registering)).await;
+        let standing = self
+            .wait_for(|standing| !matches!(standing.phase, Phase::Registering))
+            .await;
         match standing.phase {
             Phase::Registered | Phase::Registering => Ok(()),
             Phase::Gone | Phase::Abandoned => Err(Error::Closed),
             Phase::Refused => {
                 drop(standing);
-                let error = self.state.standing.send_replace(Standing::new(Phase::Refused));
-                Err(error.error.and_then(Arc::into_inner).unwrap_or(Error::Closed))
+                let error = self
+                    .state
+                    .standing
+                    .send_replace(Standing::new(Phase::Refused));
+                Err(error
+                    .error
+                    .and_then(Arc::into_inner)
+                    .unwrap_or(Error::Closed))
             }
         }
     }
 
-    /// Sets the status of the instance; a changed status is sent immediately. The registry receives the worst of this
-    /// status and the results of the checks in this process.
+    /// Sets the status of the instance; a changed status is sent immediately. The registry receives
+    /// the worst of this status and the results of the checks in this process.
     pub fn set_status(&self, status: CheckStatus, output: impl Into<String>) {
         self.state.set_own(status, output.into());
     }
 
-    /// Replaces the tags. Like changes of metadata and weights, this is sent in the background until the registry has
-    /// it; the status, the checks and maintenance mode stay as they are.
+    /// Replaces the tags. Like changes of metadata and weights, this is sent in the background
+    /// until the registry has it; the status, the checks and maintenance mode stay as they are.
     ///
     /// ```no_run
     /// # async fn example(me: callboard::Registered) -> Result<(), callboard::Error> {
@@ -116,7 +129,9 @@ impl Registered {
     /// [`Error::Config`] for a value that the registry does not accept. Nothing is changed then.
     pub fn set_tags(&self, tags: impl IntoIterator<Item = impl Into<String>>) -> Result<(), Error> {
         let tags = tags.into_iter().map(Into::into).collect();
-        self.state.attributes.change("tags", |attributes| attributes.tags = tags)
+        self.state
+            .attributes
+            .change("tags", |attributes| attributes.tags = tags)
     }
 
     /// Adds or replaces a metadata pair.
@@ -124,7 +139,9 @@ impl Registered {
     /// # Errors
     /// As [`Self::set_tags`].
     pub fn set_meta(&self, key: impl Into<String>, value: impl Into<String>) -> Result<(), Error> {
-        self.state.attributes.change("meta", |attributes| drop(attributes.meta.insert(key.into(), value.into())))
+        self.state.attributes.change("meta", |attributes| {
+            drop(attributes.meta.insert(key.into(), value.into()))
+        })
     }
 
     /// Removes a metadata pair.
@@ -132,7 +149,9 @@ impl Registered {
     /// # Errors
     /// As [`Self::set_tags`].
     pub fn remove_meta(&self, key: &str) -> Result<(), Error> {
-        self.state.attributes.change("meta", |attributes| drop(attributes.meta.remove(key)))
+        self.state
+            .attributes
+            .change("meta", |attributes| drop(attributes.meta.remove(key)))
     }
 
     /// Sets the weight while the instance is passing, 1 to 65535.
@@ -140,7 +159,9 @@ impl Registered {
     /// # Errors
     /// As [`Self::set_tags`].
     pub fn set_weight(&self, weight: u16) -> Result<(), Error> {
-        self.state.attributes.change("weight", |new| new.weights.get_or_insert_default().passing = weight.into())
+        self.state.attributes.change("weight", |new| {
+            new.weights.get_or_insert_default().passing = weight.into()
+        })
     }
 
     /// Sets the weight while the instance is in status warning, 0 to 65535.
@@ -148,25 +169,33 @@ impl Registered {
     /// # Errors
     /// As [`Self::set_tags`].
     pub fn set_warning_weight(&self, weight: u16) -> Result<(), Error> {
-        self.state.attributes.change("weight", |new| new.weights.get_or_insert_default().warning = weight.into())
+        self.state.attributes.change("weight", |new| {
+            new.weights.get_or_insert_default().warning = weight.into()
+        })
     }
 
-    /// Waits, without a time limit, until the control node has accepted the tags, metadata and weights set so far.
+    /// Waits, without a time limit, until the control node has accepted the tags, metadata and
+    /// weights set so far.
     ///
     /// # Errors
     /// [`Error::Closed`] when the client was shut down.
     pub async fn synced(&self) -> Result<(), Error> {
-        self.end.run_until_cancelled(self.state.attributes.confirmed()).await.ok_or(Error::Closed)
+        self.end
+            .run_until_cancelled(self.state.attributes.confirmed())
+            .await
+            .ok_or(Error::Closed)
     }
 
-    /// Sets metrics that are sent with the next heartbeats, instead of those that [`Self::in_flight`] measures. Omitted
-    /// metrics are taken from there, and the memory from the system.
+    /// Sets metrics that are sent with the next heartbeats, instead of those that
+    /// [`Self::in_flight`] measures. Omitted metrics are taken from there, and the memory from
+    /// the system.
     pub fn report(&self, figures: Figures) {
         self.state.set_figures(figures);
     }
 
-    /// Returns how long the application's runtime took to run a new task, measured about once a second; none before the
-    /// first measurement, and when heartbeats do not have their own thread.
+    /// Returns how long the application's runtime took to run a new task, measured about once a
+    /// second; none before the first measurement, and when heartbeats do not have their own
+    /// thread.
     #[must_use]
     pub fn lag(&self) -> Option<Duration> {
         self.state.lag()
@@ -178,44 +207,59 @@ impl Registered {
         self.state.in_flight.clone()
     }
 
-    /// Deregisters without losing a call: makes the instance critical, gives callers time to notice, waits for the
-    /// requests in flight, and deregisters.
+    /// Deregisters without losing a call: makes the instance critical, gives callers time to
+    /// notice, waits for the requests in flight, and deregisters.
     pub async fn drain(self, drain: Drain) -> Drained {
         let in_flight = self.in_flight();
         self.drain_with(drain, in_flight.idle()).await
     }
 
-    /// Ends the heartbeats without deregistering, for a process that continues in place of this one: it registers the
-    /// same instance, with the same address and port, after this returns and before the TTL expires.
+    /// Ends the heartbeats without deregistering, for a process that continues in place of this
+    /// one: it registers the same instance, with the same address and port, after this returns
+    /// and before the TTL expires.
     pub async fn hand_over(self) {
         self.state.set_handed_over();
         self.end.cancel();
-        self.wait_for(|standing| matches!(standing.phase, Phase::Gone | Phase::Abandoned)).await;
+        self.wait_for(|standing| matches!(standing.phase, Phase::Gone | Phase::Abandoned))
+            .await;
     }
 
-    /// Waits for `shutdown`, such as [`crate::signal::shutdown`], and leaves as [`Self::drain`] does.
-    pub async fn run_until_drained(self, shutdown: impl Future<Output = ()>, drain: Drain) -> Drained {
+    /// Waits for `shutdown`, such as [`crate::signal::shutdown`], and leaves as [`Self::drain`]
+    /// does.
+    pub async fn run_until_drained(
+        self,
+        shutdown: impl Future<Output = ()>,
+        drain: Drain,
+    ) -> Drained {
         shutdown.await;
         self.drain(drain).await
     }
 
-    /// Leaves as [`Self::drain`] does, but waits for `finished` instead of the requests in flight. `finished` is first
-    /// polled when callers have had time to notice, so it may stop accepting connections.
+    /// Leaves as [`Self::drain`] does, but waits for `finished` instead of the requests in flight.
+    /// `finished` is first polled when callers have had time to notice, so it may stop
+    /// accepting connections.
     pub async fn drain_with(self, drain: Drain, finished: impl Future<Output = ()>) -> Drained {
         self.state.set_draining();
         let seen = async {
             if self.standing().phase == Phase::Registered {
-                self.wait_for(|standing| standing.status == Some(CheckStatus::Critical)).await;
+                self.wait_for(|standing| standing.status == Some(CheckStatus::Critical))
+                    .await;
             }
             tokio::time::sleep(drain.settle).await;
         };
         // An unreachable registry must not keep the process from ending.
-        let _ = tokio::time::timeout(drain.settle + drain.grace.min(Duration::from_secs(5)), seen).await;
+        let _ = tokio::time::timeout(drain.settle + drain.grace.min(Duration::from_secs(5)), seen)
+            .await;
         let finished = tokio::time::timeout(drain.grace, finished).await.is_ok();
         // The task deregisters.
         self.end.cancel();
-        let standing = self.wait_for(|standing| matches!(standing.phase, Phase::Gone | Phase::Abandoned)).await;
-        Drained { finished, deregistered: standing.phase == Phase::Gone }
+        let standing = self
+            .wait_for(|standing| matches!(standing.phase, Phase::Gone | Phase::Abandoned))
+            .await;
+        Drained {
+            finished,
+            deregistered: standing.phase == Phase::Gone,
+        }
     }
 }
 

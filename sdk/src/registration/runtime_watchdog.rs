@@ -1,7 +1,7 @@
 //! Detects that the application's runtime is stuck, while heartbeats continue.
 //!
-//! A small task is spawned on the runtime periodically. While one has not run for longer than the limit, the
-//! instance is critical and the heartbeat says why. Heartbeats have their own thread, so
+//! A small task is spawned on the runtime periodically. While one has not run for longer than the
+//! limit, the instance is critical and the heartbeat says why. Heartbeats have their own thread, so
 //! callers are informed immediately instead of after the TTL, and the instance stays registered.
 //! [`RuntimeWatchdog`] is pure.
 
@@ -32,7 +32,10 @@ impl RuntimeWatchdog {
     /// Builds a watchdog for which a runtime is stuck after this time.
     #[must_use]
     pub fn new(limit: Duration) -> Self {
-        Self { limit: limit.clamp(EVERY_MIN, NEVER), spawned: None }
+        Self {
+            limit: limit.clamp(EVERY_MIN, NEVER),
+            spawned: None,
+        }
     }
 
     /// Records that a task was spawned.
@@ -48,7 +51,8 @@ impl RuntimeWatchdog {
     /// Returns since when the runtime has been stuck, if it is.
     #[must_use]
     pub fn stuck_since(&self, now: Instant) -> Option<Instant> {
-        self.spawned.filter(|spawned| now.saturating_duration_since(*spawned) >= self.limit)
+        self.spawned
+            .filter(|spawned| now.saturating_duration_since(*spawned) >= self.limit)
     }
 
     /// Returns when the runtime counts as stuck unless the task runs.
@@ -65,7 +69,11 @@ impl RuntimeWatchdog {
 }
 
 /// Checks a runtime until it is shut down, and reports to `state`.
-pub(super) async fn watch_runtime(runtime: Handle, state: Arc<RegistrationState>, mut watchdog: RuntimeWatchdog) {
+pub(super) async fn watch_runtime(
+    runtime: Handle,
+    state: Arc<RegistrationState>,
+    mut watchdog: RuntimeWatchdog,
+) {
     loop {
         let ran = runtime.spawn(async {});
         tokio::pin!(ran);
@@ -76,7 +84,11 @@ pub(super) async fn watch_runtime(runtime: Handle, state: Arc<RegistrationState>
             Ok(answer) => answer,
             Err(_) => {
                 let since = watchdog.stuck_since(Instant::now());
-                warn!(instance = state.instance(), limit = ?watchdog.limit, "the application's runtime is stuck; reporting critical");
+                warn!(
+                    instance = state.instance(),
+                    limit = ?watchdog.limit,
+                    "the application's runtime is stuck; reporting critical"
+                );
                 state.set_stuck(since);
                 let answer = ran.await;
                 info!(
@@ -104,13 +116,25 @@ mod tests {
 
     #[test]
     fn the_runtime_is_stuck_after_the_limit_and_not_before() {
-        let (mut watchdog, now) = (RuntimeWatchdog::new(Duration::from_secs(10)), Instant::now());
-        assert_eq!((watchdog.stuck_since(now), watchdog.stuck_at()), (None, None));
+        let (mut watchdog, now) = (
+            RuntimeWatchdog::new(Duration::from_secs(10)),
+            Instant::now(),
+        );
+        assert_eq!(
+            (watchdog.stuck_since(now), watchdog.stuck_at()),
+            (None, None)
+        );
         watchdog.ask(now);
         watchdog.ask(now + Duration::from_secs(9));
         assert_eq!(watchdog.stuck_at(), Some(now + Duration::from_secs(10)));
-        assert_eq!(watchdog.stuck_since(now + Duration::from_millis(9_999)), None);
-        assert_eq!(watchdog.stuck_since(now + Duration::from_secs(10)), Some(now));
+        assert_eq!(
+            watchdog.stuck_since(now + Duration::from_millis(9_999)),
+            None
+        );
+        assert_eq!(
+            watchdog.stuck_since(now + Duration::from_secs(10)),
+            Some(now)
+        );
         watchdog.answered();
         assert_eq!(watchdog.stuck_since(now + Duration::from_secs(99)), None);
         assert_eq!(watchdog.every(), EVERY_MAX);

@@ -17,10 +17,15 @@ use super::in_process_check::InProcessCheck;
 /// An instance to be registered.
 ///
 /// ```
-/// use std::time::Duration;
 /// use callboard::registration::Service;
+/// use std::time::Duration;
 ///
-/// let service = Service::new("web").port(8080).tags(["v1"]).meta("zone", "a").weight(10).ttl(Duration::from_secs(15));
+/// let service = Service::new("web")
+///     .port(8080)
+///     .tags(["v1"])
+///     .meta("zone", "a")
+///     .weight(10)
+///     .ttl(Duration::from_secs(15));
 /// assert_eq!(service.instance_id(), "web");
 /// ```
 #[derive(Debug, Clone)]
@@ -52,15 +57,19 @@ pub(super) struct Derived {
 pub(super) const META_MAX: usize = 64;
 
 impl Service {
-    /// Describes an instance of a service. It sends a heartbeat about every 3.3 seconds, and the registry marks it critical
-    /// after ten seconds without one.
+    /// Describes an instance of a service. It sends a heartbeat about every 3.3 seconds, and the
+    /// registry marks it critical after ten seconds without one.
     ///
-    /// Unless [`Self::address`] sets another, callers use the address from which this process reaches the control node, or
-    /// that of the node if the control node is on this host. Unless [`Self::id`] sets another, the ID is the service's
-    /// name, and `NAME-ADDRESS-PORT` for a further process on the node.
+    /// Unless [`Self::address`] sets another, callers use the address from which this process
+    /// reaches the control node, or that of the node if the control node is on this host.
+    /// Unless [`Self::id`] sets another, the ID is the service's name, and `NAME-ADDRESS-PORT`
+    /// for a further process on the node.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
-            request: ServiceRequest { name: name.into(), ..ServiceRequest::default() },
+            request: ServiceRequest {
+                name: name.into(),
+                ..ServiceRequest::default()
+            },
             ttl: Some(Duration::from_secs(10)),
             reap_after: Duration::from_secs(60),
             status: CheckStatus::Passing,
@@ -75,14 +84,17 @@ impl Service {
         }
     }
 
-    /// Builds the description from a request, for fields that have no method here. The request's checks are kept in
-    /// addition to the heartbeat check.
+    /// Builds the description from a request, for fields that have no method here. The request's
+    /// checks are kept in addition to the heartbeat check.
     pub fn from_request(request: ServiceRequest) -> Self {
-        Self { request, ..Self::new(String::new()) }
+        Self {
+            request,
+            ..Self::new(String::new())
+        }
     }
 
-    /// Sets the instance's ID, which must be unique on its node. When another process registers the same one, this
-    /// instance continues under an ID with its address and port.
+    /// Sets the instance's ID, which must be unique on its node. When another process registers the
+    /// same one, this instance continues under an ID with its address and port.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         (self.request.id, self.derived.id) = (id.into(), false);
         self
@@ -100,16 +112,28 @@ impl Service {
         self
     }
 
-    /// Adds a named port, which callers select with [`crate::watch::at_port`]. The first one is the default port, unless
-    /// [`Self::port`] sets another.
+    /// Adds a named port, which callers select with [`crate::watch::at_port`]. The first one is the
+    /// default port, unless [`Self::port`] sets another.
     pub fn named_port(mut self, name: &str, port: u16) -> Self {
-        let listed = self.request.meta.entry(callboard_proto::ports::PORTS_META.to_owned()).or_default();
-        *listed = format!("{listed}{}{name}={port}", if listed.is_empty() { "" } else { "," });
-        if self.request.port == 0 { self.port(port) } else { self }
+        let listed = self
+            .request
+            .meta
+            .entry(callboard_proto::ports::PORTS_META.to_owned())
+            .or_default();
+        *listed = format!(
+            "{listed}{}{name}={port}",
+            if listed.is_empty() { "" } else { "," }
+        );
+        if self.request.port == 0 {
+            self.port(port)
+        } else {
+            self
+        }
     }
 
-    /// Takes port and address from a bound listener where they are not set; the address only if the listener is bound
-    /// to a specific one. The ID becomes `NAME-PORT`, so that several instances on one node do not share one.
+    /// Takes port and address from a bound listener where they are not set; the address only if the
+    /// listener is bound to a specific one. The ID becomes `NAME-PORT`, so that several
+    /// instances on one node do not share one.
     pub fn bound(mut self, address: SocketAddr) -> Self {
         let request = &mut self.request;
         if request.port == 0 {
@@ -144,14 +168,15 @@ impl Service {
         self
     }
 
-    /// Declares that the port accepts the mesh's mutual TLS (`Connect.Native`), so that proxies find the instance in
-    /// `/v1/health/connect`.
+    /// Declares that the port accepts the mesh's mutual TLS (`Connect.Native`), so that proxies
+    /// find the instance in `/v1/health/connect`.
     pub fn connect_native(mut self) -> Self {
         self.request.connect.get_or_insert_default().native = true;
         self
     }
 
-    /// Advertises the port of a [`crate::load::Responder`], which reports the load of the instance to callers.
+    /// Advertises the port of a [`crate::load::Responder`], which reports the load of the instance
+    /// to callers.
     pub fn probed_on(self, port: u16) -> Self {
         self.meta(crate::load::PROBE_META, port.to_string())
     }
@@ -168,11 +193,15 @@ impl Service {
         self
     }
 
-    /// Adds a metadata pair, unless the key is set or the pairs that a registration adds would lose their room.
+    /// Adds a metadata pair, unless the key is set or the pairs that a registration adds would lose
+    /// their room.
     #[doc(hidden)]
     pub fn default_meta(mut self, key: &str, value: &str) -> Self {
         if self.request.meta.len() + 3 < META_MAX {
-            self.request.meta.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+            self.request
+                .meta
+                .entry(key.to_owned())
+                .or_insert_with(|| value.to_owned());
         }
         self
     }
@@ -206,8 +235,8 @@ impl Service {
         self
     }
 
-    /// Sets how long the instance may be critical before the registry removes it: one minute is the default and the
-    /// minimum.
+    /// Sets how long the instance may be critical before the registry removes it: one minute is the
+    /// default and the minimum.
     pub fn deregister_critical_after(mut self, time: Duration) -> Self {
         self.reap_after = time;
         self
@@ -221,22 +250,39 @@ impl Service {
 
     /// Returns the URLs that the control node checks.
     pub(crate) fn checked_urls(&self) -> impl Iterator<Item = http::Uri> {
-        self.request.check.iter().chain(&self.request.checks).filter_map(|check| check.http.parse().ok())
+        self.request
+            .check
+            .iter()
+            .chain(&self.request.checks)
+            .filter_map(|check| check.http.parse().ok())
     }
 
     /// Adds a check of the control node: a GET of the URL must respond with a 2xx status.
     pub fn check_http(self, url: impl Into<String>, every: Duration) -> Self {
-        self.check(CheckRequest { http: url.into(), interval: every.into(), ..CheckRequest::default() })
+        self.check(CheckRequest {
+            http: url.into(),
+            interval: every.into(),
+            ..CheckRequest::default()
+        })
     }
 
     /// Adds a check of the control node: `host:port` must accept a connection.
     pub fn check_tcp(self, address: impl Into<String>, every: Duration) -> Self {
-        self.check(CheckRequest { tcp: address.into(), interval: every.into(), ..CheckRequest::default() })
+        self.check(CheckRequest {
+            tcp: address.into(),
+            interval: every.into(),
+            ..CheckRequest::default()
+        })
     }
 
-    /// Adds a check of the control node by gRPC's health protocol, at `host:port` or `host:port/service`.
+    /// Adds a check of the control node by gRPC's health protocol, at `host:port` or
+    /// `host:port/service`.
     pub fn check_grpc(self, address: impl Into<String>, every: Duration) -> Self {
-        self.check(CheckRequest { grpc: address.into(), interval: every.into(), ..CheckRequest::default() })
+        self.check(CheckRequest {
+            grpc: address.into(),
+            interval: every.into(),
+            ..CheckRequest::default()
+        })
     }
 
     /// Adds a check that this process runs; its result is sent with the heartbeats.
@@ -245,24 +291,26 @@ impl Service {
         self
     }
 
-    /// Takes the limits (`MaxLatency`, `MaxErrorRate` and so on) of a check request for the metrics that heartbeats
-    /// report. When a metric exceeds its limit, the control node worsens the status.
+    /// Takes the limits (`MaxLatency`, `MaxErrorRate` and so on) of a check request for the metrics
+    /// that heartbeats report. When a metric exceeds its limit, the control node worsens the
+    /// status.
     pub fn limits(mut self, limits: CheckRequest) -> Self {
         self.limits = limits;
         self
     }
 
-    /// Sets after how long without a response the application's runtime counts as stuck, which makes the instance
-    /// critical while its heartbeats continue: the TTL by default. Use [`Duration::MAX`] for a program that registers
-    /// on a runtime which it does not drive afterwards. Has an effect only when heartbeats have their own thread
+    /// Sets after how long without a response the application's runtime counts as stuck, which
+    /// makes the instance critical while its heartbeats continue: the TTL by default. Use
+    /// [`Duration::MAX`] for a program that registers on a runtime which it does not drive
+    /// afterwards. Has an effect only when heartbeats have their own thread
     /// ([`crate::ClientBuilder::beat_thread`]).
     pub fn stuck_after(mut self, time: Duration) -> Self {
         self.stuck_after = Some(time);
         self
     }
 
-    /// Sets the initial status, passing by default. Start with critical while the instance is not ready, and call
-    /// [`super::Registered::set_status`] when it is.
+    /// Sets the initial status, passing by default. Start with critical while the instance is not
+    /// ready, and call [`super::Registered::set_status`] when it is.
     pub fn initial_status(mut self, status: CheckStatus, output: impl Into<String>) -> Self {
         (self.status, self.output) = (status, output.into());
         self
@@ -274,8 +322,8 @@ impl Service {
         self
     }
 
-    /// Makes [`crate::Client::register`] return immediately. The instance is registered as soon as possible; failures,
-    /// refusals included, appear in [`super::Registered::standing`].
+    /// Makes [`crate::Client::register`] return immediately. The instance is registered as soon as
+    /// possible; failures, refusals included, appear in [`super::Registered::standing`].
     pub fn in_background(mut self) -> Self {
         self.patience = None;
         self
@@ -290,17 +338,29 @@ impl Service {
     /// Returns the instance's ID.
     #[must_use]
     pub fn instance_id(&self) -> &str {
-        if self.request.id.is_empty() { &self.request.name } else { &self.request.id }
+        if self.request.id.is_empty() {
+            &self.request.name
+        } else {
+            &self.request.id
+        }
     }
 
-    /// Adds the time at which this process first registered, for callers with slow start. A value of the application
-    /// stays, and nothing is added beyond the registry's limit.
+    /// Adds the time at which this process first registered, for callers with slow start. A value
+    /// of the application stays, and nothing is added beyond the registry's limit.
     pub(super) fn add_start_time(&mut self) {
         static STARTED: OnceLock<u64> = OnceLock::new();
-        let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = || {
+            SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_secs()
+        };
         let meta = &mut self.request.meta;
         if meta.len() < META_MAX && !meta.contains_key(STARTED_META) {
-            meta.insert(STARTED_META.to_owned(), STARTED.get_or_init(now).to_string());
+            meta.insert(
+                STARTED_META.to_owned(),
+                STARTED.get_or_init(now).to_string(),
+            );
         }
     }
 
@@ -311,12 +371,19 @@ impl Service {
 
     /// Returns whether the registration has limits, which only Callboard's control nodes know.
     pub(super) fn has_limits(&self) -> bool {
-        let checks = self.request.check.iter().chain(&self.request.checks).chain([&self.limits]);
-        checks.into_iter().any(|check| without_limits(check.clone()) != *check)
+        let checks = self
+            .request
+            .check
+            .iter()
+            .chain(&self.request.checks)
+            .chain([&self.limits]);
+        checks
+            .into_iter()
+            .any(|check| without_limits(check.clone()) != *check)
     }
 
-    /// Builds the registration with the current status, so that registering again changes nothing for callers. `extended`:
-    /// the control node knows the limits.
+    /// Builds the registration with the current status, so that registering again changes nothing
+    /// for callers. `extended`: the control node knows the limits.
     pub(super) fn request(&self, status: CheckStatus, extended: bool) -> ServiceRequest {
         let mut request = self.full_request(status);
         if !extended {
@@ -345,7 +412,8 @@ impl Service {
                 deregister_critical_service_after: reap,
                 ..self.limits.clone()
             };
-            // A check of the request moves to the list, so that it is not mistaken for the heartbeat check.
+            // A check of the request moves to the list, so that it is not mistaken for the
+            // heartbeat check.
             if let Some(own) = request.check.replace(beat) {
                 request.checks.insert(0, own);
             }
@@ -378,34 +446,75 @@ mod tests {
             (request.id, request.address, request.port)
         };
         let web = || Service::new("web");
-        assert_eq!(bound(web(), "10.0.0.1:80"), ("web-80".into(), "10.0.0.1".into(), 80));
-        assert_eq!(bound(web(), "[::]:80"), ("web-80".into(), String::new(), 80), "the node's address");
+        assert_eq!(
+            bound(web(), "10.0.0.1:80"),
+            ("web-80".into(), "10.0.0.1".into(), 80)
+        );
+        assert_eq!(
+            bound(web(), "[::]:80"),
+            ("web-80".into(), String::new(), 80),
+            "the node's address"
+        );
         let said = web().id("a").address("b").port(1);
         assert_eq!(bound(said, "10.0.0.1:80"), ("a".into(), "b".into(), 1));
     }
 
     #[test]
     fn every_check_deregisters_a_dead_instance() {
-        let http = CheckRequest { http: "http://x".into(), interval: GoDuration(1), ..CheckRequest::default() };
+        let http = CheckRequest {
+            http: "http://x".into(),
+            interval: GoDuration(1),
+            ..CheckRequest::default()
+        };
         let service = Service::new("web").id("web-1").check(http).weight(5);
         let request = service.request(CheckStatus::Warning, true);
         let beat = request.check.unwrap();
         assert_eq!(
-            (beat.id.as_str(), beat.status.as_str(), beat.ttl.to_std().as_secs()),
+            (
+                beat.id.as_str(),
+                beat.status.as_str(),
+                beat.ttl.to_std().as_secs()
+            ),
             ("service:web-1", "warning", 10)
         );
         let minute = GoDuration::from(Duration::from_secs(60));
-        assert_eq!([&beat, &request.checks[0]].map(|check| check.deregister_critical_service_after), [minute; 2]);
+        assert_eq!(
+            [&beat, &request.checks[0]].map(|check| check.deregister_critical_service_after),
+            [minute; 2]
+        );
         assert_eq!(request.weights.unwrap().passing, 5);
-        let limits = CheckRequest { pid: Some(1), ..CheckRequest::default() };
+        let limits = CheckRequest {
+            pid: Some(1),
+            ..CheckRequest::default()
+        };
         let limited = Service::new("web").limits(limits);
         assert!(limited.has_limits() && !Service::new("web").has_limits());
-        assert_eq!(limited.request(CheckStatus::Passing, true).check.unwrap().pid, Some(1));
-        assert_eq!(limited.request(CheckStatus::Passing, false).check.unwrap().pid, None);
+        assert_eq!(
+            limited
+                .request(CheckStatus::Passing, true)
+                .check
+                .unwrap()
+                .pid,
+            Some(1)
+        );
+        assert_eq!(
+            limited
+                .request(CheckStatus::Passing, false)
+                .check
+                .unwrap()
+                .pid,
+            None
+        );
         let mut twice = [Service::new("a"), Service::new("b").meta(STARTED_META, "7")];
         twice.iter_mut().for_each(Service::add_start_time);
         assert!(twice[0].request.meta[STARTED_META].parse::<u64>().unwrap() > 1_600_000_000);
         assert_eq!(twice[1].request.meta[STARTED_META], "7");
-        assert!(Service::new("web").without_ttl().request(CheckStatus::Passing, true).check.is_none());
+        assert!(
+            Service::new("web")
+                .without_ttl()
+                .request(CheckStatus::Passing, true)
+                .check
+                .is_none()
+        );
     }
 }

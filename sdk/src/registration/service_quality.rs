@@ -1,9 +1,9 @@
-//! The service quality of this process, measured where requests are served: latency, throughput and failures over the
-//! last half minute, and resident memory.
+//! The service quality of this process, measured where requests are served: latency, throughput and
+//! failures over the last half minute, and resident memory.
 //!
-//! The window has six slots of five seconds, each with a count and a histogram of four steps per octave, so a
-//! percentile is at most 25 % too high. Pure except for [`resident`]: time is an argument. Filled by
-//! [`super::InFlight`], sent with every heartbeat.
+//! The window has six slots of five seconds, each with a count and a histogram of four steps per
+//! octave, so a percentile is at most 25 % too high. Pure except for [`resident`]: time is an
+//! argument. Filled by [`super::InFlight`], sent with every heartbeat.
 
 use std::time::Duration;
 
@@ -48,8 +48,16 @@ struct Slot {
 
 impl Default for Meter {
     fn default() -> Self {
-        let empty = Slot { turn: 0, requests: 0, failed: 0, steps: [0; STEPS] };
-        Self { slots: std::array::from_fn(|_| empty.clone()), began: None }
+        let empty = Slot {
+            turn: 0,
+            requests: 0,
+            failed: 0,
+            steps: [0; STEPS],
+        };
+        Self {
+            slots: std::array::from_fn(|_| empty.clone()),
+            began: None,
+        }
     }
 }
 
@@ -59,7 +67,12 @@ impl Meter {
         let turn = self.turn(now);
         let slot = &mut self.slots[(turn % SLOTS as u64) as usize];
         if slot.turn != turn {
-            *slot = Slot { turn, requests: 0, failed: 0, steps: [0; STEPS] };
+            *slot = Slot {
+                turn,
+                requests: 0,
+                failed: 0,
+                steps: [0; STEPS],
+            };
         }
         slot.requests += 1;
         slot.failed += u64::from(failed);
@@ -72,16 +85,27 @@ impl Meter {
         let began = self.began?;
         let turn = now.saturating_duration_since(began).as_secs() / SLOT.as_secs();
         let oldest = turn.saturating_sub(SLOTS as u64 - 1);
-        let slots = || self.slots.iter().filter(|slot| (oldest..=turn).contains(&slot.turn));
+        let slots = || {
+            self.slots
+                .iter()
+                .filter(|slot| (oldest..=turn).contains(&slot.turn))
+        };
         let requests: u64 = slots().map(|slot| slot.requests).sum();
         let failed: u64 = slots().map(|slot| slot.failed).sum();
         let start = began + SLOT * u32::try_from(oldest).unwrap_or(u32::MAX);
         // A rate over less than a second is meaningless.
-        let span = now.saturating_duration_since(start).max(Duration::from_secs(1));
+        let span = now
+            .saturating_duration_since(start)
+            .max(Duration::from_secs(1));
         let percentile = |share: f64| {
             let rank = (share * requests as f64).ceil().max(1.0) as u64;
             let mut below = 0;
-            let mut steps = (0..STEPS).map(|step| (step, slots().map(|slot| u64::from(slot.steps[step])).sum::<u64>()));
+            let mut steps = (0..STEPS).map(|step| {
+                (
+                    step,
+                    slots().map(|slot| u64::from(slot.steps[step])).sum::<u64>(),
+                )
+            });
             let found = steps.find(|(_, count)| {
                 below += count;
                 below >= rank
@@ -91,7 +115,11 @@ impl Meter {
         Some(Quality {
             requests,
             throughput: requests as f64 / span.as_secs_f64(),
-            error_rate: if requests == 0 { 0.0 } else { failed as f64 / requests as f64 },
+            error_rate: if requests == 0 {
+                0.0
+            } else {
+                failed as f64 / requests as f64
+            },
             p50: percentile(0.5),
             p99: percentile(0.99),
         })
@@ -117,15 +145,26 @@ fn upper(step: usize) -> Duration {
     Duration::from_micros((5 + quarter) << (octave - 2))
 }
 
-/// Combines the metrics that the application reports, which take precedence, with the measured ones.
-pub(super) fn figures(reported: Option<Figures>, measured: Option<Quality>, memory: Option<u64>) -> Option<Figures> {
+/// Combines the metrics that the application reports, which take precedence, with the measured
+/// ones.
+pub(super) fn figures(
+    reported: Option<Figures>,
+    measured: Option<Quality>,
+    memory: Option<u64>,
+) -> Option<Figures> {
     let reported = reported.unwrap_or_default();
     let busy = measured.filter(|quality| quality.requests > 0);
     let figures = Figures {
-        throughput: reported.throughput.or(measured.map(|quality| quality.throughput)),
-        error_rate: reported.error_rate.or(busy.map(|quality| quality.error_rate)),
+        throughput: reported
+            .throughput
+            .or(measured.map(|quality| quality.throughput)),
+        error_rate: reported
+            .error_rate
+            .or(busy.map(|quality| quality.error_rate)),
         // Limits apply to the latency of the slow requests.
-        latency: reported.latency.or(busy.map(|quality| quality.p99.as_secs_f64())),
+        latency: reported
+            .latency
+            .or(busy.map(|quality| quality.p99.as_secs_f64())),
         memory: reported.memory.or(memory.map(|bytes| bytes as f64)),
         cpu: reported.cpu,
     };
@@ -134,10 +173,17 @@ pub(super) fn figures(reported: Option<Figures>, measured: Option<Quality>, memo
 
 /// Returns the resident memory of this process in bytes, on systems with `/proc`.
 pub(super) fn resident() -> Option<u64> {
-    // Every client compiles this function, and `procfs` would add six packages for one number. The value is in KiB.
+    // Every client compiles this function, and `procfs` would add six packages for one number. The
+    // value is in KiB.
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    line.split_whitespace()
+        .next()?
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(1024)
 }
 
 #[cfg(test)]
@@ -154,14 +200,28 @@ mod tests {
         assert_eq!(meter.quality(start), None);
         for second in 0..60u32 {
             for request in 0..10 {
-                meter.record(10 * MS, request == 0, start + Duration::from_secs(second.into()));
+                meter.record(
+                    10 * MS,
+                    request == 0,
+                    start + Duration::from_secs(second.into()),
+                );
             }
         }
         let quality = meter.quality(start + Duration::from_secs(60)).unwrap();
-        assert_eq!(quality.requests, 250, "five complete slots and the current one");
-        assert!((quality.throughput - 10.0).abs() < 0.01 && (quality.error_rate - 0.1).abs() < 0.01, "{quality:?}");
+        assert_eq!(
+            quality.requests, 250,
+            "five complete slots and the current one"
+        );
+        assert!(
+            (quality.throughput - 10.0).abs() < 0.01 && (quality.error_rate - 0.1).abs() < 0.01,
+            "{quality:?}"
+        );
         let later = meter.quality(start + Duration::from_secs(600)).unwrap();
-        assert_eq!((later.requests, later.throughput, later.error_rate), (0, 0.0, 0.0), "{later:?}");
+        assert_eq!(
+            (later.requests, later.throughput, later.error_rate),
+            (0, 0.0, 0.0),
+            "{later:?}"
+        );
     }
 
     #[test]
@@ -175,17 +235,30 @@ mod tests {
         }
         let quality = meter.quality(now).unwrap();
         assert!(
-            (MS..=MS * 5 / 4).contains(&quality.p50) && (200 * MS..=250 * MS).contains(&quality.p99),
+            (MS..=MS * 5 / 4).contains(&quality.p50)
+                && (200 * MS..=250 * MS).contains(&quality.p99),
             "{quality:?}"
         );
     }
 
     #[test]
     fn reported_figures_take_precedence() {
-        let reported = Figures { latency: Some(7.0), ..Figures::default() };
-        let measured = Quality { requests: 2, throughput: 1.0, error_rate: 0.5, p50: MS, p99: MS };
+        let reported = Figures {
+            latency: Some(7.0),
+            ..Figures::default()
+        };
+        let measured = Quality {
+            requests: 2,
+            throughput: 1.0,
+            error_rate: 0.5,
+            p50: MS,
+            p99: MS,
+        };
         let both = figures(Some(reported), Some(measured), Some(5)).unwrap();
-        assert_eq!((both.latency, both.throughput, both.error_rate), (Some(7.0), Some(1.0), Some(0.5)));
+        assert_eq!(
+            (both.latency, both.throughput, both.error_rate),
+            (Some(7.0), Some(1.0), Some(0.5))
+        );
         assert_eq!((both.memory, both.cpu), (Some(5.0), None));
         let idle = figures(None, Some(Quality::default()), None).unwrap();
         assert_eq!(

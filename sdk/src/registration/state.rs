@@ -1,5 +1,5 @@
-//! The state that the guard, the checks and the reconciler of a registration share: the health of the instance, and the
-//! progress of the registration.
+//! The state that the guard, the checks and the reconciler of a registration share: the health of
+//! the instance, and the progress of the registration.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -29,8 +29,8 @@ pub enum Phase {
     Refused,
     /// Deregistered, or handed over to another process.
     Gone,
-    /// The process ended the registration but could not deregister. The instance becomes critical when its heartbeats
-    /// stop.
+    /// The process ended the registration but could not deregister. The instance becomes critical
+    /// when its heartbeats stop.
     Abandoned,
 }
 
@@ -39,7 +39,8 @@ pub enum Phase {
 pub struct Standing {
     /// The phase.
     pub phase: Phase,
-    /// How often the registration was confirmed. More than once means that the registry lost it in between.
+    /// How often the registration was confirmed. More than once means that the registry lost it in
+    /// between.
     pub registrations: u64,
     /// How many heartbeats were confirmed.
     pub beats: u64,
@@ -51,7 +52,13 @@ pub struct Standing {
 
 impl Standing {
     pub(super) fn new(phase: Phase) -> Self {
-        Self { phase, registrations: 0, beats: 0, status: None, error: None }
+        Self {
+            phase,
+            registrations: 0,
+            beats: 0,
+            status: None,
+            error: None,
+        }
     }
 }
 
@@ -74,8 +81,9 @@ pub(crate) struct RegistrationState {
 struct Health {
     // As the application reports it.
     own: (CheckStatus, String),
-    // Name, status and output of each check in this process. There is no output before the first run: the registry
-    // writes the first one at once, and delays later ones with the same status by minutes.
+    // Name, status and output of each check in this process. There is no output before the first
+    // run: the registry writes the first one at once, and delays later ones with the same
+    // status by minutes.
     checks: Vec<(String, CheckStatus, Option<String>)>,
     draining: bool,
     // Since when the application's runtime has been stuck.
@@ -107,22 +115,30 @@ impl RegistrationState {
 
     /// Returns the ID of the instance.
     pub(super) fn instance(&self) -> &str {
-        self.renamed.iter().rev().find_map(OnceLock::get).unwrap_or(&self.instance)
+        self.renamed
+            .iter()
+            .rev()
+            .find_map(OnceLock::get)
+            .unwrap_or(&self.instance)
     }
 
     /// Sets another ID; returns false if the maximum number of renames is reached.
     pub(super) fn rename(&self, id: &str) -> bool {
-        self.renamed.iter().any(|renamed| renamed.set(id.to_owned()).is_ok())
+        self.renamed
+            .iter()
+            .any(|renamed| renamed.set(id.to_owned()).is_ok())
     }
 
-    /// Changes the health, and wakes the reconciler if the status changes or a failure gets its first output.
+    /// Changes the health, and wakes the reconciler if the status changes or a failure gets its
+    /// first output.
     fn update(&self, change: impl FnOnce(&mut Health)) {
         let changed = {
             let mut health = self.health.lock();
             let before = health.status();
             change(&mut health);
             let after = health.status();
-            after.0 != before.0 || (after.0 != CheckStatus::Passing && before.1.is_empty() && !after.1.is_empty())
+            after.0 != before.0
+                || (after.0 != CheckStatus::Passing && before.1.is_empty() && !after.1.is_empty())
         };
         if changed {
             self.wake.notify_one();
@@ -146,7 +162,10 @@ impl RegistrationState {
     }
 
     pub(super) fn set_lag(&self, lag: Duration) {
-        self.lag.store(u64::try_from(lag.as_micros()).unwrap_or(u64::MAX - 1), Relaxed);
+        self.lag.store(
+            u64::try_from(lag.as_micros()).unwrap_or(u64::MAX - 1),
+            Relaxed,
+        );
     }
 
     pub(super) fn lag(&self) -> Option<Duration> {
@@ -156,8 +175,8 @@ impl RegistrationState {
 
     pub(super) fn set_draining(&self) {
         self.health.lock().draining = true;
-        // Wake the reconciler even if the status was critical before: without heartbeats the reconciler has to enable
-        // maintenance mode.
+        // Wake the reconciler even if the status was critical before: without heartbeats the
+        // reconciler has to enable maintenance mode.
         self.wake.notify_one();
     }
 
@@ -190,7 +209,11 @@ impl RegistrationState {
     /// Returns the metrics of the next heartbeat.
     pub(super) fn figures(&self) -> Option<Figures> {
         let reported = self.health.lock().figures;
-        service_quality::figures(reported, self.in_flight.quality(), service_quality::resident())
+        service_quality::figures(
+            reported,
+            self.in_flight.quality(),
+            service_quality::resident(),
+        )
     }
 }
 
@@ -207,12 +230,18 @@ impl Health {
     /// Returns the worst status, and an output that names its sources.
     fn status(&self) -> (CheckStatus, String) {
         if self.draining {
-            return (CheckStatus::Critical, "draining: finishing requests before leaving".to_owned());
+            return (
+                CheckStatus::Critical,
+                "draining: finishing requests before leaving".to_owned(),
+            );
         }
         let (mut worst, mut output) = self.own.clone();
         if let Some(since) = self.stuck {
             worst = CheckStatus::Critical;
-            output = format!("the application's runtime has been stuck for {:.1} s", since.elapsed().as_secs_f64());
+            output = format!(
+                "the application's runtime has been stuck for {:.1} s",
+                since.elapsed().as_secs_f64()
+            );
         }
         for (name, status, text) in &self.checks {
             worst = worst.max(*status);
@@ -234,20 +263,34 @@ mod tests {
     #[test]
     fn the_worst_status_counts_and_the_output_names_its_source() {
         let service = Service::new("web");
-        let check = |name: &str| InProcessCheck::new(name, Duration::from_secs(1), || async { Ok::<(), String>(()) });
+        let check = |name: &str| {
+            InProcessCheck::new(name, Duration::from_secs(1), || async {
+                Ok::<(), String>(())
+            })
+        };
         let state = RegistrationState::new(&service, &[check("db"), check("disk")]);
-        assert_eq!(state.status().0, CheckStatus::Critical, "no check has run yet");
+        assert_eq!(
+            state.status().0,
+            CheckStatus::Critical,
+            "no check has run yet"
+        );
         state.set_check(0, CheckStatus::Passing, "fine".into());
         state.set_check(1, CheckStatus::Warning, "90 % full".into());
         assert_eq!(state.status().1, "disk: 90 % full");
         state.set_own(CheckStatus::Critical, "no licence".into());
         let (status, output) = state.status();
-        assert_eq!((status, output.as_str()), (CheckStatus::Critical, "no licence; disk: 90 % full"));
+        assert_eq!(
+            (status, output.as_str()),
+            (CheckStatus::Critical, "no licence; disk: 90 % full")
+        );
         state.set_own(CheckStatus::Passing, String::new());
         state.set_check(1, CheckStatus::Passing, String::new());
         state.set_stuck(Some(Instant::now()));
         let (status, output) = state.status();
-        assert!(status == CheckStatus::Critical && output.contains("runtime has been stuck"), "{output}");
+        assert!(
+            status == CheckStatus::Critical && output.contains("runtime has been stuck"),
+            "{output}"
+        );
         state.set_stuck(None);
         assert_eq!(state.status().0, CheckStatus::Passing);
         state.set_draining();

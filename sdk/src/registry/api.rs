@@ -46,11 +46,24 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) fn new(transport: Transport, settings: &ApiSettings) -> Self {
-        let ApiSettings { request_timeout, datacenter, node } = settings.clone();
+        let ApiSettings {
+            request_timeout,
+            datacenter,
+            node,
+        } = settings.clone();
         let node = node.map_or_else(String::new, |(name, address)| {
-            format!("&{NODE_PARAM}={}&{NODE_ADDRESS_PARAM}={}", escape(&name), escape(&address))
+            format!(
+                "&{NODE_PARAM}={}&{NODE_ADDRESS_PARAM}={}",
+                escape(&name),
+                escape(&address)
+            )
         });
-        Self { transport, request_timeout, datacenter, node }
+        Self {
+            transport,
+            request_timeout,
+            datacenter,
+            node,
+        }
     }
 
     /// Builds the target of a read; `path` may already have a query.
@@ -69,42 +82,80 @@ impl Api {
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T, Error> {
-        let (doing, response) = self.call(&Method::GET, target, Bytes::new(), Idempotency::Safe).await?;
+        let (doing, response) = self
+            .call(&Method::GET, target, Bytes::new(), Idempotency::Safe)
+            .await?;
         decode(&doing, &response.body)
     }
 
     /// Reads a value with the metadata that a blocking query needs.
-    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str, options: &ReadOptions) -> Result<Read<T>, Error> {
+    pub(crate) async fn read<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<T>, Error> {
         let response = self.read_raw(path, options).await?;
         let doing = doing(&Method::GET, path);
         let response = response.success(&doing)?;
-        Ok(Read { meta: response_meta(&doing, &response)?, value: decode(&doing, &response.body)? })
+        Ok(Read {
+            meta: response_meta(&doing, &response)?,
+            value: decode(&doing, &response.body)?,
+        })
     }
 
     /// Reads a response that may be a 404.
-    pub(crate) async fn read_raw(&self, path: &str, options: &ReadOptions) -> Result<ApiResponse, Error> {
+    pub(crate) async fn read_raw(
+        &self,
+        path: &str,
+        options: &ReadOptions,
+    ) -> Result<ApiResponse, Error> {
         if options.index.is_none() {
             let target = self.target(path, options);
             let (method, body) = (&Method::GET, &Bytes::new());
-            return self.transport.send(method, &target, body, Idempotency::Safe, self.request_timeout).await;
+            return self
+                .transport
+                .send(
+                    method,
+                    &target,
+                    body,
+                    Idempotency::Safe,
+                    self.request_timeout,
+                )
+                .await;
         }
         let turn = self.transport.turn().await;
         let wait = turn.limit(options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX));
-        // Servers add up to a sixteenth to the wait, so that not all clients return at the same time.
+        // Servers add up to a sixteenth to the wait, so that not all clients return at the same
+        // time.
         let timeout = wait + wait / 16 + self.request_timeout;
-        let target = match Some(wait) == options.wait || options.wait.is_none() && wait == WAIT_DEFAULT {
-            true => self.target(path, options),
-            false => self.target(path, &ReadOptions { wait: Some(wait), ..options.clone() }),
-        };
+        let target =
+            match Some(wait) == options.wait || options.wait.is_none() && wait == WAIT_DEFAULT {
+                true => self.target(path, options),
+                false => self.target(
+                    path,
+                    &ReadOptions {
+                        wait: Some(wait),
+                        ..options.clone()
+                    },
+                ),
+            };
         self.transport.wait(&target, timeout).await
     }
 
     /// Sends a blocking query, to which the server may respond with a change stream.
-    pub(crate) async fn follow(&self, path: &str, options: &ReadOptions) -> Result<Followed, Error> {
+    pub(crate) async fn follow(
+        &self,
+        path: &str,
+        options: &ReadOptions,
+    ) -> Result<Followed, Error> {
         let wait = options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX);
         // A server without streams responds when the wait is over.
         let timeout = wait + wait / 16 + self.request_timeout;
-        if let Some(followed) = self.transport.follow(&self.target(path, options), timeout).await {
+        if let Some(followed) = self
+            .transport
+            .follow(&self.target(path, options), timeout)
+            .await
+        {
             return Ok(followed);
         }
         self.read_raw(path, options).await.map(Followed::Whole)
@@ -112,14 +163,18 @@ impl Api {
 
     /// Sends an idempotent write and ignores the response body.
     pub(crate) async fn put(&self, target: &str, body: Bytes) -> Result<(), Error> {
-        self.call(&Method::PUT, target, body, Idempotency::Safe).await.map(drop)
+        self.call(&Method::PUT, target, body, Idempotency::Safe)
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn put_json(&self, target: &str, body: &impl Serialize) -> Result<(), Error> {
-        self.put(target, encode(&doing(&Method::PUT, target), body)?).await
+        self.put(target, encode(&doing(&Method::PUT, target), body)?)
+            .await
     }
 
-    /// Sends a request and expects a 2xx status. Returns the response with a description of the request for errors.
+    /// Sends a request and expects a 2xx status. Returns the response with a description of the
+    /// request for errors.
     pub(crate) async fn call(
         &self,
         method: &Method,
@@ -127,7 +182,10 @@ impl Api {
         body: Bytes,
         idempotency: Idempotency,
     ) -> Result<(String, ApiResponse), Error> {
-        let response = self.transport.send(method, target, &body, idempotency, self.request_timeout).await?;
+        let response = self
+            .transport
+            .send(method, target, &body, idempotency, self.request_timeout)
+            .await?;
         let doing = doing(method, target);
         let response = response.success(&doing)?;
         Ok((doing, response))
@@ -151,17 +209,29 @@ pub(crate) fn response_meta(doing: &str, response: &ApiResponse) -> Result<ReadM
 }
 
 /// Reads the metadata of a response from its headers.
-pub(crate) fn read_meta<'a>(doing: &str, header: impl Fn(&str) -> Option<&'a str>) -> Result<ReadMeta, Error> {
-    ReadMeta::from_headers(header).map_err(|error| Error::Answer { doing: doing.to_owned(), source: error.into() })
+pub(crate) fn read_meta<'a>(
+    doing: &str,
+    header: impl Fn(&str) -> Option<&'a str>,
+) -> Result<ReadMeta, Error> {
+    ReadMeta::from_headers(header).map_err(|error| Error::Answer {
+        doing: doing.to_owned(),
+        source: error.into(),
+    })
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(doing: &str, body: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(body).map_err(|error| Error::Answer { doing: doing.to_owned(), source: error.into() })
+    serde_json::from_slice(body).map_err(|error| Error::Answer {
+        doing: doing.to_owned(),
+        source: error.into(),
+    })
 }
 
 pub(crate) fn encode(doing: &str, body: &impl Serialize) -> Result<Bytes, Error> {
     let bytes = serde_json::to_vec(body);
-    bytes.map(Bytes::from).map_err(|error| Error::Answer { doing: doing.to_owned(), source: error.into() })
+    bytes.map(Bytes::from).map_err(|error| Error::Answer {
+        doing: doing.to_owned(),
+        source: error.into(),
+    })
 }
 
 #[cfg(test)]
@@ -170,9 +240,12 @@ mod tests {
 
     #[test]
     fn queries_are_joined() {
-        for (path, query, target) in
-            [("/a", "", "/a"), ("/a", "&b=c", "/a?b=c"), ("/a?x", "&b=c", "/a?x&b=c"), ("/a?x", "", "/a?x")]
-        {
+        for (path, query, target) in [
+            ("/a", "", "/a"),
+            ("/a", "&b=c", "/a?b=c"),
+            ("/a?x", "&b=c", "/a?x&b=c"),
+            ("/a?x", "", "/a?x"),
+        ] {
             assert_eq!(join(path, query), target);
         }
     }

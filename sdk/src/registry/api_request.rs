@@ -19,7 +19,8 @@ pub struct ApiResponse {
     pub body: Bytes,
     /// The server that responded, as `host:port`.
     pub server: String,
-    /// Whether the connection was opened for this request, so that another server may have responded than before.
+    /// Whether the connection was opened for this request, so that another server may have
+    /// responded than before.
     pub fresh: bool,
 }
 
@@ -92,10 +93,26 @@ impl<'a> ApiRequest<'a> {
         idempotency: Idempotency,
         timeout: Duration,
     ) -> Self {
-        let idempotency = if method.is_safe() { Idempotency::Safe } else { idempotency };
+        let idempotency = if method.is_safe() {
+            Idempotency::Safe
+        } else {
+            idempotency
+        };
         let reads = method.is_safe() && !is_blocking_query(target);
-        let kind = if reads { RequestKind::Read } else { RequestKind::Other };
-        Self { method, target, body, idempotency, timeout, kind, token: None }
+        let kind = if reads {
+            RequestKind::Read
+        } else {
+            RequestKind::Other
+        };
+        Self {
+            method,
+            target,
+            body,
+            idempotency,
+            timeout,
+            kind,
+            token: None,
+        }
     }
 
     /// Describes the request for an error.
@@ -103,24 +120,44 @@ impl<'a> ApiRequest<'a> {
         format!("{} {}", self.method, path(self.target))
     }
 
-    /// Returns whether a response says that its server has no leader. Consul also says so in errors, and on routes that
-    /// an agent serves itself, where it means nothing.
+    /// Returns whether a response says that its server has no leader. Consul also says so in
+    /// errors, and on routes that an agent serves itself, where it means nothing.
     pub(super) fn finds_no_leader(&self, status: StatusCode, headers: &HeaderMap) -> bool {
         let is_under = |prefix| self.target.starts_with(prefix);
-        headers.get(KNOWN_LEADER).is_some_and(|known| known == "false")
+        headers
+            .get(KNOWN_LEADER)
+            .is_some_and(|known| known == "false")
             && (status.is_success() || status == StatusCode::NOT_FOUND && is_under("/v1/kv/"))
             && !is_under("/v1/agent/")
             && !is_under("/v1/event/")
     }
 
     /// Returns the failure of a request that got no response. `unsent`: no byte of it was sent.
-    pub(super) fn unreachable(&self, server: &impl ToString, unsent: bool, source: Cause) -> Failure {
-        Failure { unsent, error: Error::Unreachable { doing: self.doing(), server: server.to_string(), source } }
+    pub(super) fn unreachable(
+        &self,
+        server: &impl ToString,
+        unsent: bool,
+        source: Cause,
+    ) -> Failure {
+        Failure {
+            unsent,
+            error: Error::Unreachable {
+                doing: self.doing(),
+                server: server.to_string(),
+                source,
+            },
+        }
     }
 
     /// Returns the failure of a request that cannot be sent, or whose response cannot be used.
     pub(super) fn unusable(&self, source: Cause) -> Failure {
-        Failure { unsent: false, error: Error::Answer { doing: self.doing(), source } }
+        Failure {
+            unsent: false,
+            error: Error::Answer {
+                doing: self.doing(),
+                source,
+            },
+        }
     }
 }
 
@@ -132,7 +169,9 @@ pub(super) fn path(target: &str) -> &str {
 /// Returns whether the query of a read makes it a blocking query.
 pub(super) fn is_blocking_query(target: &str) -> bool {
     let query = target.split_once('?').map_or("", |(_, query)| query);
-    query.split('&').any(|pair| ["index", "wait", "hash"].contains(&pair.split('=').next().unwrap_or(pair)))
+    query
+        .split('&')
+        .any(|pair| ["index", "wait", "hash"].contains(&pair.split('=').next().unwrap_or(pair)))
 }
 
 /// Why there is no response.
@@ -148,9 +187,12 @@ mod tests {
 
     #[test]
     fn blocking_queries_are_recognized_by_their_parameters() {
-        for (target, blocking) in
-            [("/v1/kv/index", false), ("/v1/kv/a?raw", false), ("/v1/kv/a?raw&index=7", true), ("/a?wait=5s", true)]
-        {
+        for (target, blocking) in [
+            ("/v1/kv/index", false),
+            ("/v1/kv/a?raw", false),
+            ("/v1/kv/a?raw&index=7", true),
+            ("/a?wait=5s", true),
+        ] {
             assert_eq!(is_blocking_query(target), blocking, "{target}");
         }
     }

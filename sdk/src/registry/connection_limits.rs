@@ -1,16 +1,18 @@
-//! Keeps a client below the number of connections that a server accepts from one address: 200 for a Consul agent.
+//! Keeps a client below the number of connections that a server accepts from one address: 200 for a
+//! Consul agent.
 //!
-//! Over HTTP/1.1 each pending request needs a connection. Blocking queries beyond the limit take turns: each waits for a
-//! shorter time, so that every query has its turn within [`CYCLE`]. Over HTTP/2 they share a connection, and pipes in
-//! memory are not counted. Used by `transport` and `api`.
+//! Over HTTP/1.1 each pending request needs a connection. Blocking queries beyond the limit take
+//! turns: each waits for a shorter time, so that every query has its turn within [`CYCLE`]. Over
+//! HTTP/2 they share a connection, and pipes in memory are not counted. Used by `transport` and
+//! `api`.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Maximum number of connections for blocking queries, and for all other requests. Other programs on the host need some
-/// as well.
+/// Maximum number of connections for blocking queries, and for all other requests. Other programs
+/// on the host need some as well.
 const CONNECTIONS_MAX: usize = 64;
 /// The time in which every blocking query has its turn.
 const CYCLE: Duration = Duration::from_secs(10);
@@ -26,7 +28,11 @@ pub(super) struct ConnectionLimits {
 impl Default for ConnectionLimits {
     fn default() -> Self {
         let semaphore = || Semaphore::new(CONNECTIONS_MAX);
-        Self { queries: semaphore(), requests: semaphore(), pending: AtomicUsize::new(0) }
+        Self {
+            queries: semaphore(),
+            requests: semaphore(),
+            pending: AtomicUsize::new(0),
+        }
     }
 }
 
@@ -39,7 +45,10 @@ pub(crate) struct Turn<'a> {
 
 impl Turn<'_> {
     /// The turn of a query that needs no connection of its own.
-    pub(super) const SHARED: Turn<'static> = Turn { pending: None, _connection: None };
+    pub(super) const SHARED: Turn<'static> = Turn {
+        pending: None,
+        _connection: None,
+    };
 
     /// Returns how long the server may wait before it responds.
     pub(crate) fn limit(&self, wait: Duration) -> Duration {
@@ -64,7 +73,10 @@ impl ConnectionLimits {
     pub(super) async fn turn(&self) -> Turn<'_> {
         self.pending.fetch_add(1, Relaxed);
         // Counted from here on, also if the caller stops waiting.
-        let mut turn = Turn { pending: Some(&self.pending), _connection: None };
+        let mut turn = Turn {
+            pending: Some(&self.pending),
+            _connection: None,
+        };
         turn._connection = self.queries.acquire().await.ok();
         turn
     }
@@ -88,7 +100,11 @@ mod tests {
         }
         assert_eq!(turns[0].limit(wait), wait);
         let mut late = std::pin::pin!(limits.turn());
-        assert!(tokio::time::timeout(Duration::from_millis(10), &mut late).await.is_err());
+        assert!(
+            tokio::time::timeout(Duration::from_millis(10), &mut late)
+                .await
+                .is_err()
+        );
         assert!(turns[0].limit(wait) < CYCLE);
         turns.pop();
         let late = late.await;

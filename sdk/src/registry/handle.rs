@@ -1,5 +1,5 @@
-//! The state that every user of the registry shares: the API, the limit on concurrent blocking queries, and the
-//! shutdown.
+//! The state that every user of the registry shares: the API, the limit on concurrent blocking
+//! queries, and the shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,8 @@ pub(crate) struct RegistryHandle {
 
 /// The client that a handle belongs to.
 pub(crate) trait Owner: Send + Sync {
-    /// Returns a share of its presence for a session; none if its sessions depend on their TTL alone.
+    /// Returns a share of its presence for a session; none if its sessions depend on their TTL
+    /// alone.
     fn session_presence(&self) -> Option<HeldPresence>;
 }
 
@@ -52,12 +53,24 @@ impl RegistryHandle {
     pub(crate) fn new(api: Arc<Api>, settings: RegistrySettings, tasks: Tasks) -> Self {
         let follow_permits = Arc::new(Semaphore::new(settings.follow_max));
         let shutdown = CancellationToken::new();
-        Self { shared: Arc::new(Shared { api, settings, follow_permits, tasks, shutdown }), client: None }
+        Self {
+            shared: Arc::new(Shared {
+                api,
+                settings,
+                follow_permits,
+                tasks,
+                shutdown,
+            }),
+            client: None,
+        }
     }
 
     /// Returns a handle that keeps `client` alive as well.
     pub(crate) fn with_client(&self, client: Arc<dyn Owner>) -> Self {
-        Self { shared: Arc::clone(&self.shared), client: Some(client) }
+        Self {
+            shared: Arc::clone(&self.shared),
+            client: Some(client),
+        }
     }
 
     /// See [`Owner::session_presence`].
@@ -75,7 +88,10 @@ impl RegistryHandle {
 
     /// Returns the wait after this many failures in a row.
     pub(crate) fn backoff(&self, failures: u32) -> Duration {
-        self.shared.settings.backoff.delay(failures, fastrand::u32(..))
+        self.shared
+            .settings
+            .backoff
+            .delay(failures, fastrand::u32(..))
     }
 
     /// Returns the tasks that a shutdown waits for.
@@ -96,8 +112,14 @@ impl RegistryHandle {
         self.ensure_open()?;
         let permit = Arc::clone(&self.shared.follow_permits).try_acquire_owned();
         let max = self.shared.settings.follow_max;
-        let bound = Error::Bound { what: "keys, entries and sessions followed at the same time", max };
-        Ok((permit.map_err(|_| bound)?, self.shared.shutdown.child_token()))
+        let bound = Error::Bound {
+            what: "keys, entries and sessions followed at the same time",
+            max,
+        };
+        Ok((
+            permit.map_err(|_| bound)?,
+            self.shared.shutdown.child_token(),
+        ))
     }
 
     /// Checks that the client was not shut down.
@@ -105,12 +127,18 @@ impl RegistryHandle {
     /// # Errors
     /// [`Error::Closed`] when it was.
     pub(crate) fn ensure_open(&self) -> Result<(), Error> {
-        if self.shared.shutdown.is_cancelled() { Err(Error::Closed) } else { Ok(()) }
+        if self.shared.shutdown.is_cancelled() {
+            Err(Error::Closed)
+        } else {
+            Ok(())
+        }
     }
 }
 
 impl std::fmt::Debug for RegistryHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RegistryHandle").field("servers", &self.api().transport.servers()).finish_non_exhaustive()
+        f.debug_struct("RegistryHandle")
+            .field("servers", &self.api().transport.servers())
+            .finish_non_exhaustive()
     }
 }

@@ -1,8 +1,9 @@
-//! Detects whether a server supports HTTP/2 in clear text, and how many streams it allows per connection.
+//! Detects whether a server supports HTTP/2 in clear text, and how many streams it allows per
+//! connection.
 //!
-//! The client preface (RFC 9113, section 3.4) is sent once on a separate connection. A server that responds with a
-//! SETTINGS frame supports HTTP/2; one that responds with anything else, closes the connection or stays silent does
-//! not. No request is involved. Used by `transport`.
+//! The client preface (RFC 9113, section 3.4) is sent once on a separate connection. A server that
+//! responds with a SETTINGS frame supports HTTP/2; one that responds with anything else, closes the
+//! connection or stays silent does not. No request is involved. Used by `transport`.
 
 use std::io;
 use std::sync::Arc;
@@ -36,7 +37,9 @@ pub(super) enum ServerProtocol {
 }
 
 /// Detects the protocol on a new connection.
-pub(super) async fn detect_protocol(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> ServerProtocol {
+pub(super) async fn detect_protocol(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+) -> ServerProtocol {
     match tokio::time::timeout(FIRST_FRAME_TIMEOUT, first_frame(&mut stream)).await {
         Ok(Ok(Some(streams))) if streams > 0 => ServerProtocol::Http2 { streams },
         _ => ServerProtocol::Http1,
@@ -44,7 +47,9 @@ pub(super) async fn detect_protocol(mut stream: impl AsyncRead + AsyncWrite + Un
 }
 
 /// Returns how many streams the server allows; none when its first bytes are not a SETTINGS frame.
-async fn first_frame(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<Option<u32>> {
+async fn first_frame(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+) -> io::Result<Option<u32>> {
     stream.write_all(PREFACE).await?;
     stream.flush().await?;
     let mut head = [0; 9];
@@ -66,7 +71,8 @@ async fn first_frame(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::
     Ok(Some(streams))
 }
 
-/// Counts the streams on each connection to one server, so that no blocking query is queued behind others.
+/// Counts the streams on each connection to one server, so that no blocking query is queued behind
+/// others.
 #[derive(Debug, Default)]
 pub(super) struct StreamSlots {
     // By number of the connection.
@@ -101,7 +107,10 @@ pub(super) struct StreamSlot {
 
 impl StreamSlot {
     pub(super) fn take(slots: &Arc<Mutex<StreamSlots>>, streams: u32) -> Self {
-        Self { connection: slots.lock().take(streams), slots: Arc::clone(slots) }
+        Self {
+            connection: slots.lock().take(streams),
+            slots: Arc::clone(slots),
+        }
     }
 
     /// Returns the number of the connection.
@@ -135,13 +144,33 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_settings_frame_means_http2() {
-        let frame = |settings: &[u8]| [&[0, 0, settings.len() as u8, 4, 0, 0, 0, 0, 0], settings].concat();
-        assert_eq!(detected(&frame(&[])).await, ServerProtocol::Http2 { streams: STREAMS_DEFAULT });
+        let frame =
+            |settings: &[u8]| [&[0, 0, settings.len() as u8, 4, 0, 0, 0, 0, 0], settings].concat();
+        assert_eq!(
+            detected(&frame(&[])).await,
+            ServerProtocol::Http2 {
+                streams: STREAMS_DEFAULT
+            }
+        );
         let bounded = frame(&[0, 4, 0, 1, 0, 0, 0, 3, 0, 0, 0, 200]);
-        assert_eq!(detected(&bounded).await, ServerProtocol::Http2 { streams: 200 });
-        assert_eq!(detected(&frame(&[0, 3, 0, 0, 0, 0])).await, ServerProtocol::Http1, "no stream is allowed");
-        assert_eq!(detected(&bounded[..12]).await, ServerProtocol::Http1, "cut short");
-        assert_eq!(detected(b"HTTP/1.1 400 Bad Request\r\n\r\n").await, ServerProtocol::Http1);
+        assert_eq!(
+            detected(&bounded).await,
+            ServerProtocol::Http2 { streams: 200 }
+        );
+        assert_eq!(
+            detected(&frame(&[0, 3, 0, 0, 0, 0])).await,
+            ServerProtocol::Http1,
+            "no stream is allowed"
+        );
+        assert_eq!(
+            detected(&bounded[..12]).await,
+            ServerProtocol::Http1,
+            "cut short"
+        );
+        assert_eq!(
+            detected(b"HTTP/1.1 400 Bad Request\r\n\r\n").await,
+            ServerProtocol::Http1
+        );
         assert_eq!(
             detected(&[0, 0, 0, 4, 1, 0, 0, 0, 0]).await,
             ServerProtocol::Http1,
@@ -163,16 +192,24 @@ mod tests {
         use hyper_util::rt::{TokioExecutor, TokioIo};
         let service = || {
             hyper::service::service_fn(|_| async {
-                Ok::<_, std::io::Error>(http::Response::new(http_body_util::Full::<bytes::Bytes>::default()))
+                Ok::<_, std::io::Error>(http::Response::new(
+                    http_body_util::Full::<bytes::Bytes>::default(),
+                ))
             })
         };
         let (ours, theirs) = tokio::io::duplex(4096);
-        tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(theirs), service()));
+        tokio::spawn(
+            hyper::server::conn::http1::Builder::new()
+                .serve_connection(TokioIo::new(theirs), service()),
+        );
         assert_eq!(detect_protocol(ours).await, ServerProtocol::Http1);
         let (ours, theirs) = tokio::io::duplex(4096);
         let mut http2 = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         http2.max_concurrent_streams(77);
         tokio::spawn(http2.serve_connection(TokioIo::new(theirs), service()));
-        assert_eq!(detect_protocol(ours).await, ServerProtocol::Http2 { streams: 77 });
+        assert_eq!(
+            detect_protocol(ours).await,
+            ServerProtocol::Http2 { streams: 77 }
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Requests to `/v1/kv/…`.
 //!
-//! Conditional writes (`cas`, locks) are not sent twice: when the connection breaks after the request was sent, the
-//! caller receives the error and reads the key to learn the result.
+//! Conditional writes (`cas`, locks) are not sent twice: when the connection breaks after the
+//! request was sent, the caller receives the error and reads the key to learn the result.
 
 use std::fmt::{self, Write as _};
 
@@ -41,7 +41,8 @@ pub enum KvRemove {
     Prefix,
 }
 
-/// A key in a path. Its slashes are not escaped, because servers take the rest of the path as the key.
+/// A key in a path. Its slashes are not escaped, because servers take the rest of the path as the
+/// key.
 struct Key<'a>(&'a str);
 
 impl fmt::Display for Key<'_> {
@@ -67,14 +68,30 @@ pub(crate) fn kv_path(key: &str) -> String {
 }
 
 impl Api {
-    pub(crate) async fn kv_get(&self, key: &str, options: &ReadOptions) -> Result<Read<Option<KvShown>>, Error> {
+    pub(crate) async fn kv_get(
+        &self,
+        key: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<Option<KvShown>>, Error> {
         let found = self.kv_read::<Vec<KvShown>>(kv_path(key), options).await?;
-        Ok(Read { value: found.value.and_then(|rows| rows.into_iter().next()), meta: found.meta })
+        Ok(Read {
+            value: found.value.and_then(|rows| rows.into_iter().next()),
+            meta: found.meta,
+        })
     }
 
-    pub(crate) async fn kv_list(&self, prefix: &str, options: &ReadOptions) -> Result<Read<Vec<KvShown>>, Error> {
-        let found = self.kv_read(format!("{}?recurse", kv_path(prefix)), options).await?;
-        Ok(Read { value: found.value.unwrap_or_default(), meta: found.meta })
+    pub(crate) async fn kv_list(
+        &self,
+        prefix: &str,
+        options: &ReadOptions,
+    ) -> Result<Read<Vec<KvShown>>, Error> {
+        let found = self
+            .kv_read(format!("{}?recurse", kv_path(prefix)), options)
+            .await?;
+        Ok(Read {
+            value: found.value.unwrap_or_default(),
+            meta: found.meta,
+        })
     }
 
     /// Reads keys; none when there is none.
@@ -86,10 +103,16 @@ impl Api {
         let response = self.read_raw(&path, options).await?;
         let doing = format!("GET {path}");
         if response.status == StatusCode::NOT_FOUND {
-            return Ok(Read { meta: response_meta(&doing, &response)?, value: None });
+            return Ok(Read {
+                meta: response_meta(&doing, &response)?,
+                value: None,
+            });
         }
         let response = response.success(&doing)?;
-        Ok(Read { meta: response_meta(&doing, &response)?, value: Some(decode(&doing, &response.body)?) })
+        Ok(Read {
+            meta: response_meta(&doing, &response)?,
+            value: Some(decode(&doing, &response.body)?),
+        })
     }
 
     pub(crate) async fn kv_put(&self, key: &str, value: Bytes, how: &KvPut) -> Result<bool, Error> {
@@ -106,8 +129,13 @@ impl Api {
             }
         }
         let conditional = how.cas.is_some() || how.acquire.is_some() || how.release.is_some();
-        let idempotency = if conditional { Idempotency::Unsafe } else { Idempotency::Safe };
-        self.kv_write(&Method::PUT, key, &query, value, idempotency).await
+        let idempotency = if conditional {
+            Idempotency::Unsafe
+        } else {
+            Idempotency::Safe
+        };
+        self.kv_write(&Method::PUT, key, &query, value, idempotency)
+            .await
     }
 
     pub(crate) async fn kv_delete(&self, key: &str, what: KvRemove) -> Result<bool, Error> {
@@ -116,7 +144,8 @@ impl Api {
             KvRemove::Cas(index) => (format!("&cas={index}"), Idempotency::Unsafe),
             KvRemove::Prefix => ("&recurse".to_owned(), Idempotency::Safe),
         };
-        self.kv_write(&Method::DELETE, key, &query, Bytes::new(), idempotency).await
+        self.kv_write(&Method::DELETE, key, &query, Bytes::new(), idempotency)
+            .await
     }
 
     async fn kv_write(
@@ -129,7 +158,9 @@ impl Api {
     ) -> Result<bool, Error> {
         let path = format!("{}?{}", kv_path(key), query.trim_start_matches('&'));
         let target = self.target(&path, &ReadOptions::default());
-        let (doing, response) = self.call(method, target.trim_end_matches('?'), body, idempotency).await?;
+        let (doing, response) = self
+            .call(method, target.trim_end_matches('?'), body, idempotency)
+            .await?;
         decode(&doing, &response.body)
     }
 }
@@ -140,7 +171,12 @@ mod tests {
 
     #[test]
     fn keys_keep_their_slashes() {
-        for (key, path) in [("a/b c", "a/b%20c"), ("a/../b", "a/%2e%2e/b"), ("a/", "a/"), ("ü?", "%C3%BC%3F")] {
+        for (key, path) in [
+            ("a/b c", "a/b%20c"),
+            ("a/../b", "a/%2e%2e/b"),
+            ("a/", "a/"),
+            ("ü?", "%C3%BC%3F"),
+        ] {
             assert_eq!(Key(key).to_string(), path);
         }
     }

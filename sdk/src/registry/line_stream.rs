@@ -41,7 +41,8 @@ impl LineStream {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// Waits for a line, and returns all that have arrived by then; none at the end. Dropping the future loses nothing.
+    /// Waits for a line, and returns all that have arrived by then; none at the end. Dropping the
+    /// future loses nothing.
     pub(crate) async fn lines(&mut self) -> Result<Option<Vec<u8>>, Error> {
         loop {
             let frame = tokio::select! {
@@ -55,7 +56,9 @@ impl LineStream {
             };
             match frame {
                 Some(Ok(frame)) => {
-                    let Ok(data) = frame.into_data() else { continue };
+                    let Ok(data) = frame.into_data() else {
+                        continue;
+                    };
                     if let Some(end) = data.iter().rposition(|byte| *byte == b'\n') {
                         self.whole = self.arrived.len() + end + 1;
                     }
@@ -70,7 +73,11 @@ impl LineStream {
                 None => return Ok(None),
                 Some(Err(source)) => {
                     let (doing, server) = (self.doing.clone(), self.server.to_string());
-                    return Err(Error::Unreachable { doing, server, source: source.into() });
+                    return Err(Error::Unreachable {
+                        doing,
+                        server,
+                        source: source.into(),
+                    });
                 }
             }
         }

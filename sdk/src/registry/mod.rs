@@ -1,10 +1,11 @@
-//! The client of the registry's HTTP API: which server is used, how requests are sent, and what responses mean.
+//! The client of the registry's HTTP API: which server is used, how requests are sent, and what
+//! responses mean.
 //!
-//! [`Transport`] sends one request to the best server and fails over; `server_ranking` orders the servers,
-//! `connection_limits` bounds the connections and `server_identity` tells what a server understands. [`Api`] adds
-//! what the client's settings say and decodes responses. [`RegistryHandle`] is used by locks, watches and
-//! registrations: the API, the limits and the shutdown of the client. `presence` lets the registry notice the end of
-//! the process.
+//! [`Transport`] sends one request to the best server and fails over; `server_ranking` orders the
+//! servers, `connection_limits` bounds the connections and `server_identity` tells what a server
+//! understands. [`Api`] adds what the client's settings say and decodes responses.
+//! [`RegistryHandle`] is used by locks, watches and registrations: the API, the limits and the
+//! shutdown of the client. `presence` lets the registry notice the end of the process.
 
 mod api;
 mod api_request;

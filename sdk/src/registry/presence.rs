@@ -1,7 +1,9 @@
-//! The presence of a process: one open request to a control node, for all its registrations and sessions.
+//! The presence of a process: one open request to a control node, for all its registrations and
+//! sessions.
 //!
-//! Heartbeats carry the presence's ID. When the request ends with the process, the registry does not wait for the TTLs.
-//! A process that is still alive has a short grace period to send a heartbeat without the ID of the ended presence.
+//! Heartbeats carry the presence's ID. When the request ends with the process, the registry does
+//! not wait for the TTLs. A process that is still alive has a short grace period to send a
+//! heartbeat without the ID of the ended presence.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -37,8 +39,12 @@ pub(crate) struct HeldPresence {
 }
 
 impl Presence {
-    /// Returns the ID for one more registration or session, and for the first one the task that holds the presence.
-    pub(crate) fn share(&self, api: Arc<Api>) -> (PresenceId, Option<impl Future<Output = ()> + use<>>) {
+    /// Returns the ID for one more registration or session, and for the first one the task that
+    /// holds the presence.
+    pub(crate) fn share(
+        &self,
+        api: Arc<Api>,
+    ) -> (PresenceId, Option<impl Future<Output = ()> + use<>>) {
         let mut running = self.0.lock();
         if let Some(sender) = running.upgrade() {
             let id = sender.subscribe();
@@ -62,7 +68,8 @@ impl Presence {
 
 /// Opens a presence, and another one whenever it ends.
 async fn hold(api: &Api, id: &watch::Sender<Option<u64>>) {
-    // A silent connection stays open: when the network returns, its end could arrive before the next heartbeat.
+    // A silent connection stays open: when the network returns, its end could arrive before the
+    // next heartbeat.
     let mut _silent = None;
     loop {
         let mut next = Instant::now() + RETRY.mul_f64(1.0 + fastrand::f64());

@@ -16,7 +16,10 @@ use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestK
 use super::login::Login;
 use super::servers::Server;
 use super::streamed_response::StreamedResponse;
-use crate::net::{Address, Bounds, Peer, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Tasks, TokenFile};
+use crate::net::{
+    Address, Bounds, Peer, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Tasks,
+    TokenFile,
+};
 
 /// Maximum size of a response in bytes: a hundred thousand instances with their checks.
 const RESPONSE_MAX: usize = 256 << 20;
@@ -37,7 +40,10 @@ impl Requester {
         if let Some(login) = &self.login {
             return login.token();
         }
-        self.token_file.as_ref().and_then(|file| file.header()).or_else(|| self.token.clone())
+        self.token_file
+            .as_ref()
+            .and_then(|file| file.header())
+            .or_else(|| self.token.clone())
     }
 
     /// Sends a request over a new connection and returns once the response headers have arrived.
@@ -59,8 +65,8 @@ impl Requester {
         })
     }
 
-    /// Sends a request and returns once the response headers have arrived. `fresh`: not over a connection that was used
-    /// before.
+    /// Sends a request and returns once the response headers have arrived. `fresh`: not over a
+    /// connection that was used before.
     pub(super) async fn begin<K>(
         &self,
         pool: &Pool<K, Full<Bytes>>,
@@ -74,8 +80,9 @@ impl Requester {
     {
         let (mut connection, sent) = self.prepare(pool, key, server, request, fresh).await?;
         let response = connection.send(sent).await;
-        let response =
-            response.map_err(|error| request.unreachable(server, error.request.is_some(), error.cause.into()))?;
+        let response = response.map_err(|error| {
+            request.unreachable(server, error.request.is_some(), error.cause.into())
+        })?;
         Ok((connection, response))
     }
 
@@ -87,20 +94,38 @@ impl Requester {
         server: &Server,
         request: ApiRequest<'_>,
         fresh: bool,
-    ) -> Result<(PooledConnection<K, Full<Bytes>>, Request<ReplayBody<Full<Bytes>>>), Failure>
+    ) -> Result<
+        (
+            PooledConnection<K, Full<Bytes>>,
+            Request<ReplayBody<Full<Bytes>>>,
+        ),
+        Failure,
+    >
     where
         K: Copy + Eq + Hash + Send + 'static,
     {
         let authority = server.address.authority();
         let sent = self.http_request(&server.address, pool.settings().protocol, request);
         let sent = sent.map_err(|error| request.unusable(error.into()))?;
-        let peer = Peer { authority, socket: server.socket, bounds: Bounds::NONE, mesh: None };
-        let connection = self.tasks.adopt(pin!(pool.lease_to(key, &peer, fresh))).await;
-        Ok((connection.map_err(|error| request.unreachable(server, true, error.into()))?, sent))
+        let peer = Peer {
+            authority,
+            socket: server.socket,
+            bounds: Bounds::NONE,
+            mesh: None,
+        };
+        let connection = self
+            .tasks
+            .adopt(pin!(pool.lease_to(key, &peer, fresh)))
+            .await;
+        Ok((
+            connection.map_err(|error| request.unreachable(server, true, error.into()))?,
+            sent,
+        ))
     }
 
-    /// Sends a request and reads the complete response. If the server had closed a reused connection, the request is
-    /// sent again over a new one, provided that it is idempotent or was not sent.
+    /// Sends a request and reads the complete response. If the server had closed a reused
+    /// connection, the request is sent again over a new one, provided that it is idempotent or
+    /// was not sent.
     pub(super) async fn round_trip<K>(
         &self,
         pool: &Pool<K, Full<Bytes>>,
@@ -119,7 +144,10 @@ impl Requester {
                 Err(error) => {
                     let unsent = error.request.is_some();
                     // The server closed an idle connection, which says nothing about its health.
-                    if connection.is_reused() && !fresh && (unsent || request.idempotency == Idempotency::Safe) {
+                    if connection.is_reused()
+                        && !fresh
+                        && (unsent || request.idempotency == Idempotency::Safe)
+                    {
                         fresh = true;
                         continue;
                     }
@@ -139,9 +167,12 @@ impl Requester {
         body: B,
     ) -> Result<ApiResponse, Failure> {
         let head = self.http_request(&server.address, connection.protocol(), request);
-        let sent = head.map_err(|error| request.unusable(error.into()))?.map(|_| ReplayBody::new(body));
+        let sent = head
+            .map_err(|error| request.unusable(error.into()))?
+            .map(|_| ReplayBody::new(body));
         let response = connection.send(sent).await;
-        let response = response.map_err(|error| request.unreachable(server, false, error.cause.into()))?;
+        let response =
+            response.map_err(|error| request.unreachable(server, false, error.cause.into()))?;
         whole(connection, response, server, request).await
     }
 
@@ -157,11 +188,19 @@ impl Requester {
         };
         let builder = Request::builder().method(request.method.clone());
         // The path of a Unix socket is not a valid host.
-        let authority = if address.is_unix() { "localhost" } else { address.authority() };
+        let authority = if address.is_unix() {
+            "localhost"
+        } else {
+            address.authority()
+        };
         let path = address.path();
         let mut builder = match protocol {
-            Protocol::Http1 if path.is_empty() => builder.uri(request.target).header(HOST, authority),
-            Protocol::Http1 => builder.uri(format!("{path}{}", request.target)).header(HOST, authority),
+            Protocol::Http1 if path.is_empty() => {
+                builder.uri(request.target).header(HOST, authority)
+            }
+            Protocol::Http1 => builder
+                .uri(format!("{path}{}", request.target))
+                .header(HOST, authority),
             // The authority is part of the target (RFC 9113, section 8.3.1).
             Protocol::Http2 => builder.uri(format!("http://{authority}{path}{}", request.target)),
         }
@@ -173,13 +212,19 @@ impl Requester {
             builder = builder.header(AUTHORIZATION, authorization.clone());
         }
         let body = request.body;
-        builder.body(if body.is_empty() { ReplayBody::empty() } else { ReplayBody::new(Full::new(body.clone())) })
+        builder.body(if body.is_empty() {
+            ReplayBody::empty()
+        } else {
+            ReplayBody::new(Full::new(body.clone()))
+        })
     }
 }
 
 /// Returns whether a response is a change stream, and not the response of a server that has none.
 pub(super) fn is_change_stream(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/x-ndjson")
+    headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind == "application/x-ndjson")
 }
 
 /// Reads the rest of a response.
@@ -202,5 +247,11 @@ where
     };
     let fresh = !connection.is_reused();
     connection.give_back();
-    Ok(ApiResponse { status: head.status, headers: head.headers, body, server: server.to_string(), fresh })
+    Ok(ApiResponse {
+        status: head.status,
+        headers: head.headers,
+        body,
+        server: server.to_string(),
+        fresh,
+    })
 }

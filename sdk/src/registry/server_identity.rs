@@ -1,5 +1,5 @@
-//! Facts about a server beyond the API: whether it is one of Callboard's control nodes, and from which local address it
-//! is reached.
+//! Facts about a server beyond the API: whether it is one of Callboard's control nodes, and from
+//! which local address it is reached.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -14,17 +14,28 @@ use super::transport::Transport;
 const OWN_ROUTE: &str = "/v1/openapi.json";
 
 impl Transport {
-    /// Returns whether the preferred server is one of Callboard's control nodes, which understands more than a Consul
-    /// agent. Sends a request the first time; false while there is no response.
+    /// Returns whether the preferred server is one of Callboard's control nodes, which understands
+    /// more than a Consul agent. Sends a request the first time; false while there is no
+    /// response.
     pub(crate) async fn is_callboard(&self, timeout: Duration) -> bool {
-        let Some(server) = self.preferred() else { return false };
+        let Some(server) = self.preferred() else {
+            return false;
+        };
         let mut known = server.is_callboard.lock().await;
         if let Some(known) = *known {
             return known;
         }
         let (method, body) = (&Method::OPTIONS, &Bytes::new());
         let (idempotency, kind) = (Idempotency::Safe, RequestKind::Other);
-        let request = ApiRequest { method, target: OWN_ROUTE, body, idempotency, timeout, kind, token: None };
+        let request = ApiRequest {
+            method,
+            target: OWN_ROUTE,
+            body,
+            idempotency,
+            timeout,
+            kind,
+            token: None,
+        };
         match self.send_to(&server, request).await {
             Ok(response) if response.status.is_server_error() => false,
             Ok(response) => *known.insert(response.status.is_success()),
@@ -32,17 +43,22 @@ impl Transport {
         }
     }
 
-    /// Returns the local address from which the preferred server is reached; none for a Unix socket or a pipe, and while
-    /// the server's name cannot be resolved.
+    /// Returns the local address from which the preferred server is reached; none for a Unix socket
+    /// or a pipe, and while the server's name cannot be resolved.
     pub(crate) async fn local_address(&self) -> Option<IpAddr> {
         self.resolve(false).await;
         route_to(self.preferred()?.socket?).ok()
     }
 }
 
-/// Returns the local address of packets to `server`. Connecting a UDP socket chooses it and sends nothing.
+/// Returns the local address of packets to `server`. Connecting a UDP socket chooses it and sends
+/// nothing.
 fn route_to(server: SocketAddr) -> std::io::Result<IpAddr> {
-    let any = if server.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
+    let any = if server.is_ipv4() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED)
+    } else {
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED)
+    };
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect(server)?;
     Ok(socket.local_addr()?.ip())
@@ -54,6 +70,9 @@ mod tests {
 
     #[test]
     fn a_server_on_this_host_is_reached_from_loopback() {
-        assert_eq!(route_to(([127, 0, 0, 1], 8500).into()).unwrap(), IpAddr::V4(Ipv4Addr::LOCALHOST));
+        assert_eq!(
+            route_to(([127, 0, 0, 1], 8500).into()).unwrap(),
+            IpAddr::V4(Ipv4Addr::LOCALHOST)
+        );
     }
 }

@@ -1,10 +1,11 @@
 //! Decides which server is tried first, and when a read is also sent to a second one.
 //!
-//! A moving average of the latency of non-blocking reads orders the servers. The preferred server stays until another
-//! one is clearly faster, so that equal servers do not alternate. A server that failed is tried last, for a growing
-//! time. Now and then a read goes to a server whose latency is unknown or old. A read that takes longer than 95 % of
-//! the recent ones may be sent to a second server ("The Tail at Scale", Dean and Barroso, 2013), for at most one in ten
-//! reads. Pure: time is an argument. Used by `transport`.
+//! A moving average of the latency of non-blocking reads orders the servers. The preferred server
+//! stays until another one is clearly faster, so that equal servers do not alternate. A server that
+//! failed is tried last, for a growing time. Now and then a read goes to a server whose latency is
+//! unknown or old. A read that takes longer than 95 % of the recent ones may be sent to a second
+//! server ("The Tail at Scale", Dean and Barroso, 2013), for at most one in ten reads. Pure: time
+//! is an argument. Used by `transport`.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ const TIMES_MIN: usize = 16;
 /// The hedging delay while too few latencies are known, and the minimum delay.
 const HEDGE_UNKNOWN: Duration = Duration::from_millis(100);
 const HEDGE_MIN: Duration = Duration::from_millis(2);
-/// The amount that each read adds to the hedging budget, of which a hedge costs one, and the maximum of the budget.
+/// The amount that each read adds to the hedging budget, of which a hedge costs one, and the
+/// maximum of the budget.
 const SAVED_PER_READ: f64 = 0.1;
 const SAVED_MAX: f64 = 10.0;
 
@@ -68,16 +70,24 @@ impl ServerRanking {
 
     /// Applies a new list of servers; `before` gives each server's position in the old list.
     pub(super) fn carry_over(&mut self, before: &[Option<usize>]) {
-        let preferred = before.iter().position(|position| *position == Some(self.preferred)).unwrap_or(0);
+        let preferred = before
+            .iter()
+            .position(|position| *position == Some(self.preferred))
+            .unwrap_or(0);
         self.servers = before
             .iter()
-            .map(|position| position.and_then(|position| self.servers.get(position)).copied().unwrap_or_default())
+            .map(|position| {
+                position
+                    .and_then(|position| self.servers.get(position))
+                    .copied()
+                    .unwrap_or_default()
+            })
             .collect();
         self.preferred = preferred;
     }
 
-    /// Returns all servers in the order in which they are tried. With `try_others` the first may be one whose latency
-    /// is unknown or old.
+    /// Returns all servers in the order in which they are tried. With `try_others` the first may be
+    /// one whose latency is unknown or old.
     pub(super) fn order(&self, now: Instant, try_others: bool) -> Vec<usize> {
         let mut order: Vec<usize> = (0..self.servers.len()).collect();
         let tried = try_others.then(|| self.to_try(now)).flatten();
@@ -85,7 +95,11 @@ impl ServerRanking {
             let key = |position: usize| {
                 let known = &self.servers[position];
                 let away = known.is_away(now).then_some(known.away_until).flatten();
-                let seconds = if position == self.preferred { -1.0 } else { known.seconds.unwrap_or(f64::MAX) };
+                let seconds = if position == self.preferred {
+                    -1.0
+                } else {
+                    known.seconds.unwrap_or(f64::MAX)
+                };
                 (tried != Some(position), away, seconds)
             };
             let (a, b) = (key(*a), key(*b));
@@ -95,10 +109,19 @@ impl ServerRanking {
     }
 
     fn to_try(&self, now: Instant) -> Option<usize> {
-        let due =
-            |known: &ServerRecord| known.measured.is_none_or(|then| now.saturating_duration_since(then) >= TRY_EVERY);
-        let candidates = self.servers.iter().enumerate().filter(|(_, known)| !known.is_away(now) && due(known));
-        candidates.min_by_key(|(_, known)| known.measured).map(|(position, _)| position)
+        let due = |known: &ServerRecord| {
+            known
+                .measured
+                .is_none_or(|then| now.saturating_duration_since(then) >= TRY_EVERY)
+        };
+        let candidates = self
+            .servers
+            .iter()
+            .enumerate()
+            .filter(|(_, known)| !known.is_away(now) && due(known));
+        candidates
+            .min_by_key(|(_, known)| known.measured)
+            .map(|(position, _)| position)
     }
 
     /// Records the latency of a non-blocking read.
@@ -115,39 +138,57 @@ impl ServerRanking {
 
     /// Records that a read was still pending after this time, when another server responded.
     pub(super) fn slower_than(&mut self, position: usize, after: Duration, now: Instant) {
-        if self.servers.get(position).is_some_and(|known| known.seconds.is_none_or(|known| after.as_secs_f64() > known))
-        {
+        if self.servers.get(position).is_some_and(|known| {
+            known
+                .seconds
+                .is_none_or(|known| after.as_secs_f64() > known)
+        }) {
             self.measure(position, after, now);
         }
     }
 
     fn measure(&mut self, position: usize, after: Duration, now: Instant) {
-        let Some(known) = self.servers.get_mut(position) else { return };
+        let Some(known) = self.servers.get_mut(position) else {
+            return;
+        };
         let seconds = after.as_secs_f64();
-        known.seconds = Some(known.seconds.map_or(seconds, |before| before + NEW * (seconds - before)));
+        known.seconds = Some(
+            known
+                .seconds
+                .map_or(seconds, |before| before + NEW * (seconds - before)),
+        );
         known.measured = Some(now);
         self.recovered(position, now);
     }
 
     /// Records that a server responded to a request whose duration says nothing about its latency.
     pub(super) fn recovered(&mut self, position: usize, now: Instant) {
-        let Some(known) = self.servers.get_mut(position) else { return };
+        let Some(known) = self.servers.get_mut(position) else {
+            return;
+        };
         (known.failures, known.away_until) = (0, None);
         self.prefer(now);
     }
 
     /// Records that a server did not respond, or with a 5xx.
     pub(super) fn failed(&mut self, position: usize, now: Instant) {
-        let Some(known) = self.servers.get_mut(position) else { return };
-        let away = AWAY_FIRST.saturating_mul(1 << known.failures.min(10)).min(AWAY_MAX);
+        let Some(known) = self.servers.get_mut(position) else {
+            return;
+        };
+        let away = AWAY_FIRST
+            .saturating_mul(1 << known.failures.min(10))
+            .min(AWAY_MAX);
         known.failures = known.failures.saturating_add(1);
         (known.away_until, known.measured) = (Some(now + away), Some(now));
         self.prefer(now);
     }
 
-    /// Records that a server responded without a leader. It is tried last; while no server has a leader, they take turns.
+    /// Records that a server responded without a leader. It is tried last; while no server has a
+    /// leader, they take turns.
     pub(super) fn leaderless(&mut self, position: usize, now: Instant) {
-        let Some(known) = self.servers.get_mut(position) else { return };
+        let Some(known) = self.servers.get_mut(position) else {
+            return;
+        };
         // Its latency is forgotten, so that being fast does not make it the preferred server again.
         (known.seconds, known.away_until, known.measured) = (None, Some(now + AWAY_MAX), Some(now));
         self.prefer(now);
@@ -155,16 +196,27 @@ impl ServerRanking {
 
     fn prefer(&mut self, now: Instant) {
         let seconds = |known: &ServerRecord| known.seconds.unwrap_or(f64::MAX);
-        let recovered = self.servers.iter().enumerate().filter(|(_, known)| !known.is_away(now));
-        let Some((best, known)) = recovered.min_by(|(_, a), (_, b)| seconds(a).total_cmp(&seconds(b))) else { return };
+        let recovered = self
+            .servers
+            .iter()
+            .enumerate()
+            .filter(|(_, known)| !known.is_away(now));
+        let Some((best, known)) =
+            recovered.min_by(|(_, a), (_, b)| seconds(a).total_cmp(&seconds(b)))
+        else {
+            return;
+        };
         let used = self.servers[self.preferred];
-        let clearly = used.seconds.is_some_and(|used| used > seconds(known) * CLEARLY + CLEARLY_SECONDS);
+        let clearly = used
+            .seconds
+            .is_some_and(|used| used > seconds(known) * CLEARLY + CLEARLY_SECONDS);
         if used.is_away(now) || clearly {
             self.preferred = best;
         }
     }
 
-    /// Returns how long to wait before a read is sent to a second server: the 95th percentile of the recent latencies.
+    /// Returns how long to wait before a read is sent to a second server: the 95th percentile of
+    /// the recent latencies.
     pub(super) fn hedge_after(&self) -> Duration {
         if self.times.len() < TIMES_MIN {
             return HEDGE_UNKNOWN;
@@ -214,13 +266,21 @@ mod tests {
         ranking.failed(0, now);
         assert_eq!(ranking.order(now, false), [1, 0]);
         ranking.recovered(1, now);
-        assert_eq!(ranking.order(now + AWAY_FIRST, false), [1, 0], "the preferred server stays");
+        assert_eq!(
+            ranking.order(now + AWAY_FIRST, false),
+            [1, 0],
+            "the preferred server stays"
+        );
         ranking.failed(1, now + AWAY_FIRST);
         assert_eq!(ranking.order(now + AWAY_FIRST, false), [0, 1]);
         for _ in 0..20 {
             ranking.failed(0, now);
         }
-        assert_eq!(ranking.order(now + MS, true), [1, 0], "if all are away, the one that returns first");
+        assert_eq!(
+            ranking.order(now + MS, true),
+            [1, 0],
+            "if all are away, the one that returns first"
+        );
         assert_eq!(ranking.order(now + AWAY_MAX, false).len(), 2);
     }
 
@@ -234,7 +294,11 @@ mod tests {
         ranking.responded(0, MS, now + TRY_EVERY / 2);
         assert_eq!(ranking.order(now + TRY_EVERY, true), [1, 0]);
         ranking.failed(1, now + TRY_EVERY);
-        assert_eq!(ranking.order(now + TRY_EVERY, true), [0, 1], "a server that is away is not measured");
+        assert_eq!(
+            ranking.order(now + TRY_EVERY, true),
+            [0, 1],
+            "a server that is away is not measured"
+        );
     }
 
     #[test]
@@ -245,7 +309,8 @@ mod tests {
             ranking.responded(0, time * MS, now);
         }
         assert_eq!(ranking.hedge_after(), 58 * MS);
-        let granted = |ranking: &mut ServerRanking| (0..100).take_while(|_| ranking.may_hedge()).count();
+        let granted =
+            |ranking: &mut ServerRanking| (0..100).take_while(|_| ranking.may_hedge()).count();
         assert_eq!(granted(&mut ranking), 10);
         for _ in 0..31 {
             ranking.responded(0, MS, now);
@@ -254,7 +319,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever was recorded, the order contains every server once, and begins with one that is not away.
+        /// Whatever was recorded, the order contains every server once, and begins with one that is
+        /// not away.
         #[test]
         fn every_server_stays_in_the_order(
             count in 1usize..6,

@@ -1,8 +1,10 @@
-//! The registry's servers: every address of every configured name, with their ranking and protocols.
+//! The registry's servers: every address of every configured name, with their ranking and
+//! protocols.
 //!
-//! A name stands for all its addresses. It is resolved before the first request, again after a failure, and
-//! periodically before a blocking query. If resolving fails, the known addresses stay. IP addresses and in-memory pipes
-//! are never resolved. `server_ranking` orders the servers, `transport` sends requests.
+//! A name stands for all its addresses. It is resolved before the first request, again after a
+//! failure, and periodically before a blocking query. If resolving fails, the known addresses stay.
+//! IP addresses and in-memory pipes are never resolved. `server_ranking` orders the servers,
+//! `transport` sends requests.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -72,19 +74,37 @@ struct State {
 impl Servers {
     /// Builds the list. With a resolver, names are resolved when they are needed.
     pub(super) fn new(addresses: Vec<Address>, resolver: Option<Resolver>) -> Self {
-        let mut state =
-            State { servers: Vec::new(), ranking: ServerRanking::new(0), ids: 0, resolved: None, failed: false };
-        state.replace(addresses.iter().map(|address| (address.clone(), address.socket())).collect());
-        Self { addresses, resolver, resolving: tokio::sync::Mutex::default(), state: Mutex::new(state) }
+        let mut state = State {
+            servers: Vec::new(),
+            ranking: ServerRanking::new(0),
+            ids: 0,
+            resolved: None,
+            failed: false,
+        };
+        state.replace(
+            addresses
+                .iter()
+                .map(|address| (address.clone(), address.socket()))
+                .collect(),
+        );
+        Self {
+            addresses,
+            resolver,
+            resolving: tokio::sync::Mutex::default(),
+            state: Mutex::new(state),
+        }
     }
 
     pub(super) fn addresses(&self) -> &[Address] {
         &self.addresses
     }
 
-    /// Resolves the names if that is due; `idle` says that the caller can wait. Returns whether it resolved them.
+    /// Resolves the names if that is due; `idle` says that the caller can wait. Returns whether it
+    /// resolved them.
     pub(super) async fn refresh(&self, idle: bool) -> bool {
-        let Some(resolver) = &self.resolver else { return false };
+        let Some(resolver) = &self.resolver else {
+            return false;
+        };
         if !self.state.lock().is_due(Instant::now(), idle) {
             return false;
         }
@@ -99,18 +119,37 @@ impl Servers {
                 continue;
             }
             let found = match (address.socket(), address.authority().rsplit_once(':')) {
-                (None, Some((host, port))) => resolver.addresses(host, port.parse().unwrap_or_default()).await,
+                (None, Some((host, port))) => {
+                    resolver
+                        .addresses(host, port.parse().unwrap_or_default())
+                        .await
+                }
                 (socket, _) => Ok(socket.into_iter().collect()),
             };
             match found {
                 Ok(sockets) => {
-                    debug!(server = address.authority(), addresses = ?sockets, "resolved server name");
-                    list.extend(sockets.into_iter().map(|socket| (address.clone(), Some(socket))));
+                    debug!(
+                        server = address.authority(),
+                        addresses = ?sockets,
+                        "resolved server name"
+                    );
+                    list.extend(
+                        sockets
+                            .into_iter()
+                            .map(|socket| (address.clone(), Some(socket))),
+                    );
                 }
                 Err(error) => {
-                    warn!(server = address.authority(), error = %error, "could not resolve server name; keeping the known addresses");
+                    warn!(
+                        server = address.authority(),
+                        error = %error,
+                        "could not resolve server name; keeping the known addresses"
+                    );
                     let state = self.state.lock();
-                    let known = state.servers.iter().filter(|server| server.address == *address);
+                    let known = state
+                        .servers
+                        .iter()
+                        .filter(|server| server.address == *address);
                     list.extend(known.map(|server| (address.clone(), server.socket)));
                 }
             }
@@ -125,11 +164,18 @@ impl Servers {
     pub(super) fn order(&self, try_others: bool) -> Vec<Arc<Server>> {
         let state = self.state.lock();
         let order = state.ranking.order(Instant::now(), try_others);
-        order.into_iter().map(|position| Arc::clone(&state.servers[position])).collect()
+        order
+            .into_iter()
+            .map(|position| Arc::clone(&state.servers[position]))
+            .collect()
     }
 
     /// Updates the ranking of a server, unless the server has left the list.
-    pub(super) fn record(&self, server: &Server, update: impl FnOnce(&mut ServerRanking, usize, Instant)) {
+    pub(super) fn record(
+        &self,
+        server: &Server,
+        update: impl FnOnce(&mut ServerRanking, usize, Instant),
+    ) {
         let mut state = self.state.lock();
         if let Some(position) = state.servers.iter().position(|known| known.id == server.id) {
             update(&mut state.ranking, position, Instant::now());
@@ -138,7 +184,9 @@ impl Servers {
 
     /// Records that a server could not be reached, or responded with a 5xx.
     pub(super) fn failed(&self, server: &Server) {
-        self.record(server, |ranking, position, now| ranking.failed(position, now));
+        self.record(server, |ranking, position, now| {
+            ranking.failed(position, now)
+        });
         self.state.lock().failed = true;
     }
 
@@ -162,13 +210,19 @@ impl Servers {
 
     /// Returns whether a server is still in the list.
     pub(super) fn contains(&self, id: u32) -> bool {
-        self.state.lock().servers.iter().any(|server| server.id == id)
+        self.state
+            .lock()
+            .servers
+            .iter()
+            .any(|server| server.id == id)
     }
 }
 
 impl State {
     fn is_due(&self, now: Instant, idle: bool) -> bool {
-        let Some(then) = self.resolved else { return true };
+        let Some(then) = self.resolved else {
+            return true;
+        };
         let age = now.saturating_duration_since(then);
         (self.failed && age >= RESOLVE_AFTER_FAILURE) || (idle && age >= RESOLVE_INTERVAL)
     }
@@ -180,7 +234,8 @@ impl State {
         for (address, socket) in list {
             let is_it = |server: &Arc<Server>| server.address == address && server.socket == socket;
             // Two names may resolve to one address, which is one server.
-            let twice = |server: &Arc<Server>| socket.is_some() && server.socket == socket || is_it(server);
+            let twice =
+                |server: &Arc<Server>| socket.is_some() && server.socket == socket || is_it(server);
             if servers.iter().any(twice) {
                 continue;
             }
@@ -219,16 +274,30 @@ mod tests {
     }
 
     fn sockets(servers: &Servers) -> Vec<String> {
-        servers.order(false).iter().map(ToString::to_string).collect()
+        servers
+            .order(false)
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[tokio::test]
     async fn a_name_stands_for_all_its_addresses() {
-        let servers = Servers::new(vec![address("10.0.0.1:1"), address("localhost:8500")], Some(Resolver::system()));
-        assert_eq!(sockets(&servers), ["10.0.0.1:1", "localhost:8500"], "nothing was resolved yet");
+        let servers = Servers::new(
+            vec![address("10.0.0.1:1"), address("localhost:8500")],
+            Some(Resolver::system()),
+        );
+        assert_eq!(
+            sockets(&servers),
+            ["10.0.0.1:1", "localhost:8500"],
+            "nothing was resolved yet"
+        );
         servers.refresh(false).await;
         let found = sockets(&servers);
-        assert!(found.contains(&"localhost:8500 (127.0.0.1:8500)".to_owned()), "{found:?}");
+        assert!(
+            found.contains(&"localhost:8500 (127.0.0.1:8500)".to_owned()),
+            "{found:?}"
+        );
         assert!(!found.contains(&"localhost:8500".to_owned()), "{found:?}");
     }
 
@@ -236,17 +305,28 @@ mod tests {
     async fn a_name_that_cannot_be_resolved_stays_in_the_list() {
         let servers = Servers::new(vec![address("not..a.name:1")], Some(Resolver::system()));
         servers.refresh(false).await;
-        assert_eq!(sockets(&servers), ["not..a.name:1"], "dialing it reports the error");
+        assert_eq!(
+            sockets(&servers),
+            ["not..a.name:1"],
+            "dialing it reports the error"
+        );
     }
 
     #[test]
     fn a_server_that_stays_keeps_its_state() {
-        let servers = Servers::new(vec![address("a:1"), address("10.0.0.2:1"), address("10.0.0.2:1")], None);
+        let servers = Servers::new(
+            vec![address("a:1"), address("10.0.0.2:1"), address("10.0.0.2:1")],
+            None,
+        );
         assert_eq!(sockets(&servers).len(), 2, "one server, named twice");
         let second = servers.order(false).remove(1);
         servers.failed(&servers.order(false)[0]);
         assert_eq!(servers.order(false)[0].id, second.id);
-        let list = vec![(address("b:1"), None), (address("10.0.0.2:1"), second.socket), (address("a:1"), None)];
+        let list = vec![
+            (address("b:1"), None),
+            (address("10.0.0.2:1"), second.socket),
+            (address("a:1"), None),
+        ];
         servers.state.lock().replace(list);
         assert_eq!(sockets(&servers), ["10.0.0.2:1", "b:1", "a:1"]);
         assert!(servers.contains(second.id) && !servers.contains(99));

@@ -15,12 +15,17 @@ impl Api {
     pub(crate) async fn session_create(&self, request: &SessionRequest) -> Result<String, Error> {
         let body = encode("creating a session", request)?;
         let target = self.target("/v1/session/create", &ReadOptions::default());
-        let (doing, response) = self.call(&Method::PUT, &target, body, Idempotency::Unsafe).await?;
+        let (doing, response) = self
+            .call(&Method::PUT, &target, body, Idempotency::Unsafe)
+            .await?;
         decode::<SessionCreated>(&doing, &response.body).map(|created| created.id)
     }
 
     pub(crate) async fn session_destroy(&self, id: &str) -> Result<(), Error> {
-        let target = self.target(&format!("/v1/session/destroy/{}", escape(id)), &ReadOptions::default());
+        let target = self.target(
+            &format!("/v1/session/destroy/{}", escape(id)),
+            &ReadOptions::default(),
+        );
         self.put(&target, Bytes::new()).await
     }
 
@@ -34,17 +39,34 @@ impl Api {
     ) -> Result<Option<Session>, Error> {
         let mut path = format!("/v1/session/renew/{}", escape(id));
         if let Some(presence) = presence {
-            // Behind a proxy, the registry could not tell the hosts apart that lose their connections together.
-            let address = self.transport.local_address().await.map(|address| address.to_string()).unwrap_or_default();
+            // Behind a proxy, the registry could not tell the hosts apart that lose their
+            // connections together.
+            let address = self
+                .transport
+                .local_address()
+                .await
+                .map(|address| address.to_string())
+                .unwrap_or_default();
             path = format!("{path}?presence={presence}&address={address}");
         }
         let target = self.target(&path, &ReadOptions::default());
-        let response = self.transport.send(&Method::PUT, &target, &Bytes::new(), Idempotency::Safe, timeout).await?;
+        let response = self
+            .transport
+            .send(
+                &Method::PUT,
+                &target,
+                &Bytes::new(),
+                Idempotency::Safe,
+                timeout,
+            )
+            .await?;
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
         let doing = "renewing a session";
         let response = response.success(doing)?;
-        Ok(decode::<Vec<Session>>(doing, &response.body)?.into_iter().next())
+        Ok(decode::<Vec<Session>>(doing, &response.body)?
+            .into_iter()
+            .next())
     }
 }

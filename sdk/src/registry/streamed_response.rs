@@ -55,7 +55,19 @@ impl StreamedResponse {
     pub async fn whole(self) -> Result<ApiResponse, Error> {
         let (doing, server) = (self.doing, self.server);
         let collected = Limited::new(self.body, WHOLE_MAX).collect().await;
-        let body = collected.map_err(|source| Error::Unreachable { doing, server: server.clone(), source })?.to_bytes();
-        Ok(ApiResponse { status: self.status, headers: self.headers, body, server, fresh: true })
+        let body = collected
+            .map_err(|source| Error::Unreachable {
+                doing,
+                server: server.clone(),
+                source,
+            })?
+            .to_bytes();
+        Ok(ApiResponse {
+            status: self.status,
+            headers: self.headers,
+            body,
+            server,
+            fresh: true,
+        })
     }
 }

@@ -15,14 +15,20 @@ use crate::error::Cause;
 /// ```
 /// use callboard::request::Body;
 ///
-/// let bodies = [Body::from("text"), Body::from(vec![1, 2, 3]), Body::default()];
+/// let bodies = [
+///     Body::from("text"),
+///     Body::from(vec![1, 2, 3]),
+///     Body::default(),
+/// ];
 /// ```
 #[derive(Debug, Default)]
 pub struct Body(UnsyncBoxBody<Bytes, Cause>);
 
 impl Body {
     /// Streams another body, such as that of a request being served.
-    pub fn wrap(body: impl http_body::Body<Data = Bytes, Error: Into<Cause>> + Send + 'static) -> Self {
+    pub fn wrap(
+        body: impl http_body::Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
+    ) -> Self {
         Self(body.map_err(Into::into).boxed_unsync())
     }
 }
@@ -37,7 +43,10 @@ impl http_body::Body for Body {
     type Data = Bytes;
     type Error = Cause;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Cause>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Cause>>> {
         Pin::new(&mut self.0).poll_frame(cx)
     }
 

@@ -45,7 +45,13 @@ pub struct RequestBuilder {
 
 impl RequestBuilder {
     pub(super) fn new(target: Arc<Target>, method: Method, path: &str) -> Self {
-        Self { target, request: Ok(Request::default()), timeout: None, hash: None }.change("path", |request| {
+        Self {
+            target,
+            request: Ok(Request::default()),
+            timeout: None,
+            hash: None,
+        }
+        .change("path", |request| {
             (*request.method_mut(), *request.uri_mut()) = (method, parse_path(path)?);
             Ok(())
         })
@@ -56,7 +62,11 @@ impl RequestBuilder {
         self.change("query", |request| {
             let added = serde_html_form::to_string(query)?;
             if !added.is_empty() {
-                let separator = if request.uri().query().is_some() { '&' } else { '?' };
+                let separator = if request.uri().query().is_some() {
+                    '&'
+                } else {
+                    '?'
+                };
                 *request.uri_mut() = parse_path(&format!("{}{separator}{added}", request.uri()))?;
             }
             Ok(())
@@ -71,7 +81,9 @@ impl RequestBuilder {
     ) -> Self {
         self.change("header", |request| {
             let name = name.try_into().map_err(|error| error.to_string())?;
-            let value = value.try_into().map_err(|error| format!("{name}: {error}"))?;
+            let value = value
+                .try_into()
+                .map_err(|error| format!("{name}: {error}"))?;
             request.headers_mut().try_append(name, value)?;
             Ok(())
         })
@@ -92,8 +104,13 @@ impl RequestBuilder {
 
     /// Authenticates with a user and a password (RFC 7617).
     pub fn basic_auth(self, user: impl Display, password: Option<impl Display>) -> Self {
-        let password = password.map(|password| password.to_string()).unwrap_or_default();
-        self.authorization(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
+        let password = password
+            .map(|password| password.to_string())
+            .unwrap_or_default();
+        self.authorization(format!(
+            "Basic {}",
+            STANDARD.encode(format!("{user}:{password}"))
+        ))
     }
 
     /// Sets the body.
@@ -111,23 +128,35 @@ impl RequestBuilder {
 
     /// Sets a URL-encoded form as the body, and `Content-Type` unless it is set.
     pub fn form<T: Serialize + ?Sized>(self, value: &T) -> Self {
-        self.encoded("application/x-www-form-urlencoded", serde_html_form::to_string(value))
+        self.encoded(
+            "application/x-www-form-urlencoded",
+            serde_html_form::to_string(value),
+        )
     }
 
-    /// Limits the time of the call with all its attempts, from [`Self::send`] on. The server is told the remaining time.
+    /// Limits the time of the call with all its attempts, from [`Self::send`] on. The server is
+    /// told the remaining time.
     pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout: Some(timeout), ..self }
+        Self {
+            timeout: Some(timeout),
+            ..self
+        }
     }
 
-    /// Sends calls with the same key to the same endpoint: see [`crate::Client::service_with`] for the policy.
+    /// Sends calls with the same key to the same endpoint: see [`crate::Client::service_with`] for
+    /// the policy.
     pub fn hash_key(self, key: impl AsRef<[u8]>) -> Self {
-        Self { hash: Some(HashKey::of(key)), ..self }
+        Self {
+            hash: Some(HashKey::of(key)),
+            ..self
+        }
     }
 
     /// Sends the request. Every status counts as a response, and redirects are not followed.
     ///
     /// # Errors
-    /// [`Error::InvalidRequest`] when a part of the request is invalid, [`Error::Call`] when no response arrived.
+    /// [`Error::InvalidRequest`] when a part of the request is invalid, [`Error::Call`] when no
+    /// response arrived.
     pub async fn send(self) -> Result<Response, Error> {
         let (mut request, mut http) = (self.request?, &self.target.http);
         if let Some(timeout) = self.timeout {
@@ -138,7 +167,11 @@ impl RequestBuilder {
             http = self.target.hashed()?;
         }
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        Ok(Response { inner: http.send(request).await?, method, uri })
+        Ok(Response {
+            inner: http.send(request).await?,
+            method,
+            uri,
+        })
     }
 
     fn authorization(self, credentials: String) -> Self {
@@ -150,19 +183,33 @@ impl RequestBuilder {
         })
     }
 
-    fn encoded(self, content_type: &'static str, body: Result<impl Into<Body>, impl Into<Cause>>) -> Self {
+    fn encoded(
+        self,
+        content_type: &'static str,
+        body: Result<impl Into<Body>, impl Into<Cause>>,
+    ) -> Self {
         self.change("body", |request| {
             *request.body_mut() = body.map_err(Into::into)?.into();
-            request.headers_mut().entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
+            request
+                .headers_mut()
+                .entry(CONTENT_TYPE)
+                .or_insert(HeaderValue::from_static(content_type));
             Ok(())
         })
     }
 
-    fn change(mut self, part: &'static str, change: impl FnOnce(&mut Request<Body>) -> Result<(), Cause>) -> Self {
+    fn change(
+        mut self,
+        part: &'static str,
+        change: impl FnOnce(&mut Request<Body>) -> Result<(), Cause>,
+    ) -> Self {
         if let Ok(request) = &mut self.request
             && let Err(cause) = change(request)
         {
-            self.request = Err(Error::InvalidRequest { part, reason: cause.to_string() });
+            self.request = Err(Error::InvalidRequest {
+                part,
+                reason: cause.to_string(),
+            });
         }
         self
     }

@@ -1,6 +1,7 @@
 //! HTTP calls with a request builder: [`crate::Client::service`] returns a [`ServiceClient`].
 //!
-//! This is a front of [`crate::call::HttpService`], which applies rules, picks endpoints and retries.
+//! This is a front of [`crate::call::HttpService`], which applies rules, picks endpoints and
+//! retries.
 
 mod body;
 mod builder;

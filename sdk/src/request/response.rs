@@ -43,7 +43,8 @@ impl Response {
         self.inner.headers()
     }
 
-    /// Returns the number of bytes of the body that are left to read, if the endpoint has announced its length.
+    /// Returns the number of bytes of the body that are left to read, if the endpoint has announced
+    /// its length.
     #[must_use]
     pub fn content_length(&self) -> Option<u64> {
         self.inner.body().size_hint().exact()
@@ -64,8 +65,17 @@ impl Response {
         if status < StatusCode::BAD_REQUEST {
             return Ok(self);
         }
-        let server = format!("{} at {}", self.endpoint().id(), self.endpoint().authority());
-        Err(Error::Status { doing: self.doing(), server, status, text: String::new() })
+        let server = format!(
+            "{} at {}",
+            self.endpoint().id(),
+            self.endpoint().authority()
+        );
+        Err(Error::Status {
+            doing: self.doing(),
+            server,
+            status,
+            text: String::new(),
+        })
     }
 
     /// Reads the whole body.
@@ -89,8 +99,15 @@ impl Response {
     /// # Errors
     /// [`Error::Answer`] when the body breaks off or does not fit the type.
     pub async fn json<T: DeserializeOwned>(self) -> Result<T, Error> {
-        let doing = format!("decoding the response to {} ({})", self.doing(), self.status());
-        serde_json::from_slice(&self.bytes().await?).map_err(|error| Error::Answer { doing, source: error.into() })
+        let doing = format!(
+            "decoding the response to {} ({})",
+            self.doing(),
+            self.status()
+        );
+        serde_json::from_slice(&self.bytes().await?).map_err(|error| Error::Answer {
+            doing,
+            source: error.into(),
+        })
     }
 
     /// Reads the next part of the body; none at its end.
@@ -99,7 +116,10 @@ impl Response {
     /// As [`Self::bytes`].
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         while let Some(frame) = self.inner.body_mut().frame().await {
-            let frame = frame.map_err(|error| Error::Answer { doing: self.doing(), source: error.into() })?;
+            let frame = frame.map_err(|error| Error::Answer {
+                doing: self.doing(),
+                source: error.into(),
+            })?;
             if let Ok(data) = frame.into_data() {
                 return Ok(Some(data));
             }
@@ -110,7 +130,10 @@ impl Response {
     /// Returns the parts of the body as a stream, with the errors of [`Self::bytes`].
     pub fn bytes_stream(self) -> impl Stream<Item = Result<Bytes, Error>> + Send + Unpin {
         let doing = self.doing();
-        let broken = move |error: hyper::Error| Error::Answer { doing: doing.clone(), source: error.into() };
+        let broken = move |error: hyper::Error| Error::Answer {
+            doing: doing.clone(),
+            source: error.into(),
+        };
         self.inner.into_body().map_err(broken).into_data_stream()
     }
 

@@ -1,4 +1,5 @@
-//! Chooses the HTTP client for a request. The default policy ignores hash keys, so calls with one get a hash policy.
+//! Chooses the HTTP client for a request. The default policy ignores hash keys, so calls with one
+//! get a hash policy.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -20,7 +21,11 @@ pub(crate) struct Target {
 impl Target {
     /// Without `make_hashed`, all calls use `http`.
     pub(crate) fn new(http: HttpService<Body>, make_hashed: Option<Make>) -> Self {
-        Self { http, hashed: OnceLock::new(), make_hashed }
+        Self {
+            http,
+            hashed: OnceLock::new(),
+            make_hashed,
+        }
     }
 
     /// Returns the client for calls with a hash key.

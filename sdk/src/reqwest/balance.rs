@@ -27,24 +27,27 @@ use crate::error::{CallError, Reason};
 use crate::net::{Dialer, Protocol, ReplayBody};
 use crate::retry::RetryBudget;
 
-/// Balances requests whose host is the name of a service. The endpoint's port replaces the one of the URL; the `Host`
-/// header keeps the URL's value. `https://` requests pass unchanged, because a certificate is for the name: use
-/// [`crate::Client::service_with`] for them. With a [`crate::Client`], requests follow the registry's rules like those
-/// of [`crate::Client::http`].
+/// Balances requests whose host is the name of a service. The endpoint's port replaces the one of
+/// the URL; the `Host` header keeps the URL's value. `https://` requests pass unchanged, because a
+/// certificate is for the name: use [`crate::Client::service_with`] for them. With a
+/// [`crate::Client`], requests follow the registry's rules like those of [`crate::Client::http`].
 ///
-/// For hash policies the request's extensions contain a [`crate::call::HashKey`]. Failures are a [`crate::tower::CallError`] within
-/// [`Error::Middleware`]. Timeouts that are set in reqwest, failures after a redirect and errors of other middlewares stay
-/// as they are.
+/// For hash policies the request's extensions contain a [`crate::call::HashKey`]. Failures are a
+/// [`crate::tower::CallError`] within [`Error::Middleware`]. Timeouts that are set in reqwest,
+/// failures after a redirect and errors of other middlewares stay as they are.
 ///
-/// The client keeps its settings, with these limits, which [`crate::Client::service`] does not have:
+/// The client keeps its settings, with these limits, which [`crate::Client::service`] does not
+/// have:
 ///
-/// - **Add this middleware last.** It learns from the body whether a request was sent, so later middlewares see every
-///   body as a stream. One that refuses a stream gets the plain request, and then only idempotent requests are retried.
-/// - reqwest sends the same `Host` after a redirect. If services redirect to other hosts, use [`Self::address_as_host`].
-/// - A redirect that needs the body again, such as 307, is followed within the endpoint regardless of the client's
-///   policy. One to another host is returned.
-/// - reqwest applies `no_proxy` to the endpoint's address. If the variable exempts only the name of the service, the
-///   request is refused unless there is a [`Self::direct_client`].
+/// - **Add this middleware last.** It learns from the body whether a request was sent, so later
+///   middlewares see every body as a stream. One that refuses a stream gets the plain request, and
+///   then only idempotent requests are retried.
+/// - reqwest sends the same `Host` after a redirect. If services redirect to other hosts, use
+///   [`Self::address_as_host`].
+/// - A redirect that needs the body again, such as 307, is followed within the endpoint regardless
+///   of the client's policy. One to another host is returned.
+/// - reqwest applies `no_proxy` to the endpoint's address. If the variable exempts only the name of
+///   the service, the request is refused unless there is a [`Self::direct_client`].
 ///
 /// ```
 /// use callboard::catalog::Catalog;
@@ -53,7 +56,9 @@ use crate::retry::RetryBudget;
 /// use reqwest_middleware::ClientBuilder;
 ///
 /// let catalog = Catalog::fixed([("users", [Endpoint::new("users-1", "127.0.0.1", 8080)])]);
-/// let client = ClientBuilder::new(reqwest::Client::new()).with(Balance::new(&catalog)).build();
+/// let client = ClientBuilder::new(reqwest::Client::new())
+///     .with(Balance::new(&catalog))
+///     .build();
 /// let call = client.get("http://users/7").send();
 /// # drop(call);
 /// ```
@@ -72,19 +77,27 @@ pub struct Balance {
 type Upstreams = HashMap<Arc<str>, Arc<Upstream<()>>>;
 
 impl Balance {
-    /// Builds the middleware over a client, a fixed catalog or a directory, with three attempts at most and its own
-    /// retry budget. The wait for a response is limited by deadlines and by reqwest's timeouts.
+    /// Builds the middleware over a client, a fixed catalog or a directory, with three attempts at
+    /// most and its own retry budget. The wait for a response is limited by deadlines and by
+    /// reqwest's timeouts.
     #[must_use]
     pub fn new(directory: impl Into<Directory>) -> Self {
         Self::with(directory, 3, Arc::default())
     }
 
-    /// Builds the middleware with a maximum number of attempts, at most 8, and a retry budget that may be shared. Above
-    /// 1, an endpoint that could not be reached does not count as an attempt.
+    /// Builds the middleware with a maximum number of attempts, at most 8, and a retry budget that
+    /// may be shared. Above 1, an endpoint that could not be reached does not count as an
+    /// attempt.
     #[must_use]
-    pub fn with(directory: impl Into<Directory>, attempts_max: usize, budget: Arc<RetryBudget>) -> Self {
-        let (settings, proxies) =
-            (HttpSettings::without_timeout(attempts_max), Some(Arc::new(Proxies::from_env(None))));
+    pub fn with(
+        directory: impl Into<Directory>,
+        attempts_max: usize,
+        budget: Arc<RetryBudget>,
+    ) -> Self {
+        let (settings, proxies) = (
+            HttpSettings::without_timeout(attempts_max),
+            Some(Arc::new(Proxies::from_env(None))),
+        );
         Self {
             directory: directory.into(),
             settings,
@@ -98,47 +111,99 @@ impl Balance {
     /// Sets timeouts, retries, hedging and limits, as for [`crate::Client::http_with`].
     ///
     /// # Errors
-    /// [`crate::Error::Config`] for settings of connections, which are reqwest's: TLS, HTTP/2 and their number.
+    /// [`crate::Error::Config`] for settings of connections, which are reqwest's: TLS, HTTP/2 and
+    /// their number.
     pub fn settings(self, settings: HttpSettings) -> std::result::Result<Self, crate::Error> {
         let (pool, breaker, default) = (&settings.pool, settings.breaker, HttpSettings::default());
         let of_connections = [
-            ("pool.dialer", "TLS or another dialer", !matches!(pool.dialer, Dialer::Tcp)),
-            ("pool.protocol", "a choice of the protocol", pool.protocol != Protocol::Http1),
-            ("pool.idle_max", "a limit on connections", pool.idle_max != default.pool.idle_max),
-            ("pool.connections_max", "a limit on connections", pool.connections_max != default.pool.connections_max),
-            ("breaker", "a limit on connections", breaker.connections_max.min(breaker.pending_max) != u32::MAX),
+            (
+                "pool.dialer",
+                "TLS or another dialer",
+                !matches!(pool.dialer, Dialer::Tcp),
+            ),
+            (
+                "pool.protocol",
+                "a choice of the protocol",
+                pool.protocol != Protocol::Http1,
+            ),
+            (
+                "pool.idle_max",
+                "a limit on connections",
+                pool.idle_max != default.pool.idle_max,
+            ),
+            (
+                "pool.connections_max",
+                "a limit on connections",
+                pool.connections_max != default.pool.connections_max,
+            ),
+            (
+                "breaker",
+                "a limit on connections",
+                breaker.connections_max.min(breaker.pending_max) != u32::MAX,
+            ),
         ];
         if let Some((setting, what, _)) = of_connections.into_iter().find(|(.., is_set)| *is_set) {
-            let reason = format!("reqwest::Balance does not support {what}, because reqwest opens the connections");
+            let reason = format!(
+                "reqwest::Balance does not support {what}, because reqwest opens the connections"
+            );
             return Err(crate::Error::Config { setting, reason });
         }
-        Ok(Self { settings, upstreams: Arc::default(), ..self })
+        Ok(Self {
+            settings,
+            upstreams: Arc::default(),
+            ..self
+        })
     }
 
-    /// Sets the client for services that the variable `no_proxy` exempts by name, while `http_proxy` applies to the
-    /// addresses of their endpoints. Build it with `no_proxy()`. Later middlewares do not see its requests.
+    /// Sets the client for services that the variable `no_proxy` exempts by name, while
+    /// `http_proxy` applies to the addresses of their endpoints. Build it with `no_proxy()`.
+    /// Later middlewares do not see its requests.
     #[must_use]
     pub fn direct_client(self, client: reqwest::Client) -> Self {
-        Self { proxies: Some(Arc::new(Proxies::from_env(Some(client)))), ..self }
+        Self {
+            proxies: Some(Arc::new(Proxies::from_env(Some(client)))),
+            ..self
+        }
     }
 
-    /// Sends every request through the remaining middlewares and the client, without a connect timeout and without
-    /// regard to `no_proxy`. For a client whose proxy settings are made in code; give it a `connect_timeout`.
+    /// Sends every request through the remaining middlewares and the client, without a connect
+    /// timeout and without regard to `no_proxy`. For a client whose proxy settings are made in
+    /// code; give it a `connect_timeout`.
     #[must_use]
     pub fn leave_connections_to_reqwest(self) -> Self {
-        Self { proxies: None, ..self }
+        Self {
+            proxies: None,
+            ..self
+        }
     }
 
-    /// Sends the endpoint's address as `Host` unless a request has that header, so that it changes after a redirect.
+    /// Sends the endpoint's address as `Host` unless a request has that header, so that it changes
+    /// after a redirect.
     #[must_use]
     pub fn address_as_host(self) -> Self {
-        Self { address_as_host: true, ..self }
+        Self {
+            address_as_host: true,
+            ..self
+        }
     }
 
-    async fn call(&self, mut request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
-        let host = request.url().host_str().filter(|_| request.url().scheme() == "http");
-        let Some(service) = host.and_then(Directory::service_of) else { return next.run(request, extensions).await };
-        let balancer = self.directory.balancer(service).map_err(Error::middleware)?;
+    async fn call(
+        &self,
+        mut request: Request,
+        extensions: &mut Extensions,
+        next: Next<'_>,
+    ) -> Result<Response> {
+        let host = request
+            .url()
+            .host_str()
+            .filter(|_| request.url().scheme() == "http");
+        let Some(service) = host.and_then(Directory::service_of) else {
+            return next.run(request, extensions).await;
+        };
+        let balancer = self
+            .directory
+            .balancer(service)
+            .map_err(Error::middleware)?;
         let destination = Destination::new(balancer, Arc::clone(&self.budget));
         let omits_host = self.address_as_host && !request.headers().contains_key(HOST);
         let (mut head, body) = take_parts(&mut request, extensions)?;
@@ -146,16 +211,34 @@ impl Balance {
         if let Some(deadline) = timeout.into_iter().chain(head.extensions.remove()).min() {
             head.extensions.insert(deadline);
         }
-        let proxies = self.proxies.as_deref().filter(|proxies| !proxies.apply_to(&head.uri));
+        let proxies = self
+            .proxies
+            .as_deref()
+            .filter(|proxies| !proxies.apply_to(&head.uri));
         let limits = TimeLimits::new(&self.settings, Some(&head));
         let rules = destination.begin(&limits).await;
         let subject = Subject::Request(&mut head);
-        let plan = CallPlan::new(&destination, rules.as_deref(), &self.settings, limits, subject, PickRequest::any());
+        let plan = CallPlan::new(
+            &destination,
+            rules.as_deref(),
+            &self.settings,
+            limits,
+            subject,
+            PickRequest::any(),
+        );
         let upstream = self.upstream(plan.target.balancer);
-        let sender = Sender { template: request, next, extensions: Mutex::new(extensions), proxies, omits_host };
+        let sender = Sender {
+            template: request,
+            next,
+            extensions: Mutex::new(extensions),
+            proxies,
+            omits_host,
+        };
         let request = Box::new(http::Request::from_parts(head, body));
         let failed = |error| into_error(error, timeout);
-        let mut attempts = upstream.prepare(&plan, &sender, request, None).map_err(failed)?;
+        let mut attempts = upstream
+            .prepare(&plan, &sender, request, None)
+            .map_err(failed)?;
         Ok(attempts.run().await.map_err(failed)?.map(Body::wrap).into())
     }
 
@@ -166,13 +249,20 @@ impl Balance {
         if snapshot.members().is_empty() {
             return new();
         }
-        Arc::clone(self.upstreams.lock().entry(Arc::clone(snapshot.service())).or_insert_with(new))
+        Arc::clone(
+            self.upstreams
+                .lock()
+                .entry(Arc::clone(snapshot.service()))
+                .or_insert_with(new),
+        )
     }
 }
 
 impl fmt::Debug for Balance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Balance").field("directory", &self.directory).finish_non_exhaustive()
+        f.debug_struct("Balance")
+            .field("directory", &self.directory)
+            .finish_non_exhaustive()
     }
 }
 
@@ -203,15 +293,24 @@ fn authority(url: &Url) -> std::result::Result<HeaderValue, http::header::Invali
     }
 }
 
-/// Takes the headers and the body out of a request. A body in memory can be sent again, whatever its size.
+/// Takes the headers and the body out of a request. A body in memory can be sent again, whatever
+/// its size.
 fn take_parts(request: &mut Request, extensions: &Extensions) -> Result<(Parts, ReplayBody<Body>)> {
     let (mut head, ()) = http::Request::new(()).into_parts();
     head.method = request.method().clone();
-    head.uri = request.url().as_str().parse::<Uri>().map_err(Error::middleware)?;
+    head.uri = request
+        .url()
+        .as_str()
+        .parse::<Uri>()
+        .map_err(Error::middleware)?;
     head.headers = std::mem::take(request.headers_mut());
-    head.headers.entry(HOST).or_insert(authority(request.url()).map_err(Error::middleware)?);
+    head.headers
+        .entry(HOST)
+        .or_insert(authority(request.url()).map_err(Error::middleware)?);
     head.extensions = extensions.clone();
-    let Some(body) = request.body_mut().take() else { return Ok((head, ReplayBody::empty())) };
+    let Some(body) = request.body_mut().take() else {
+        return Ok((head, ReplayBody::empty()));
+    };
     let length = body.as_bytes().map(<[u8]>::len);
     let mut body = ReplayBody::new(body);
     if let Some(length) = length {
@@ -226,8 +325,12 @@ fn into_error(mut error: Box<CallError>, timeout: Option<Deadline>) -> Error {
     if let Some(Ok(error)) = of_middleware.map(|attempt| attempt.cause.downcast()) {
         return *error;
     }
-    let of_client =
-        error.attempts.pop_if(|attempt| attempt.cause.downcast_ref().is_some_and(reqwest::Error::is_timeout));
+    let of_client = error.attempts.pop_if(|attempt| {
+        attempt
+            .cause
+            .downcast_ref()
+            .is_some_and(reqwest::Error::is_timeout)
+    });
     if let Some(Ok(error)) = of_client.map(|attempt| attempt.cause.downcast()) {
         return Error::Reqwest(*error);
     }
@@ -238,10 +341,13 @@ fn into_error(mut error: Box<CallError>, timeout: Option<Deadline>) -> Error {
     Error::middleware(crate::Error::from(error))
 }
 
-/// Returns an error for which `is_timeout` is true. reqwest has no constructor, but converts the errors of bodies.
+/// Returns an error for which `is_timeout` is true. reqwest has no constructor, but converts the
+/// errors of bodies.
 fn timed_out(cause: crate::Error) -> reqwest::Error {
     let cause = io::Error::new(io::ErrorKind::TimedOut, cause);
-    let failing = Empty::<Bytes>::new().map_err(io::Error::other).with_trailers(std::future::ready(Some(Err(cause))));
+    let failing = Empty::<Bytes>::new()
+        .map_err(io::Error::other)
+        .with_trailers(std::future::ready(Some(Err(cause))));
     match Pin::new(&mut Body::wrap(failing)).poll_frame(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(Some(Err(error))) => error,
         _ => unreachable!("the body has nothing but its error"),

@@ -1,7 +1,8 @@
-//! Tells whether reqwest has begun to send a request. Its errors do not: after a redirect they are those of another one.
+//! Tells whether reqwest has begun to send a request. Its errors do not: after a redirect they are
+//! those of another one.
 //!
-//! A connection must look at the body before it writes the head, which announces that body. So a request whose body was
-//! dropped unseen has reached no server.
+//! A connection must look at the body before it writes the head, which announces that body. So a
+//! request whose body was dropped unseen has reached no server.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -40,14 +41,19 @@ impl Progress {
 
     /// Waits until a stage is reached or the body is dropped, and returns the stage then.
     pub(super) async fn until(&mut self, wanted: Stage) -> Stage {
-        let reached = self.0.wait_for(|stage| *stage >= wanted).await.map(|stage| *stage);
+        let reached = self
+            .0
+            .wait_for(|stage| *stage >= wanted)
+            .await
+            .map(|stage| *stage);
         reached.unwrap_or_else(|_| self.stage())
     }
 }
 
 impl<B> Observed<B> {
     fn reach(&self, next: Stage) {
-        self.stage.send_if_modified(|stage| std::mem::replace(stage, next.max(*stage)) < next);
+        self.stage
+            .send_if_modified(|stage| std::mem::replace(stage, next.max(*stage)) < next);
     }
 }
 
@@ -55,7 +61,10 @@ impl<B: Body + Unpin> Body for Observed<B> {
     type Data = B::Data;
     type Error = B::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         self.reach(Stage::Sending);
         Pin::new(&mut self.body).poll_frame(cx)
     }

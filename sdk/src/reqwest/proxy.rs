@@ -1,4 +1,5 @@
-//! Applies `no_proxy` to the name of a service. reqwest would apply it to the address of the endpoint.
+//! Applies `no_proxy` to the name of a service. reqwest would apply it to the address of the
+//! endpoint.
 
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
@@ -12,7 +13,10 @@ pub(super) struct Proxies {
 
 impl Proxies {
     pub(super) fn from_env(direct: Option<Client>) -> Self {
-        Self { matcher: Matcher::from_env(), direct }
+        Self {
+            matcher: Matcher::from_env(),
+            direct,
+        }
     }
 
     /// Returns whether requests for a URI go through a proxy.
@@ -22,16 +26,23 @@ impl Proxies {
 
     /// Returns the client that reaches an endpoint without a proxy; none if every client does.
     pub(super) fn bypass(&self, endpoint: &Url) -> Result<Option<&Client>, crate::Error> {
-        if !endpoint.as_str().parse().is_ok_and(|uri| self.apply_to(&uri)) {
+        if !endpoint
+            .as_str()
+            .parse()
+            .is_ok_and(|uri| self.apply_to(&uri))
+        {
             return Ok(None);
         }
-        self.direct.as_ref().map(Some).ok_or_else(|| crate::Error::Config {
-            setting: "no_proxy",
-            reason: format!(
-                "names the service but not its address {}, which reqwest would call through the proxy; add the address \
-                 or its network, or set Balance::direct_client",
-                endpoint.host_str().unwrap_or_default()
-            ),
-        })
+        self.direct
+            .as_ref()
+            .map(Some)
+            .ok_or_else(|| crate::Error::Config {
+                setting: "no_proxy",
+                reason: format!(
+                    "names the service but not its address {}, which reqwest would call through \
+                     the proxy; add the address or its network, or set Balance::direct_client",
+                    endpoint.host_str().unwrap_or_default()
+                ),
+            })
     }
 }

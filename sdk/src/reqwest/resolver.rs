@@ -17,10 +17,10 @@ const ENDPOINTS_MAX: usize = 8;
 
 /// Resolves names of services from the catalog, and all other hosts with the system's resolver.
 ///
-/// The endpoint's port is used only when the URL has none: `http://users/` connects to the endpoint's port, but
-/// `http://users:80/` to port 80 of its address, which is rarely intended. reqwest tries the addresses in turn, so an
-/// unreachable endpoint costs a connection attempt and no call. It keeps connections per host, so a busy client uses
-/// few endpoints.
+/// The endpoint's port is used only when the URL has none: `http://users/` connects to the
+/// endpoint's port, but `http://users:80/` to port 80 of its address, which is rarely intended.
+/// reqwest tries the addresses in turn, so an unreachable endpoint costs a connection attempt and
+/// no call. It keeps connections per host, so a busy client uses few endpoints.
 ///
 /// ```
 /// # #![allow(deprecated)]
@@ -29,14 +29,18 @@ const ENDPOINTS_MAX: usize = 8;
 /// use callboard::reqwest::Resolver;
 ///
 /// let catalog = Catalog::fixed([("users", [Endpoint::new("users-1", "127.0.0.1", 8080)])]);
-/// let client = reqwest::Client::builder().dns_resolver(Resolver::new(&catalog)).build().unwrap();
+/// let client = reqwest::Client::builder()
+///     .dns_resolver(Resolver::new(&catalog))
+///     .build()
+///     .unwrap();
 /// let call = client.get("http://users/7").send();
 /// # drop(call);
 /// ```
 #[derive(Debug, Clone)]
 #[deprecated(
     since = "0.6.0",
-    note = "its connections outlive their instances; use `Client::service`, with `HttpSettings::tls` for HTTPS"
+    note = "its connections outlive their instances; use `Client::service`, with \
+            `HttpSettings::tls` for HTTPS"
 )]
 pub struct Resolver {
     directory: Arc<Directory>,
@@ -50,7 +54,9 @@ impl Resolver {
         if let Err(error) = directory.refuse_hashing("reqwest::Resolver") {
             tracing::warn!(%error, "connections go to any endpoint");
         }
-        Self { directory: Arc::new(directory) }
+        Self {
+            directory: Arc::new(directory),
+        }
     }
 }
 
@@ -70,11 +76,20 @@ impl Resolve for Resolver {
 
 /// Returns addresses of the target that the registry's rules lead to.
 async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
-    let (destination, settings) = (Destination::new(balancer, Arc::default()), HttpSettings::without_timeout(1));
+    let (destination, settings) = (
+        Destination::new(balancer, Arc::default()),
+        HttpSettings::without_timeout(1),
+    );
     let limits = TimeLimits::new(&settings, None);
     let rules = destination.begin(&limits).await;
-    let plan =
-        CallPlan::new(&destination, rules.as_deref(), &settings, limits, Subject::Opaque(None), PickRequest::any());
+    let plan = CallPlan::new(
+        &destination,
+        rules.as_deref(),
+        &settings,
+        limits,
+        Subject::Opaque(None),
+        PickRequest::any(),
+    );
     addresses(plan.target.balancer)
         .await
         .inspect(|_| plan.answered(None))

@@ -57,11 +57,15 @@ impl Transport<Body> for Sender<'_> {
         _fresh: bool,
     ) -> Result<Lease, ConnectError> {
         let authority = member.endpoint().authority();
-        let url = Url::parse(&format!("http://{authority}")).map_err(|error| ConnectError::Tcp {
-            authority: authority.to_owned(),
-            source: io::Error::new(io::ErrorKind::InvalidInput, error),
-        })?;
-        Ok(Lease { url, connect_timeout: bounds.connect_timeout.filter(|_| self.proxies.is_some()) })
+        let url =
+            Url::parse(&format!("http://{authority}")).map_err(|error| ConnectError::Tcp {
+                authority: authority.to_owned(),
+                source: io::Error::new(io::ErrorKind::InvalidInput, error),
+            })?;
+        Ok(Lease {
+            url,
+            connect_timeout: bounds.connect_timeout.filter(|_| self.proxies.is_some()),
+        })
     }
 
     async fn send(
@@ -73,14 +77,17 @@ impl Transport<Body> for Sender<'_> {
         let (head, body) = request.into_parts();
         lease.url.set_path(head.uri.path());
         lease.url.set_query(head.uri.query());
-        let mut request = self.template.try_clone().expect("a request without a body can be cloned");
+        let mut request = self
+            .template
+            .try_clone()
+            .expect("a request without a body can be cloned");
         *request.url_mut() = lease.url.clone();
         *request.headers_mut() = head.headers;
         if self.omits_host {
             request.headers_mut().remove(HOST);
         }
-        *request.body_mut() =
-            (!body.is_end_stream()).then(|| body.bytes().map_or_else(|| Body::wrap(body), Body::from));
+        *request.body_mut() = (!body.is_end_stream())
+            .then(|| body.bytes().map_or_else(|| Body::wrap(body), Body::from));
         let response = self.exchange(lease, request, upload).await?;
         let url = response.url().clone();
         let mut response = http::Response::<Body>::from(response);
@@ -93,15 +100,17 @@ impl Transport<Body> for Sender<'_> {
         }
         // reqwest keeps the URL in an extension that only this builder can write.
         if let Ok(marked) = http::Response::builder().url(url).body(()) {
-            response.extensions_mut().extend(marked.into_parts().0.extensions);
+            response
+                .extensions_mut()
+                .extend(marked.into_parts().0.extensions);
         }
         Ok(response.map(|body| body.map_err(Cause::from as _)))
     }
 }
 
 impl Sender<'_> {
-    /// Sends a request with an observed body. Neither reqwest nor a middleware can copy such a body, so a plain copy takes
-    /// its place where they need to.
+    /// Sends a request with an observed body. Neither reqwest nor a middleware can copy such a
+    /// body, so a plain copy takes its place where they need to.
     async fn exchange(
         &self,
         lease: &Lease,
@@ -117,20 +126,40 @@ impl Sender<'_> {
         };
         match result {
             Ok(Ok(response)) => match copy.and_then(|copy| redirected(copy, &response)) {
-                Some(next) => self.execute(next).await.map_err(|error| failure(error, Stage::Sending, upload)),
+                Some(next) => self
+                    .execute(next)
+                    .await
+                    .map_err(|error| failure(error, Stage::Sending, upload)),
                 None => Ok(response),
             },
-            Ok(Err(error @ Error::Middleware(_))) => match copy.filter(|_| progress.stage() == Stage::Middleware) {
-                Some(copy) => self.execute(copy).await.map_err(|error| failure(error, Stage::Middleware, upload)),
-                None => Err(failure(error, progress.stage(), upload)),
-            },
+            Ok(Err(error @ Error::Middleware(_))) => {
+                match copy.filter(|_| progress.stage() == Stage::Middleware) {
+                    Some(copy) => self
+                        .execute(copy)
+                        .await
+                        .map_err(|error| failure(error, Stage::Middleware, upload)),
+                    None => Err(failure(error, progress.stage(), upload)),
+                }
+            }
             Ok(Err(error)) => Err(failure(error, progress.until(Stage::Sending).await, upload)),
             Err(after) => {
                 // The connection may have opened just as the request was cancelled.
                 let is_sent = progress.until(Stage::Sending).await == Stage::Sending;
-                let fault = if is_sent { Fault::Timeout } else { Fault::Unreachable };
-                let cause = ConnectError::Timeout { authority: lease.url.authority().to_owned(), after }.into();
-                Err(SendFailure { fault, cause, request: None })
+                let fault = if is_sent {
+                    Fault::Timeout
+                } else {
+                    Fault::Unreachable
+                };
+                let cause = ConnectError::Timeout {
+                    authority: lease.url.authority().to_owned(),
+                    after,
+                }
+                .into();
+                Err(SendFailure {
+                    fault,
+                    cause,
+                    request: None,
+                })
             }
         }
     }
@@ -153,10 +182,14 @@ impl Sender<'_> {
 async fn stalled(progress: &mut Progress, timeout: Option<Duration>) -> Option<Duration> {
     let timeout = timeout?;
     progress.until(Stage::Connecting).await;
-    tokio::time::timeout(timeout, progress.until(Stage::Sending)).await.is_err().then_some(timeout)
+    tokio::time::timeout(timeout, progress.until(Stage::Sending))
+        .await
+        .is_err()
+        .then_some(timeout)
 }
 
-/// Follows a redirect that needs the body again, within the endpoint. Another host would get the client's default headers.
+/// Follows a redirect that needs the body again, within the endpoint. Another host would get the
+/// client's default headers.
 fn redirected(mut request: Request, response: &Response) -> Option<Request> {
     let keeps_body = match response.status().as_u16() {
         301 | 302 => request.method() != Method::POST,
@@ -165,9 +198,15 @@ fn redirected(mut request: Request, response: &Response) -> Option<Request> {
     if !keeps_body || request.body().is_none() || response.url() != request.url() {
         return None;
     }
-    let location = request.url().join(response.headers().get(LOCATION)?.to_str().ok()?).ok()?;
-    let names_service =
-        location.scheme() == "http" && request.headers().get(HOST).is_some_and(|host| host == location.authority());
+    let location = request
+        .url()
+        .join(response.headers().get(LOCATION)?.to_str().ok()?)
+        .ok()?;
+    let names_service = location.scheme() == "http"
+        && request
+            .headers()
+            .get(HOST)
+            .is_some_and(|host| host == location.authority());
     request.url_mut().set_path(location.path());
     request.url_mut().set_query(location.query());
     (names_service || location.origin() == request.url().origin()).then_some(request)
@@ -177,7 +216,11 @@ fn warn_of_host(url: &Url) {
     static WARNED: Once = Once::new();
     let host = url.host_str();
     WARNED.call_once(|| {
-        tracing::warn!(host, "a redirect to another host kept the service's Host header; use Balance::address_as_host");
+        tracing::warn!(
+            host,
+            "a redirect to another host kept the service's Host header; use \
+             Balance::address_as_host"
+        );
     });
 }
 
@@ -185,7 +228,13 @@ fn failure(error: Error, stage: Stage, upload: Option<&Upload<Body>>) -> SendFai
     let is_of_redirect = error.is_redirect() || stage == Stage::Sending && error.is_connect();
     let error = match error {
         Error::Reqwest(error) if !(error.is_builder() || is_of_redirect) => error,
-        other => return SendFailure { fault: Fault::Caller, cause: other.into(), request: None },
+        other => {
+            return SendFailure {
+                fault: Fault::Caller,
+                cause: other.into(),
+                request: None,
+            };
+        }
     };
     let fault = match () {
         () if upload.is_some_and(Upload::has_failed) => Fault::Caller,
@@ -194,7 +243,11 @@ fn failure(error: Error, stage: Stage, upload: Option<&Upload<Body>>) -> SendFai
         () => Fault::Connection,
     };
     // The attempt names the endpoint, and a URL may contain secrets.
-    SendFailure { fault, cause: error.without_url().into(), request: None }
+    SendFailure {
+        fault,
+        cause: error.without_url().into(),
+        request: None,
+    }
 }
 
 impl Connection for Lease {

@@ -13,18 +13,24 @@ pub struct Backoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self { base: Duration::from_millis(100), max: Duration::from_secs(15) }
+        Self {
+            base: Duration::from_millis(100),
+            max: Duration::from_secs(15),
+        }
     }
 }
 
 impl Backoff {
-    /// Returns the wait after the `failures`-th failure in a row, counted from 1. The base is doubled per failure and
-    /// capped; then `random`, any random number, takes away up to a half. Jitter only shortens the wait, so the cap
-    /// holds, and at least half remains, so a failing server is not overloaded.
+    /// Returns the wait after the `failures`-th failure in a row, counted from 1. The base is
+    /// doubled per failure and capped; then `random`, any random number, takes away up to a
+    /// half. Jitter only shortens the wait, so the cap holds, and at least half remains, so a
+    /// failing server is not overloaded.
     #[must_use]
     pub fn delay(&self, failures: u32, random: u32) -> Duration {
         let full = callboard_proto::backoff::doubling(self.base, self.max, failures);
-        full - full.mul_f64(0.5 * f64::from(random) / f64::from(u32::MAX)).min(full)
+        full - full
+            .mul_f64(0.5 * f64::from(random) / f64::from(u32::MAX))
+            .min(full)
     }
 }
 
@@ -37,7 +43,9 @@ mod tests {
     #[test]
     fn waits_double_to_the_cap() {
         let backoff = Backoff::default();
-        let millis: Vec<u128> = (1..=9).map(|failures| backoff.delay(failures, 0).as_millis()).collect();
+        let millis: Vec<u128> = (1..=9)
+            .map(|failures| backoff.delay(failures, 0).as_millis())
+            .collect();
         assert_eq!(millis, [100, 200, 400, 800, 1600, 3200, 6400, 12800, 15000]);
         assert_eq!(backoff.delay(1, u32::MAX).as_millis(), 50);
     }

@@ -1,5 +1,5 @@
-//! The retry budget: at most 20 % of the calls plus 10 per second are retried, so that retries cannot keep an
-//! overloaded service down (the rule of Finagle's retry budget).
+//! The retry budget: at most 20 % of the calls plus 10 per second are retried, so that retries
+//! cannot keep an overloaded service down (the rule of Finagle's retry budget).
 //!
 //! Counting a call takes one or two atomic operations; only a retry reads the clock.
 
@@ -32,7 +32,8 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// Builds a budget from a share of the calls (0.2 means 20 %) and a number of retries per second.
+    /// Builds a budget from a share of the calls (0.2 means 20 %) and a number of retries per
+    /// second.
     #[must_use]
     pub fn new(share: f64, per_second: u32) -> Self {
         Self {
@@ -41,7 +42,9 @@ impl RetryBudget {
             saved: AtomicI64::new(0),
             spent_until: AtomicU64::new(0),
             // The balance from time is full at the start.
-            started: Instant::now().checked_sub(Duration::from_secs(RESERVE_SECONDS)).unwrap_or_else(Instant::now),
+            started: Instant::now()
+                .checked_sub(Duration::from_secs(RESERVE_SECONDS))
+                .unwrap_or_else(Instant::now),
         }
     }
 
@@ -56,19 +59,26 @@ impl RetryBudget {
     /// Withdraws a retry at `now`; false when the budget is exhausted.
     #[must_use]
     pub fn withdraw(&self, now: Instant) -> bool {
-        let saved = self.saved.fetch_update(Relaxed, Relaxed, |saved| (saved >= RETRY).then_some(saved - RETRY));
+        let saved = self.saved.fetch_update(Relaxed, Relaxed, |saved| {
+            (saved >= RETRY).then_some(saved - RETRY)
+        });
         saved.is_ok() || self.withdraw_reserve(now)
     }
 
     fn withdraw_reserve(&self, now: Instant) -> bool {
-        let Some(cost) = 1_000_000u64.checked_div(self.per_second) else { return false };
-        let now = u64::try_from(now.saturating_duration_since(self.started).as_micros()).unwrap_or(u64::MAX);
+        let Some(cost) = 1_000_000u64.checked_div(self.per_second) else {
+            return false;
+        };
+        let now = u64::try_from(now.saturating_duration_since(self.started).as_micros())
+            .unwrap_or(u64::MAX);
         let floor = now.saturating_sub(RESERVE_SECONDS * 1_000_000);
         let charge = |spent: u64| {
             let until = spent.max(floor) + cost;
             (until <= now).then_some(until)
         };
-        self.spent_until.fetch_update(Relaxed, Relaxed, charge).is_ok()
+        self.spent_until
+            .fetch_update(Relaxed, Relaxed, charge)
+            .is_ok()
     }
 }
 
@@ -82,7 +92,10 @@ mod tests {
         let now = Instant::now();
         let granted = |at: Instant| (0..10_000).take_while(|_| budget.withdraw(at)).count();
         let reserve = granted(now);
-        assert!((100..=101).contains(&reserve), "the balance covers ten seconds: {reserve}");
+        assert!(
+            (100..=101).contains(&reserve),
+            "the balance covers ten seconds: {reserve}"
+        );
         for _ in 0..1000 {
             budget.deposit();
         }
@@ -99,7 +112,10 @@ mod tests {
             budget.deposit();
         }
         let now = Instant::now();
-        assert_eq!((0..10_000).take_while(|_| budget.withdraw(now)).count(), 500);
+        assert_eq!(
+            (0..10_000).take_while(|_| budget.withdraw(now)).count(),
+            500
+        );
         assert!(!RetryBudget::new(0.0, 0).withdraw(now));
     }
 }

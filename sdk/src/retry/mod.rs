@@ -1,7 +1,7 @@
 //! When a failed call is attempted again: rules without I/O.
 //!
-//! [`RetryPolicy`] decides what may be retried, [`RetryBudget`] limits how many calls are retried, and [`Backoff`]
-//! spaces attempts. `call` runs the attempts.
+//! [`RetryPolicy`] decides what may be retried, [`RetryBudget`] limits how many calls are retried,
+//! and [`Backoff`] spaces attempts. `call` runs the attempts.
 
 mod backoff;
 mod budget;

@@ -29,7 +29,10 @@ impl<'a> CallView<'a> {
             method: request.method(),
             uri: request.uri(),
             headers: request.headers(),
-            source: request.extensions().get::<SourceAddress>().map(|source| source.0),
+            source: request
+                .extensions()
+                .get::<SourceAddress>()
+                .map(|source| source.0),
         }
     }
 }

@@ -20,20 +20,34 @@ impl HeaderChanges {
     /// # Errors
     /// [`RuleError::Malformed`] for an invalid header name or value.
     pub fn new(entry: Option<&HeaderModifiers>) -> Result<Self, RuleError> {
-        let Some(entry) = entry else { return Ok(Self::default()) };
+        let Some(entry) = entry else {
+            return Ok(Self::default());
+        };
         let name = |text: &String| {
-            HeaderName::from_bytes(text.as_bytes())
-                .map_err(|_| RuleError::Malformed { what: "header name", text: text.clone() })
+            HeaderName::from_bytes(text.as_bytes()).map_err(|_| RuleError::Malformed {
+                what: "header name",
+                text: text.clone(),
+            })
         };
         let pair = |(header, text): (&String, &String)| {
-            let value = HeaderValue::from_str(text)
-                .map_err(|_| RuleError::Malformed { what: "header value", text: text.clone() })?;
+            let value = HeaderValue::from_str(text).map_err(|_| RuleError::Malformed {
+                what: "header value",
+                text: text.clone(),
+            })?;
             Ok((name(header)?, value))
         };
         Ok(Self {
             remove: entry.remove.iter().map(name).collect::<Result<_, _>>()?,
-            set: entry.set.iter().map(pair).collect::<Result<_, RuleError>>()?,
-            add: entry.add.iter().map(pair).collect::<Result<_, RuleError>>()?,
+            set: entry
+                .set
+                .iter()
+                .map(pair)
+                .collect::<Result<_, RuleError>>()?,
+            add: entry
+                .add
+                .iter()
+                .map(pair)
+                .collect::<Result<_, RuleError>>()?,
         })
     }
 
@@ -70,14 +84,22 @@ impl Rewrite {
     pub fn new(with: &str, http: Option<&HttpMatch>) -> Option<Self> {
         let http = http?;
         let matched = http.path_exact.len().max(http.path_prefix.len());
-        (!with.is_empty() && matched > 0).then(|| Self { matched, with: with.to_owned() })
+        (!with.is_empty() && matched > 0).then(|| Self {
+            matched,
+            with: with.to_owned(),
+        })
     }
 
-    /// Changes a target whose path matched; the query stays. If the result were invalid, the target stays unchanged.
+    /// Changes a target whose path matched; the query stays. If the result were invalid, the target
+    /// stays unchanged.
     pub fn apply(&self, uri: &mut Uri) {
         let rest = uri.path().get(self.matched..).unwrap_or_default();
-        let query = uri.query().map_or(String::new(), |query| format!("?{query}"));
-        let Ok(path) = PathAndQuery::try_from(format!("{}{rest}{query}", self.with)) else { return };
+        let query = uri
+            .query()
+            .map_or(String::new(), |query| format!("?{query}"));
+        let Ok(path) = PathAndQuery::try_from(format!("{}{rest}{query}", self.with)) else {
+            return;
+        };
         let mut parts = uri.clone().into_parts();
         parts.path_and_query = Some(path);
         if let Ok(changed) = Uri::from_parts(parts) {
@@ -94,15 +116,28 @@ mod tests {
 
     #[test]
     fn headers_are_removed_set_and_added() {
-        let entry =
-            serde_json::from_value(json!({"Remove": ["a"], "Set": {"B": "new"}, "Add": {"c": "more"}})).unwrap();
+        let entry = serde_json::from_value(
+            json!({"Remove": ["a"], "Set": {"B": "new"}, "Add": {"c": "more"}}),
+        )
+        .unwrap();
         let mut headers = HeaderMap::new();
         for (name, value) in [("a", "1"), ("b", "old"), ("b", "older"), ("c", "there")] {
             headers.append(name, HeaderValue::from_static(value));
         }
-        HeaderChanges::new(Some(&entry)).unwrap().apply(&mut headers);
-        let all = |name: &str| headers.get_all(name).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>();
-        assert_eq!((all("a"), all("b"), all("c")), (vec![], vec![&b"new"[..]], vec![&b"there"[..], b"more"]));
+        HeaderChanges::new(Some(&entry))
+            .unwrap()
+            .apply(&mut headers);
+        let all = |name: &str| {
+            headers
+                .get_all(name)
+                .iter()
+                .map(HeaderValue::as_bytes)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            (all("a"), all("b"), all("c")),
+            (vec![], vec![&b"new"[..]], vec![&b"there"[..], b"more"])
+        );
         let bad = serde_json::from_value(json!({"Set": {"a b": "x"}})).unwrap();
         assert!(HeaderChanges::new(Some(&bad)).is_err());
     }
@@ -110,8 +145,18 @@ mod tests {
     #[test]
     fn the_matched_part_of_the_path_is_replaced() {
         for (rule, with, from, to) in [
-            (json!({"PathPrefix": "/api/"}), "/", "/api/users?x=1", "/users?x=1"),
-            (json!({"PathPrefix": "/api"}), "/v2", "http://h/api/users", "http://h/v2/users"),
+            (
+                json!({"PathPrefix": "/api/"}),
+                "/",
+                "/api/users?x=1",
+                "/users?x=1",
+            ),
+            (
+                json!({"PathPrefix": "/api"}),
+                "/v2",
+                "http://h/api/users",
+                "http://h/v2/users",
+            ),
             (json!({"PathExact": "/old"}), "/new", "/old?a=b", "/new?a=b"),
             (json!({"PathPrefix": "/api"}), "/v 2", "/api/x", "/api/x"),
         ] {

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use callboard_proto::config_entry::{ConfigEntry, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter};
+use callboard_proto::config_entry::{
+    ConfigEntry, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter,
+};
 
-/// Config entries of four kinds. Names are compared without regard to case, as names of services are.
+/// Config entries of four kinds. Names are compared without regard to case, as names of services
+/// are.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Entries {
     resolvers: BTreeMap<String, ServiceResolver>,
@@ -14,7 +17,8 @@ pub struct Entries {
 }
 
 impl Entries {
-    /// Adds an entry and replaces one of the same kind and name. Entries of other kinds are ignored.
+    /// Adds an entry and replaces one of the same kind and name. Entries of other kinds are
+    /// ignored.
     pub fn add(&mut self, entry: ConfigEntry) {
         let name = entry.name().to_ascii_lowercase();
         match entry {
@@ -29,7 +33,10 @@ impl Entries {
     /// Returns whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.resolvers.is_empty() && self.splitters.is_empty() && self.routers.is_empty() && self.defaults.is_empty()
+        self.resolvers.is_empty()
+            && self.splitters.is_empty()
+            && self.routers.is_empty()
+            && self.defaults.is_empty()
     }
 
     pub(super) fn resolver(&self, service: &str) -> Option<&ServiceResolver> {

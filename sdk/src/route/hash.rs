@@ -1,8 +1,9 @@
-//! The hash of a call for consistent hashing, from the sources that a resolver names: headers, cookies, query
-//! parameters and the client's address.
+//! The hash of a call for consistent hashing, from the sources that a resolver names: headers,
+//! cookies, query parameters and the client's address.
 //!
-//! As in Envoy, so that both choose the same endpoint: the hash of each source is the XXH64 of its text, and they are
-//! combined by rotating the previous value left by one bit and XORing it with the next. A terminal source ends the list if it has a value.
+//! As in Envoy, so that both choose the same endpoint: the hash of each source is the XXH64 of its
+//! text, and they are combined by rotating the previous value left by one bit and XORing it with
+//! the next. A terminal source ends the list if it has a value.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ pub struct NewCookie {
 }
 
 impl NewCookie {
-    /// Returns the value of the `Set-Cookie` header (RFC 6265, section 4.1); none if the name is not valid in a header.
+    /// Returns the value of the `Set-Cookie` header (RFC 6265, section 4.1); none if the name is
+    /// not valid in a header.
     #[must_use]
     pub fn header(&self) -> Option<HeaderValue> {
         let mut text = format!("{}={:016x}", self.name, self.value);
@@ -63,14 +65,22 @@ impl Hashes {
                 return Ok((HashSource::SourceAddress, entry.terminal));
             }
             let name = entry.field_value.clone();
-            let bad = |what| RuleError::Malformed { what, text: name.clone() };
+            let bad = |what| RuleError::Malformed {
+                what,
+                text: name.clone(),
+            };
             let source = match entry.field.as_str() {
-                "header" => {
-                    HashSource::Header(HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad("header name"))?)
-                }
+                "header" => HashSource::Header(
+                    HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad("header name"))?,
+                ),
                 "cookie" => HashSource::Cookie(name, entry.cookie_config.clone()),
                 "query_parameter" => HashSource::Query(name),
-                other => return Err(RuleError::Malformed { what: "field of a hash policy", text: other.to_owned() }),
+                other => {
+                    return Err(RuleError::Malformed {
+                        what: "field of a hash policy",
+                        text: other.to_owned(),
+                    });
+                }
             };
             Ok((source, entry.terminal))
         };
@@ -83,8 +93,8 @@ impl Hashes {
         self.0.is_empty()
     }
 
-    /// Returns the hash of a call, if it has any of the sources, and the cookie for its response. `random` is any
-    /// random number, from which a new cookie is made.
+    /// Returns the hash of a call, if it has any of the sources, and the cookie for its response.
+    /// `random` is any random number, from which a new cookie is made.
     #[must_use]
     pub fn hash(&self, call: &CallView<'_>, random: u64) -> (Option<u64>, Option<NewCookie>) {
         let (mut sum, mut new): (Option<u64>, _) = (None, None);
@@ -96,7 +106,12 @@ impl Hashes {
             {
                 let ttl = config.ttl.positive();
                 hash = Some(xx64(format!("{random:016x}").as_bytes()));
-                new = Some(NewCookie { name: name.clone(), value: random, path: config.path.clone(), ttl });
+                new = Some(NewCookie {
+                    name: name.clone(),
+                    value: random,
+                    path: config.path.clone(),
+                    ttl,
+                });
             }
             if let Some(hash) = hash {
                 sum = Some(sum.map_or(hash, |sum| sum.rotate_left(1) ^ hash));
@@ -126,7 +141,9 @@ impl HashSource {
                 let params = Params::parse(call.uri.query()?).ok()?;
                 params.get(name).map(|value| xx64(value.as_bytes()))
             }
-            HashSource::SourceAddress => call.source.map(|source| xx64(source.to_string().as_bytes())),
+            HashSource::SourceAddress => call
+                .source
+                .map(|source| xx64(source.to_string().as_bytes())),
         }
     }
 }
@@ -142,13 +159,19 @@ mod tests {
     fn hash(list: Value, request: http::request::Builder) -> (Option<u64>, Option<NewCookie>) {
         let list: Vec<HashPolicy> = serde_json::from_value(list).unwrap();
         let mut request = request.body(()).unwrap();
-        request.extensions_mut().insert(SourceAddress("10.0.0.1".parse().unwrap()));
+        request
+            .extensions_mut()
+            .insert(SourceAddress("10.0.0.1".parse().unwrap()));
         Hashes::new(&list).unwrap().hash(&CallView::of(&request), 7)
     }
 
     #[test]
     fn each_source_is_hashed_as_text() {
-        let request = || Request::get("/?user=anna").header("x-user", "anna").header("cookie", "a=b; user=anna");
+        let request = || {
+            Request::get("/?user=anna")
+                .header("x-user", "anna")
+                .header("cookie", "a=b; user=anna")
+        };
         for list in [
             json!([{"Field": "header", "FieldValue": "X-User"}]),
             json!([{"Field": "cookie", "FieldValue": "user"}]),
@@ -156,8 +179,18 @@ mod tests {
         ] {
             assert_eq!(hash(list, request()).0, Some(xx64(b"anna")));
         }
-        assert_eq!(hash(json!([{"SourceIP": true}]), request()).0, Some(xx64(b"10.0.0.1")));
-        assert_eq!(hash(json!([{"Field": "header", "FieldValue": "x-none"}]), request()).0, None);
+        assert_eq!(
+            hash(json!([{"SourceIP": true}]), request()).0,
+            Some(xx64(b"10.0.0.1"))
+        );
+        assert_eq!(
+            hash(
+                json!([{"Field": "header", "FieldValue": "x-none"}]),
+                request()
+            )
+            .0,
+            None
+        );
     }
 
     #[test]
@@ -168,7 +201,10 @@ mod tests {
             {"Field": "header", "FieldValue": "b"}])
         };
         let (one, two) = (xx64(b"1"), xx64(b"2"));
-        assert_eq!(hash(list(false), request()).0, Some(one.rotate_left(1) ^ two));
+        assert_eq!(
+            hash(list(false), request()).0,
+            Some(one.rotate_left(1) ^ two)
+        );
         assert_eq!(hash(list(true), request()).0, Some(one));
         assert_eq!(
             hash(list(true), Request::get("/").header("b", "2")).0,
@@ -182,8 +218,15 @@ mod tests {
         let list = json!([{"Field": "cookie", "FieldValue": "stay", "CookieConfig": {"TTL": "60s", "Path": "/"}}]);
         let (made, cookie) = hash(list.clone(), Request::get("/"));
         let header = cookie.unwrap().header().unwrap();
-        assert_eq!(header, "stay=0000000000000007; Max-Age=60; Path=/; HttpOnly");
+        assert_eq!(
+            header,
+            "stay=0000000000000007; Max-Age=60; Path=/; HttpOnly"
+        );
         let again = Request::get("/").header("cookie", "stay=0000000000000007");
-        assert_eq!(hash(list, again), (made, None), "the returned cookie leads to the same endpoint");
+        assert_eq!(
+            hash(list, again),
+            (made, None),
+            "the returned cookie leads to the same endpoint"
+        );
     }
 }

@@ -23,7 +23,11 @@ enum Condition {
 impl Condition {
     /// `fold`: compare without regard to case. The text of the condition is lower-case already.
     fn holds(&self, text: &str, fold: bool) -> bool {
-        let text = if fold { Cow::Owned(text.to_ascii_lowercase()) } else { Cow::Borrowed(text) };
+        let text = if fold {
+            Cow::Owned(text.to_ascii_lowercase())
+        } else {
+            Cow::Borrowed(text)
+        };
         match self {
             Condition::Present => true,
             Condition::Exact(exact) => *text == **exact,
@@ -63,7 +67,10 @@ fn whole(pattern: &str) -> Result<Regex, RuleError> {
     RegexBuilder::new(&format!("^(?:{pattern})$"))
         .size_limit(PATTERN_BYTES_MAX)
         .build()
-        .map_err(|error| RuleError::Pattern { pattern: pattern.to_owned(), reason: error.to_string() })
+        .map_err(|error| RuleError::Pattern {
+            pattern: pattern.to_owned(),
+            reason: error.to_string(),
+        })
 }
 
 impl Matcher {
@@ -73,7 +80,13 @@ impl Matcher {
     /// [`RuleError::Pattern`] and [`RuleError::Malformed`].
     pub fn new(http: &HttpMatch) -> Result<Self, RuleError> {
         let fold = http.case_insensitive;
-        let folded = |text: &String| if fold { text.to_ascii_lowercase() } else { text.clone() };
+        let folded = |text: &String| {
+            if fold {
+                text.to_ascii_lowercase()
+            } else {
+                text.clone()
+            }
+        };
         let path = if !http.path_exact.is_empty() {
             Some((Condition::Exact(folded(&http.path_exact)), fold))
         } else if !http.path_prefix.is_empty() {
@@ -84,13 +97,23 @@ impl Matcher {
             None
         };
         let methods = http.methods.iter().map(|method| {
-            Method::from_bytes(method.as_bytes())
-                .map_err(|_| RuleError::Malformed { what: "method", text: method.clone() })
+            Method::from_bytes(method.as_bytes()).map_err(|_| RuleError::Malformed {
+                what: "method",
+                text: method.clone(),
+            })
         });
         Ok(Self {
             path,
-            headers: http.header.iter().map(OnHeader::new).collect::<Result<_, _>>()?,
-            query: http.query_param.iter().map(OnQuery::new).collect::<Result<_, _>>()?,
+            headers: http
+                .header
+                .iter()
+                .map(OnHeader::new)
+                .collect::<Result<_, _>>()?,
+            query: http
+                .query_param
+                .iter()
+                .map(OnQuery::new)
+                .collect::<Result<_, _>>()?,
             methods: methods.collect::<Result<_, _>>()?,
         })
     }
@@ -104,9 +127,14 @@ impl Matcher {
     /// Returns whether the route matches a call.
     #[must_use]
     pub fn matches(&self, call: &CallView<'_>) -> bool {
-        self.path.as_ref().is_none_or(|(condition, fold)| condition.holds(call.uri.path(), *fold))
+        self.path
+            .as_ref()
+            .is_none_or(|(condition, fold)| condition.holds(call.uri.path(), *fold))
             && (self.methods.is_empty() || self.methods.contains(call.method))
-            && self.headers.iter().all(|header| header.matches(call.headers))
+            && self
+                .headers
+                .iter()
+                .all(|header| header.matches(call.headers))
             && self.matches_query(call.uri)
     }
 
@@ -115,16 +143,31 @@ impl Matcher {
             return true;
         }
         // A malformed query has no parameters.
-        let Ok(params) = Params::parse(uri.query().unwrap_or_default()) else { return false };
-        self.query.iter().all(|query| params.all(&query.name).any(|value| query.condition.holds(value, false)))
+        let Ok(params) = Params::parse(uri.query().unwrap_or_default()) else {
+            return false;
+        };
+        self.query.iter().all(|query| {
+            params
+                .all(&query.name)
+                .any(|value| query.condition.holds(value, false))
+        })
     }
 }
 
 impl OnHeader {
     fn new(entry: &HeaderMatch) -> Result<Self, RuleError> {
-        let name = HeaderName::from_bytes(entry.name.as_bytes())
-            .map_err(|_| RuleError::Malformed { what: "header name", text: entry.name.clone() })?;
-        let text = |text: &String| if entry.ignore_case { text.to_ascii_lowercase() } else { text.clone() };
+        let name =
+            HeaderName::from_bytes(entry.name.as_bytes()).map_err(|_| RuleError::Malformed {
+                what: "header name",
+                text: entry.name.clone(),
+            })?;
+        let text = |text: &String| {
+            if entry.ignore_case {
+                text.to_ascii_lowercase()
+            } else {
+                text.clone()
+            }
+        };
         let condition = if !entry.exact.is_empty() {
             Condition::Exact(text(&entry.exact))
         } else if !entry.prefix.is_empty() {
@@ -138,13 +181,21 @@ impl OnHeader {
         } else {
             Condition::Present
         };
-        Ok(Self { name, condition, fold: entry.ignore_case, invert: entry.invert })
+        Ok(Self {
+            name,
+            condition,
+            fold: entry.ignore_case,
+            invert: entry.invert,
+        })
     }
 
-    /// A repeated header is the list of its values (RFC 9110, section 5.3). As in Envoy, a condition on the value needs the
-    /// header to be there, also when it is inverted.
+    /// A repeated header is the list of its values (RFC 9110, section 5.3). As in Envoy, a
+    /// condition on the value needs the header to be there, also when it is inverted.
     fn matches(&self, headers: &HeaderMap) -> bool {
-        let mut values = headers.get_all(&self.name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let mut values = headers
+            .get_all(&self.name)
+            .iter()
+            .map(|value| String::from_utf8_lossy(value.as_bytes()));
         let text = match (values.next(), values.next()) {
             (None, _) => return self.invert && matches!(self.condition, Condition::Present),
             (Some(only), None) => only,
@@ -170,7 +221,10 @@ impl OnQuery {
         } else {
             Condition::Present
         };
-        Ok(Self { name: entry.name.clone(), condition })
+        Ok(Self {
+            name: entry.name.clone(),
+            condition,
+        })
     }
 }
 
@@ -184,7 +238,13 @@ mod tests {
     fn check(rule: Value, request: http::request::Builder, holds: bool) {
         let entry: HttpMatch = serde_json::from_value(rule.clone()).unwrap();
         let request = request.body(()).unwrap();
-        assert_eq!(Matcher::new(&entry).unwrap().matches(&CallView::of(&request)), holds, "{rule} of {request:?}");
+        assert_eq!(
+            Matcher::new(&entry)
+                .unwrap()
+                .matches(&CallView::of(&request)),
+            holds,
+            "{rule} of {request:?}"
+        );
     }
 
     #[test]
@@ -194,9 +254,17 @@ mod tests {
         check(json!({"PathExact": "/a"}), get("/a?x=1"), true);
         check(json!({"PathExact": "/a"}), get("/a/"), false);
         check(json!({"PathExact": "/a"}), get("/A"), false);
-        check(json!({"PathExact": "/a", "CaseInsensitive": true}), get("/A"), true);
+        check(
+            json!({"PathExact": "/a", "CaseInsensitive": true}),
+            get("/A"),
+            true,
+        );
         check(json!({"PathPrefix": "/a/"}), get("/a/b"), true);
-        check(json!({"PathPrefix": "/A/", "CaseInsensitive": true}), get("/a/b"), true);
+        check(
+            json!({"PathPrefix": "/A/", "CaseInsensitive": true}),
+            get("/a/b"),
+            true,
+        );
         check(json!({"PathPrefix": "/a/"}), get("/b/a/"), false);
         check(json!({"PathRegex": "/v[0-9]+"}), get("/v12"), true);
         check(json!({"PathRegex": "/v[0-9]+"}), get("/v12/x"), false);
@@ -206,7 +274,8 @@ mod tests {
     #[test]
     fn headers() {
         let with = |value: &str| Request::get("/").header("x-who", value);
-        let rule = |condition: &str, text: Value| json!({"Header": [{"Name": "X-Who", condition: text}]});
+        let rule =
+            |condition: &str, text: Value| json!({"Header": [{"Name": "X-Who", condition: text}]});
         check(rule("Present", json!(true)), with(""), true);
         check(rule("Present", json!(true)), Request::get("/"), false);
         check(rule("Exact", json!("anna")), with("anna"), true);
@@ -216,11 +285,31 @@ mod tests {
         check(rule("Contains", json!("nn")), with("anna"), true);
         check(rule("Regex", json!("a.*a")), with("anna"), true);
         check(rule("Regex", json!("n+")), with("anna"), false);
-        check(json!({"Header": [{"Name": "x-who", "Exact": "anna", "Invert": true}]}), with("bert"), true);
-        check(json!({"Header": [{"Name": "x-who", "Exact": "anna", "Invert": true}]}), Request::get("/"), false);
-        check(json!({"Header": [{"Name": "x-who", "Present": true, "Invert": true}]}), Request::get("/"), true);
-        check(json!({"Header": [{"Name": "x-who", "Exact": "ANNA", "IgnoreCase": true}]}), with("anna"), true);
-        check(json!({"Header": [{"Name": "x-who", "Exact": "a,b"}]}), with("a").header("x-who", "b"), true);
+        check(
+            json!({"Header": [{"Name": "x-who", "Exact": "anna", "Invert": true}]}),
+            with("bert"),
+            true,
+        );
+        check(
+            json!({"Header": [{"Name": "x-who", "Exact": "anna", "Invert": true}]}),
+            Request::get("/"),
+            false,
+        );
+        check(
+            json!({"Header": [{"Name": "x-who", "Present": true, "Invert": true}]}),
+            Request::get("/"),
+            true,
+        );
+        check(
+            json!({"Header": [{"Name": "x-who", "Exact": "ANNA", "IgnoreCase": true}]}),
+            with("anna"),
+            true,
+        );
+        check(
+            json!({"Header": [{"Name": "x-who", "Exact": "a,b"}]}),
+            with("a").header("x-who", "b"),
+            true,
+        );
         let both = json!({"Header": [{"Name": "x-who", "Prefix": "a"}, {"Name": "x-no", "Present": true}]});
         check(both, with("anna"), false);
     }
@@ -231,15 +320,32 @@ mod tests {
         check(rule.clone(), Request::get("/?v=a%20b"), true);
         check(rule.clone(), Request::get("/?v=x&v=a+b"), true);
         check(rule, Request::get("/"), false);
-        check(json!({"QueryParam": [{"Name": "v", "Present": true}]}), Request::get("/?v"), true);
-        check(json!({"QueryParam": [{"Name": "v", "Regex": "[0-9]+"}]}), Request::get("/?v=12x"), false);
+        check(
+            json!({"QueryParam": [{"Name": "v", "Present": true}]}),
+            Request::get("/?v"),
+            true,
+        );
+        check(
+            json!({"QueryParam": [{"Name": "v", "Regex": "[0-9]+"}]}),
+            Request::get("/?v=12x"),
+            false,
+        );
         check(json!({"Methods": ["GET", "PUT"]}), Request::put("/"), true);
-        check(json!({"Methods": ["GET", "PUT"]}), Request::post("/"), false);
+        check(
+            json!({"Methods": ["GET", "PUT"]}),
+            Request::post("/"),
+            false,
+        );
     }
 
     #[test]
     fn an_invalid_pattern_is_named() {
         let entry: HttpMatch = serde_json::from_value(json!({"PathRegex": "("})).unwrap();
-        assert!(Matcher::new(&entry).unwrap_err().to_string().contains("\"(\""));
+        assert!(
+            Matcher::new(&entry)
+                .unwrap_err()
+                .to_string()
+                .contains("\"(\"")
+        );
     }
 }

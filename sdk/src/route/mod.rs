@@ -1,8 +1,9 @@
 //! The registry's rules for calls: from config entries to what happens with one call. Pure.
 //!
-//! `entries` contains the four kinds of config entries that clients follow, `compile` converts the entries of one service
-//! into `rules`, which return the target of a call with its changes, timeouts and retries. `call` watches the entries and
-//! applies the result. For users see [`guide`].
+//! `entries` contains the four kinds of config entries that clients follow, `compile` converts the
+//! entries of one service into `rules`, which return the target of a call with its changes,
+//! timeouts and retries. `call` watches the entries and applies the result. For users see
+//! [`guide`].
 
 #[doc = include_str!("../../docs/rules.md")]
 pub mod guide {}
@@ -26,7 +27,8 @@ pub use call_view::{CallView, SourceAddress};
 pub use error::RuleError;
 pub(crate) use normal_path::normalized;
 
-// Internals, public for the other crates of this workspace and for programs written for earlier releases.
+// Internals, public for the other crates of this workspace and for programs written for earlier
+// releases.
 #[doc(hidden)]
 pub use self::{
     change::{HeaderChanges, Rewrite},

@@ -4,8 +4,9 @@ use callboard_proto::config_entry::RouteDestination;
 
 use crate::retry::RetryPolicy;
 
-/// Compiles the retry settings; none when there are none, so that the application's policy applies. `named`: the route
-/// has a condition on the method, and so declares that its requests may be repeated.
+/// Compiles the retry settings; none when there are none, so that the application's policy applies.
+/// `named`: the route has a condition on the method, and so declares that its requests may be
+/// repeated.
 pub(super) fn policy(entry: &RouteDestination, named: bool) -> Option<RetryPolicy> {
     let unset = entry.num_retries == 0
         && !entry.retry_on_connect_failure
@@ -15,9 +16,13 @@ pub(super) fn policy(entry: &RouteDestination, named: bool) -> Option<RetryPolic
         return None;
     }
     // Conditions without a number mean one retry, as in Envoy.
-    let retries = usize::try_from(entry.num_retries).unwrap_or(usize::MAX).max(1);
+    let retries = usize::try_from(entry.num_retries)
+        .unwrap_or(usize::MAX)
+        .max(1);
     // A number without conditions keeps the default conditions.
-    let bare = !entry.retry_on_connect_failure && entry.retry_on.is_empty() && entry.retry_on_status_codes.is_empty();
+    let bare = !entry.retry_on_connect_failure
+        && entry.retry_on.is_empty()
+        && entry.retry_on_status_codes.is_empty();
     let mut policy = RetryPolicy {
         attempts_max: retries.saturating_add(1),
         on_connect: bare || entry.retry_on_connect_failure,
@@ -65,14 +70,37 @@ mod tests {
     fn conditions_are_converted() {
         assert_eq!(of(json!({})), None, "the application's own policy holds");
         let bare = of(json!({"NumRetries": 4})).unwrap();
-        assert_eq!(bare, RetryPolicy { attempts_max: 5, ..RetryPolicy::default() });
+        assert_eq!(
+            bare,
+            RetryPolicy {
+                attempts_max: 5,
+                ..RetryPolicy::default()
+            }
+        );
         let statuses = of(json!({"RetryOnStatusCodes": [503, 429, 503]})).unwrap();
-        assert_eq!((statuses.attempts_max, &statuses.on_statuses[..]), (2, &[429, 503][..]));
-        assert!(!statuses.on_connect && !statuses.on_broken, "only the given conditions");
-        let words =
-            of(json!({"NumRetries": 2, "RetryOn": ["gateway-error", "reset", "unavailable", "newer"]})).unwrap();
-        assert_eq!((words.on_broken, words.on_connect, &words.on_grpc[..]), (true, false, &[14][..]));
+        assert_eq!(
+            (statuses.attempts_max, &statuses.on_statuses[..]),
+            (2, &[429, 503][..])
+        );
+        assert!(
+            !statuses.on_connect && !statuses.on_broken,
+            "only the given conditions"
+        );
+        let words = of(
+            json!({"NumRetries": 2, "RetryOn": ["gateway-error", "reset", "unavailable", "newer"]}),
+        )
+        .unwrap();
+        assert_eq!(
+            (words.on_broken, words.on_connect, &words.on_grpc[..]),
+            (true, false, &[14][..])
+        );
         assert_eq!(words.on_statuses, [502, 503, 504]);
-        assert_eq!(of(json!({"NumRetries": 4_000_000_000u32})).unwrap().attempts(), 8, "within the maximum");
+        assert_eq!(
+            of(json!({"NumRetries": 4_000_000_000u32}))
+                .unwrap()
+                .attempts(),
+            8,
+            "within the maximum"
+        );
     }
 }

@@ -79,7 +79,9 @@ impl Action {
     /// Returns the position of each target with its share of the calls. The shares add up to 1.
     pub fn shares(&self) -> impl Iterator<Item = (usize, f64)> {
         let total: u64 = self.branches.iter().map(|branch| branch.weight).sum();
-        self.branches.iter().map(move |branch| (branch.target, branch.weight as f64 / total as f64))
+        self.branches
+            .iter()
+            .map(move |branch| (branch.target, branch.weight as f64 / total as f64))
     }
 }
 
@@ -128,7 +130,8 @@ pub struct Chosen<'a> {
 }
 
 impl Rules {
-    /// Returns the minimum and maximum number of points on the ring of a target, by the resolver's `RingHashConfig`.
+    /// Returns the minimum and maximum number of points on the ring of a target, by the resolver's
+    /// `RingHashConfig`.
     pub(crate) fn ring_size(&self, target: usize) -> (u32, u32) {
         self.ring_sizes[target]
     }
@@ -136,7 +139,9 @@ impl Rules {
     /// Returns the positions of the targets that get a share of the calls of any route.
     pub(crate) fn chosen_targets(&self) -> impl Iterator<Item = usize> {
         let branches = self.routes.iter().flat_map(|(_, action)| &action.branches);
-        branches.filter(|branch| branch.weight > 0).map(|branch| branch.target)
+        branches
+            .filter(|branch| branch.weight > 0)
+            .map(|branch| branch.target)
     }
 
     /// Returns the service.
@@ -157,8 +162,8 @@ impl Rules {
         &self.skipped
     }
 
-    /// Applies the rules to a call. `hash` is the application's own, which takes precedence over the rules' sources.
-    /// `turn` is any number that grows by one from call to call.
+    /// Applies the rules to a call. `hash` is the application's own, which takes precedence over
+    /// the rules' sources. `turn` is any number that grows by one from call to call.
     #[must_use]
     pub fn choose(&self, call: &CallView<'_>, hash: Option<u64>, turn: u64) -> Chosen<'_> {
         self.choose_among(call, hash, turn, |_| true)
@@ -166,10 +171,13 @@ impl Rules {
 
     /// Returns whether `other` may take the share of a split that `target` cannot serve.
     pub(crate) fn may_stand_in(&self, other: usize, target: usize) -> bool {
-        !self.strict[target] && other != target && self.targets[other].service == self.targets[target].service
+        !self.strict[target]
+            && other != target
+            && self.targets[other].service == self.targets[target].service
     }
 
-    /// As [`Self::choose`]. The share of a subset that is not served goes to the other subsets of its service.
+    /// As [`Self::choose`]. The share of a subset that is not served goes to the other subsets of
+    /// its service.
     pub(crate) fn choose_among(
         &self,
         call: &CallView<'_>,
@@ -177,7 +185,10 @@ impl Rules {
         turn: u64,
         is_served: impl Fn(usize) -> bool,
     ) -> Chosen<'_> {
-        let matching = self.routes.iter().position(|(matcher, _)| matcher.matches(call));
+        let matching = self
+            .routes
+            .iter()
+            .position(|(matcher, _)| matcher.matches(call));
         let route = matching.unwrap_or(self.routes.len() - 1);
         let action = &self.routes[route].1;
         let random = crate::balance::hash::mix(turn);
@@ -192,9 +203,14 @@ impl Rules {
         };
         let mut branch = &action.branches[place];
         if action.split.is_some() && !is_served(branch.target) {
-            let stands_in = |other: &Branch| self.may_stand_in(other.target, branch.target) && is_served(other.target);
-            let weights: Vec<u64> =
-                action.branches.iter().map(|other| other.weight * u64::from(stands_in(other))).collect();
+            let stands_in = |other: &Branch| {
+                self.may_stand_in(other.target, branch.target) && is_served(other.target)
+            };
+            let weights: Vec<u64> = action
+                .branches
+                .iter()
+                .map(|other| other.weight * u64::from(stands_in(other)))
+                .collect();
             if let Some(split) = Split::new(&weights) {
                 branch = &action.branches[split.by_hash(sticky.unwrap_or(random).rotate_left(32))];
             }
@@ -206,26 +222,41 @@ impl Rules {
             own = named.or(own);
             cookie = made.or(cookie);
         }
-        Chosen { target: branch.target, route, action, hash: own, cookie, branch }
+        Chosen {
+            target: branch.target,
+            route,
+            action,
+            hash: own,
+            cookie,
+            branch,
+        }
     }
 }
 
 impl Chosen<'_> {
     /// Changes the request headers: first as the splitters say, then as the route says.
     pub fn change_request(&self, headers: &mut HeaderMap) {
-        self.branch.request.iter().for_each(|changes| changes.apply(headers));
+        self.branch
+            .request
+            .iter()
+            .for_each(|changes| changes.apply(headers));
         self.action.request.apply(headers);
     }
 
     /// Whether [`Self::change_response`] may change anything.
     pub(crate) fn changes_response(&self) -> bool {
         let is_set = |changes: &HeaderChanges| !changes.is_empty();
-        self.cookie.is_some() || is_set(&self.action.response) || self.branch.response.iter().any(is_set)
+        self.cookie.is_some()
+            || is_set(&self.action.response)
+            || self.branch.response.iter().any(is_set)
     }
 
     /// Changes the response headers in the same way, and adds the cookie if there is one.
     pub fn change_response(&self, headers: &mut HeaderMap) {
-        self.branch.response.iter().for_each(|changes| changes.apply(headers));
+        self.branch
+            .response
+            .iter()
+            .for_each(|changes| changes.apply(headers));
         self.action.response.apply(headers);
         if let Some(cookie) = self.cookie.as_ref().and_then(NewCookie::header) {
             headers.append(http::header::SET_COOKIE, cookie);

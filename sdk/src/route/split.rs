@@ -1,9 +1,10 @@
-//! Divides calls by weight: by consecutive numbers, which keeps the shares accurate at all times, or by the hash of a
-//! call.
+//! Divides calls by weight: by consecutive numbers, which keeps the shares accurate at all times,
+//! or by the hash of a call.
 //!
-//! Call number `t` is at position `t · φ` on a circle of 2^64 (a Weyl sequence of the golden ratio, which is spread
-//! more evenly than any other). So after any number of calls every share is accurate to a few calls. A call with a hash
-//! is at the position to which its hash is mixed, and so always gets the same share.
+//! Call number `t` is at position `t · φ` on a circle of 2^64 (a Weyl sequence of the golden ratio,
+//! which is spread more evenly than any other). So after any number of calls every share is
+//! accurate to a few calls. A call with a hash is at the position to which its hash is mixed, and
+//! so always gets the same share.
 
 use crate::balance::hash::{GOLDEN, mix};
 
@@ -28,7 +29,9 @@ impl Split {
             // Multiplied first, so that equal weights give the same positions in all clients.
             u64::try_from((sum << 64) / total).unwrap_or(u64::MAX)
         });
-        Some(Self { ends: ends.collect() })
+        Some(Self {
+            ends: ends.collect(),
+        })
     }
 
     /// Returns the choice for a call number.
@@ -61,7 +64,9 @@ mod tests {
     fn five_percent_is_fifty_of_a_thousand_from_any_start() {
         let split = Split::new(&[95, 5]).unwrap();
         for start in [0, 7, 1 << 40, u64::MAX - 500] {
-            let hits = (0..1000u64).filter(|turn| split.by_turn(start.wrapping_add(*turn)) == 1).count();
+            let hits = (0..1000u64)
+                .filter(|turn| split.by_turn(start.wrapping_add(*turn)) == 1)
+                .count();
             assert!((49..=51).contains(&hits), "{hits} from {start}");
         }
     }

@@ -1,8 +1,8 @@
 //! A subset of a service: the endpoints that match a filter in the registry's language.
 //!
-//! The filter is written for rows of `/v1/health/service/…`. An endpoint has only some of these fields: `ID`,
-//! `Service`, `Address`, `Port`, `Tags`, `Meta` and `Weights.Passing` of `Service`, and the name of `Node`. A filter
-//! with any other field is refused when the rules are compiled.
+//! The filter is written for rows of `/v1/health/service/…`. An endpoint has only some of these
+//! fields: `ID`, `Service`, `Address`, `Port`, `Tags`, `Meta` and `Weights.Passing` of `Service`,
+//! and the name of `Node`. A filter with any other field is refused when the rules are compiled.
 
 use std::sync::Arc;
 
@@ -30,7 +30,8 @@ impl Subset {
     /// Compiles the definition of a subset.
     ///
     /// # Errors
-    /// [`RuleError::Filter`] when the filter is invalid or names a field that endpoints do not have.
+    /// [`RuleError::Filter`] when the filter is invalid or names a field that endpoints do not
+    /// have.
     pub fn new(service: &str, name: &str, entry: &Entry) -> Result<Self, RuleError> {
         let filter = Filter::parse(&entry.filter).map_err(|error| RuleError::Filter {
             service: service.to_owned(),
@@ -67,7 +68,9 @@ impl Subset {
 
     /// Returns whether an endpoint matches the filter, whatever its health.
     pub(crate) fn matches(&self, endpoint: &Endpoint) -> bool {
-        self.0.filter.matches_like(&Row::of(endpoint, &self.0.service))
+        self.0
+            .filter
+            .matches_like(&Row::of(endpoint, &self.0.service))
     }
 }
 
@@ -79,8 +82,12 @@ const fn field(name: &'static str, kind: Kind) -> Field {
     Field { name, kind }
 }
 
-static ROW: Schema =
-    Schema { fields: &[field("Service", Kind::Object(|| &SERVICE)), field("Node", Kind::Object(|| &NODE))] };
+static ROW: Schema = Schema {
+    fields: &[
+        field("Service", Kind::Object(|| &SERVICE)),
+        field("Node", Kind::Object(|| &NODE)),
+    ],
+};
 static SERVICE: Schema = Schema {
     fields: &[
         field("ID", TEXT),
@@ -92,8 +99,12 @@ static SERVICE: Schema = Schema {
         field("Weights", Kind::Object(|| &WEIGHTS)),
     ],
 };
-static WEIGHTS: Schema = Schema { fields: &[field("Passing", NUMBER)] };
-static NODE: Schema = Schema { fields: &[field("Node", TEXT)] };
+static WEIGHTS: Schema = Schema {
+    fields: &[field("Passing", NUMBER)],
+};
+static NODE: Schema = Schema {
+    fields: &[field("Node", TEXT)],
+};
 
 /// An endpoint as a row of the registry.
 struct Row<'a> {
@@ -123,7 +134,10 @@ impl<'a> Row<'a> {
             meta: Meta(endpoint),
             weights: WeightsRow(endpoint.weight().into()),
         };
-        Self { service, node: NodeRow(endpoint.node()) }
+        Self {
+            service,
+            node: NodeRow(endpoint.node()),
+        }
     }
 }
 
@@ -166,7 +180,11 @@ impl Fields for NodeRow<'_> {
     }
 
     fn get(&self, field: usize) -> Value<'_> {
-        if field == 0 { Value::Text(self.0) } else { Value::Missing }
+        if field == 0 {
+            Value::Text(self.0)
+        } else {
+            Value::Missing
+        }
     }
 }
 
@@ -176,7 +194,11 @@ impl Fields for WeightsRow {
     }
 
     fn get(&self, field: usize) -> Value<'_> {
-        if field == 0 { Value::Number(self.0) } else { Value::Missing }
+        if field == 0 {
+            Value::Number(self.0)
+        } else {
+            Value::Missing
+        }
     }
 }
 
@@ -196,7 +218,10 @@ impl Keyed for Meta<'_> {
     }
 
     fn at(&self, key: &str) -> Value<'_> {
-        self.0.meta().get(key).map_or(Value::Missing, |value| Value::Text(value))
+        self.0
+            .meta()
+            .get(key)
+            .map_or(Value::Missing, |value| Value::Text(value))
     }
 }
 
@@ -210,8 +235,15 @@ mod tests {
             .weighted(3, 1)
             .tagged(vec!["canary".into()])
             .with_meta([("version".to_owned(), "v2".to_owned())].into());
-        let entry = Entry { filter: filter.into(), only_passing: false };
-        assert_eq!(Subset::new("web", "s", &entry).unwrap().holds(&endpoint), holds, "{filter}");
+        let entry = Entry {
+            filter: filter.into(),
+            only_passing: false,
+        };
+        assert_eq!(
+            Subset::new("web", "s", &entry).unwrap().holds(&endpoint),
+            holds,
+            "{filter}"
+        );
     }
 
     #[test]
@@ -222,22 +254,54 @@ mod tests {
         check("Service.Meta.none is empty", true);
         check("canary in Service.Tags and Service.Port == 8080", true);
         check("\"stable\" in Service.Tags", false);
-        check("Service.ID matches \"^web-\" and Service.Service == web and Node.Node == n1", true);
-        check("Service.Weights.Passing == 3 and Service.Address == \"10.0.0.7\"", true);
-        check("Service.Tags is not empty and not (Service.Meta is empty)", true);
+        check(
+            "Service.ID matches \"^web-\" and Service.Service == web and Node.Node == n1",
+            true,
+        );
+        check(
+            "Service.Weights.Passing == 3 and Service.Address == \"10.0.0.7\"",
+            true,
+        );
+        check(
+            "Service.Tags is not empty and not (Service.Meta is empty)",
+            true,
+        );
     }
 
     #[test]
     fn a_filter_with_unknown_fields_is_refused() {
-        for filter in ["Checks.Status == passing", "Node.Meta.rack == a", "nonsense(("] {
-            let error = Subset::new("web", "s", &Entry { filter: filter.into(), only_passing: false }).unwrap_err();
-            assert!(matches!(error, RuleError::Filter { .. }), "{filter}: {error}");
+        for filter in [
+            "Checks.Status == passing",
+            "Node.Meta.rack == a",
+            "nonsense((",
+        ] {
+            let error = Subset::new(
+                "web",
+                "s",
+                &Entry {
+                    filter: filter.into(),
+                    only_passing: false,
+                },
+            )
+            .unwrap_err();
+            assert!(
+                matches!(error, RuleError::Filter { .. }),
+                "{filter}: {error}"
+            );
         }
     }
 
     #[test]
     fn only_passing_excludes_endpoints_in_status_warning() {
-        let subset = Subset::new("web", "s", &Entry { filter: String::new(), only_passing: true }).unwrap();
+        let subset = Subset::new(
+            "web",
+            "s",
+            &Entry {
+                filter: String::new(),
+                only_passing: true,
+            },
+        )
+        .unwrap();
         let warns = Endpoint::new("web-1", "h", 1).with_health(Health::Warning);
         assert!(!subset.holds(&warns) && subset.holds(&warns.with_health(Health::Passing)));
     }

@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use super::*;
 
 fn entries(list: impl IntoIterator<Item = Value>) -> Entries {
-    list.into_iter().map(|entry| serde_json::from_value::<ConfigEntry>(entry).unwrap()).collect()
+    list.into_iter()
+        .map(|entry| serde_json::from_value::<ConfigEntry>(entry).unwrap())
+        .collect()
 }
 
 fn rules(list: impl IntoIterator<Item = Value>) -> Rules {
@@ -27,7 +29,10 @@ fn resolver(name: &str, fields: Value) -> Value {
 
 fn entry(kind: &str, name: &str, fields: Value) -> Value {
     let mut entry = json!({"Kind": kind, "Name": name});
-    entry.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    entry
+        .as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
     entry
 }
 
@@ -56,7 +61,12 @@ fn shares(rules: &Rules) -> BTreeMap<String, usize> {
     let request = Request::get("/").body(()).unwrap();
     let mut shares = BTreeMap::new();
     for turn in 0..10_000 {
-        *shares.entry(place(rules, rules.choose(&CallView::of(&request), None, turn).target)).or_default() += 1;
+        *shares
+            .entry(place(
+                rules,
+                rules.choose(&CallView::of(&request), None, turn).target,
+            ))
+            .or_default() += 1;
     }
     shares
 }
@@ -64,9 +74,17 @@ fn shares(rules: &Rules) -> BTreeMap<String, usize> {
 #[test]
 fn without_entries_there_are_no_rules() {
     assert!(compile(&Entries::default(), "web", "").unwrap().is_none());
-    let other = entries([resolver("db", json!({})), entry("service-defaults", "web", json!({"Protocol": "http"}))]);
+    let other = entries([
+        resolver("db", json!({})),
+        entry("service-defaults", "web", json!({"Protocol": "http"})),
+    ]);
     assert!(compile(&other, "web", "").unwrap().is_none());
-    assert!(compile(&entries([resolver("WEB", json!({}))]), "web", "").unwrap().is_some(), "names ignore case");
+    assert!(
+        compile(&entries([resolver("WEB", json!({}))]), "web", "")
+            .unwrap()
+            .is_some(),
+        "names ignore case"
+    );
 }
 
 #[test]
@@ -83,10 +101,20 @@ fn the_first_matching_route_applies() {
             ]}),
         ),
     ]);
-    assert_eq!(goes(&rules, Request::get("/admin/x").header("x-test", "1")), "admin");
-    assert_eq!(goes(&rules, Request::get("/a").header("x-test", "1")), "web/v2");
+    assert_eq!(
+        goes(&rules, Request::get("/admin/x").header("x-test", "1")),
+        "admin"
+    );
+    assert_eq!(
+        goes(&rules, Request::get("/a").header("x-test", "1")),
+        "web/v2"
+    );
     assert_eq!(goes(&rules, Request::get("/a")), "web/v1");
-    assert_eq!(goes(&rules, Request::get("/")), "web", "without a matching route the call goes to the service itself");
+    assert_eq!(
+        goes(&rules, Request::get("/")),
+        "web",
+        "without a matching route the call goes to the service itself"
+    );
 }
 
 #[test]
@@ -102,7 +130,14 @@ fn a_route_changes_requests_and_sets_retries() {
     let request = Request::post("/api/pay").body(()).unwrap();
     let chosen = rules.choose(&CallView::of(&request), None, 0);
     let retry = chosen.action.retry.as_ref().unwrap();
-    assert_eq!((retry.attempts_max, retry.any_method, chosen.action.timeout.unwrap().as_secs()), (3, true, 3));
+    assert_eq!(
+        (
+            retry.attempts_max,
+            retry.any_method,
+            chosen.action.timeout.unwrap().as_secs()
+        ),
+        (3, true, 3)
+    );
     let mut headers = http::HeaderMap::new();
     chosen.change_request(&mut headers);
     assert_eq!(headers["x-via"], "rule");
@@ -122,7 +157,11 @@ fn splits_divide_calls_and_splits_of_splits_multiply() {
             {"Weight": 90, "ServiceSubset": "v1"}, {"Weight": 9.5, "ServiceSubset": "v2"}, {"Weight": 0.5, "Service": "new"},
             {"Weight": 0, "Service": "none"}]}),
         ),
-        entry("service-splitter", "new", json!({"Splits": [{"Weight": 80}, {"Weight": 20, "Service": "newer"}]})),
+        entry(
+            "service-splitter",
+            "new",
+            json!({"Splits": [{"Weight": 80}, {"Weight": 20, "Service": "newer"}]}),
+        ),
     ]);
     let shares = shares(&halves);
     let near = |name: &str, due: usize| {
@@ -153,11 +192,20 @@ fn a_call_with_a_hash_stays_on_its_side_of_a_split() {
     ]);
     let mut sides = std::collections::BTreeSet::new();
     for user in 0..50 {
-        let request = Request::get("/").header("x-user", user.to_string()).body(()).unwrap();
+        let request = Request::get("/")
+            .header("x-user", user.to_string())
+            .body(())
+            .unwrap();
         let chosen = |turn| rules.choose(&CallView::of(&request), None, turn);
         let first = chosen(0);
-        assert!((1..20).all(|turn| (chosen(turn).target, chosen(turn).hash) == (first.target, first.hash)));
-        assert!(first.hash.is_some() && rules.targets()[first.target].algorithm == Some(Algorithm::RingHash));
+        assert!(
+            (1..20)
+                .all(|turn| (chosen(turn).target, chosen(turn).hash) == (first.target, first.hash))
+        );
+        assert!(
+            first.hash.is_some()
+                && rules.targets()[first.target].algorithm == Some(Algorithm::RingHash)
+        );
         sides.insert(first.target);
     }
     assert_eq!(sides.len(), 2);
@@ -171,11 +219,18 @@ fn redirects_lead_on_and_defaults_name_a_subset() {
             "web2",
             json!({"DefaultSubset": "v2", "Subsets": {"v2": {}}, "ConnectTimeout": "2s", "RequestTimeout": "9s"}),
         ),
-        entry("service-defaults", "web2", json!({"MaxInboundConnections": 7})),
+        entry(
+            "service-defaults",
+            "web2",
+            json!({"MaxInboundConnections": 7}),
+        ),
     ]);
     assert_eq!(goes(&rules, Request::get("/")), "web2/v2");
     let target = &rules.targets()[0];
-    let times = (target.connect_timeout.unwrap().as_secs(), target.request_timeout.unwrap().as_secs());
+    let times = (
+        target.connect_timeout.unwrap().as_secs(),
+        target.request_timeout.unwrap().as_secs(),
+    );
     assert_eq!((times, target.connections_max), ((2, 9), Some(7)));
 }
 
@@ -196,11 +251,24 @@ fn failover_is_a_list_of_other_targets() {
         ),
     ]);
     let places = |from: &str| -> Vec<String> {
-        let target =
-            rules.targets().iter().find(|target| target.subset.as_ref().is_some_and(|s| s.name() == from)).unwrap();
-        target.failover.iter().map(|to| place(&rules, *to)).collect()
+        let target = rules
+            .targets()
+            .iter()
+            .find(|target| target.subset.as_ref().is_some_and(|s| s.name() == from))
+            .unwrap();
+        target
+            .failover
+            .iter()
+            .map(|to| place(&rules, *to))
+            .collect()
     };
-    assert_eq!((places("v1"), places("v2")), (vec!["web/v2".to_owned()], vec!["spare".into(), "web/v1".into()]));
+    assert_eq!(
+        (places("v1"), places("v2")),
+        (
+            vec!["web/v2".to_owned()],
+            vec!["spare".into(), "web/v1".into()]
+        )
+    );
     assert_eq!(rules.skipped(), ["failover of web to p9"]);
 }
 
@@ -211,25 +279,67 @@ fn invalid_entries_are_refused_with_a_reason() {
         assert!(text.contains(part), "{text}");
     };
     let redirect = |from: &str, to: &str| resolver(from, json!({"Redirect": {"Service": to}}));
-    refused_with(vec![redirect("web", "a"), redirect("a", "b"), redirect("b", "web")], "redirects of web form a cycle");
+    refused_with(
+        vec![
+            redirect("web", "a"),
+            redirect("a", "b"),
+            redirect("b", "web"),
+        ],
+        "redirects of web form a cycle",
+    );
     refused_with(
         (0..20)
-            .map(|n| redirect(&if n == 0 { "web".into() } else { format!("s{n}") }, &format!("s{}", n + 1)))
+            .map(|n| {
+                redirect(
+                    &if n == 0 {
+                        "web".into()
+                    } else {
+                        format!("s{n}")
+                    },
+                    &format!("s{}", n + 1),
+                )
+            })
             .collect(),
         "longer than 8",
     );
-    let split =
-        |from: &str, to: &str| entry("service-splitter", from, json!({"Splits": [{"Weight": 100, "Service": to}]}));
+    let split = |from: &str, to: &str| {
+        entry(
+            "service-splitter",
+            from,
+            json!({"Splits": [{"Weight": 100, "Service": to}]}),
+        )
+    };
     refused_with(vec![split("web", "a"), split("a", "web")], "splits of");
-    refused_with(vec![resolver("web", json!({"DefaultSubset": "v1"}))], "no subset \"v1\"");
     refused_with(
-        vec![resolver("web", json!({"DefaultSubset": "a", "Subsets": {"a": {"Filter": "Checks.Status == x"}}}))],
+        vec![resolver("web", json!({"DefaultSubset": "v1"}))],
+        "no subset \"v1\"",
+    );
+    refused_with(
+        vec![resolver(
+            "web",
+            json!({"DefaultSubset": "a", "Subsets": {"a": {"Filter": "Checks.Status == x"}}}),
+        )],
         "filter",
     );
-    refused_with(vec![resolver("web", json!({"Redirect": {"Service": "b", "Peer": "p2"}}))], "p2");
-    let own = entries([resolver("web", json!({"Redirect": {"Service": "b", "Datacenter": "dc1"}}))]);
-    assert!(compile(&own, "web", "dc1").is_ok(), "a redirect within the client's datacenter is followed");
-    refused_with(vec![resolver("web", json!({"LoadBalancer": {"Policy": "best"}}))], "\"best\"");
+    refused_with(
+        vec![resolver(
+            "web",
+            json!({"Redirect": {"Service": "b", "Peer": "p2"}}),
+        )],
+        "p2",
+    );
+    let own = entries([resolver(
+        "web",
+        json!({"Redirect": {"Service": "b", "Datacenter": "dc1"}}),
+    )]);
+    assert!(
+        compile(&own, "web", "dc1").is_ok(),
+        "a redirect within the client's datacenter is followed"
+    );
+    refused_with(
+        vec![resolver("web", json!({"LoadBalancer": {"Policy": "best"}}))],
+        "\"best\"",
+    );
 }
 
 proptest! {
@@ -268,9 +378,14 @@ fn ring_hash_follows_envoy() {
         "HashPolicies": [{"Field": "header", "FieldValue": "x-user"}, {"SourceIP": true}]}}),
     )]);
     let mut request = Request::get("/").header("x-user", "7").body(()).unwrap();
-    request.extensions_mut().insert(crate::route::SourceAddress("10.0.0.1".parse().unwrap()));
+    request
+        .extensions_mut()
+        .insert(crate::route::SourceAddress("10.0.0.1".parse().unwrap()));
     let chosen = rules.choose(&CallView::of(&request), None, 0);
     assert_eq!(rules.ring_size(chosen.target), (4096, 8 << 20));
-    let (user, address) = (crate::balance::hash::xx64(b"7"), crate::balance::hash::xx64(b"10.0.0.1"));
+    let (user, address) = (
+        crate::balance::hash::xx64(b"7"),
+        crate::balance::hash::xx64(b"10.0.0.1"),
+    );
     assert_eq!(chosen.hash, Some(user.rotate_left(1) ^ address));
 }

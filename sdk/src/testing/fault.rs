@@ -1,8 +1,9 @@
 //! Injected faults, and the requests that they affect.
 //!
-//! A fault affects the requests to one server, or all, whose path (or method and path: `PUT /v1/kv`) has a given
-//! prefix, until it is healed or used up. Several faults may affect one request: delays add up, and the first fault
-//! with its own response replaces the response. Used by `serve`.
+//! A fault affects the requests to one server, or all, whose path (or method and path: `PUT
+//! /v1/kv`) has a given prefix, until it is healed or used up. Several faults may affect one
+//! request: delays add up, and the first fault with its own response replaces the response. Used by
+//! `serve`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,8 @@ pub enum Fault {
     NoIndex,
     /// Blocking queries return immediately.
     Hasty,
-    /// There is no leader: stale reads are served and report the missing leader, all other requests get a 500.
+    /// There is no leader: stale reads are served and report the missing leader, all other requests
+    /// get a 500.
     Leaderless,
     /// Responds to stale reads with the data from when this fault was requested.
     Lag,
@@ -63,17 +65,42 @@ pub(super) struct ActiveFaults {
 }
 
 impl Faults {
-    pub(super) fn add(&mut self, server: &str, path: &str, fault: Fault, left: Option<u32>, state: &State) {
-        let then = if fault == Fault::Lag { Arc::new(state.clone()) } else { Arc::default() };
-        self.0.push(FaultRule { server: server.to_owned(), path: path.to_owned(), fault, left, then });
+    pub(super) fn add(
+        &mut self,
+        server: &str,
+        path: &str,
+        fault: Fault,
+        left: Option<u32>,
+        state: &State,
+    ) {
+        let then = if fault == Fault::Lag {
+            Arc::new(state.clone())
+        } else {
+            Arc::default()
+        };
+        self.0.push(FaultRule {
+            server: server.to_owned(),
+            path: path.to_owned(),
+            fault,
+            left,
+            then,
+        });
     }
 
     pub(super) fn heal(&mut self, server: &str) {
-        self.0.retain(|rule| !server.is_empty() && rule.server != server);
+        self.0
+            .retain(|rule| !server.is_empty() && rule.server != server);
     }
 
-    /// Returns the faults that affect a request. `arrives`: it counts towards faults for a number of requests.
-    pub(super) fn affecting(&mut self, server: &str, method: &Method, path: &str, arrives: bool) -> ActiveFaults {
+    /// Returns the faults that affect a request. `arrives`: it counts towards faults for a number
+    /// of requests.
+    pub(super) fn affecting(
+        &mut self,
+        server: &str,
+        method: &Method,
+        path: &str,
+        arrives: bool,
+    ) -> ActiveFaults {
         let line = format!("{method} {path}");
         let mut active = ActiveFaults::default();
         for rule in &mut self.0 {
@@ -111,24 +138,43 @@ mod tests {
         faults.add("", "/", Fault::Slow(Duration::from_secs(1)), None, &state);
         faults.add("two", "", Fault::Slow(Duration::from_secs(2)), None, &state);
         assert_eq!(
-            faults.affecting("two:2", &Method::GET, "/v1/kv/a", true).delay,
+            faults
+                .affecting("two:2", &Method::GET, "/v1/kv/a", true)
+                .delay,
             Duration::from_secs(3),
             "delays add up"
         );
         assert_eq!(
-            faults.affecting("one:1", &Method::GET, "/v1/kv/a", false).instead,
+            faults
+                .affecting("one:1", &Method::GET, "/v1/kv/a", false)
+                .instead,
             Some(Fault::Close),
             "a request that already arrived does not count again"
         );
-        assert_eq!(faults.affecting("one:1", &Method::GET, "/v1/kv/a", true).instead, Some(Fault::Close));
         assert_eq!(
-            faults.affecting("one:1", &Method::GET, "/v1/kv/a", true).instead,
+            faults
+                .affecting("one:1", &Method::GET, "/v1/kv/a", true)
+                .instead,
+            Some(Fault::Close)
+        );
+        assert_eq!(
+            faults
+                .affecting("one:1", &Method::GET, "/v1/kv/a", true)
+                .instead,
             None,
             "the fault was for one request"
         );
         faults.heal("two");
-        assert_eq!(faults.affecting("two:2", &Method::GET, "/", true).delay, Duration::from_secs(1));
+        assert_eq!(
+            faults.affecting("two:2", &Method::GET, "/", true).delay,
+            Duration::from_secs(1)
+        );
         faults.heal("");
-        assert!(faults.affecting("two:2", &Method::GET, "/", true).delay.is_zero());
+        assert!(
+            faults
+                .affecting("two:2", &Method::GET, "/", true)
+                .delay
+                .is_zero()
+        );
     }
 }

@@ -37,8 +37,17 @@ impl Registry {
         let (memory, listener) = memory();
         let shared = Arc::<Shared>::default();
         let end = CancellationToken::new();
-        let registry = Self { shared, memory, end: end.clone(), _end: Arc::new(end.drop_guard()) };
-        registry.spawn(Self::accept(registry.shared.clone(), listener, registry.end.clone()));
+        let registry = Self {
+            shared,
+            memory,
+            end: end.clone(),
+            _end: Arc::new(end.drop_guard()),
+        };
+        registry.spawn(Self::accept(
+            registry.shared.clone(),
+            listener,
+            registry.end.clone(),
+        ));
         let shared = registry.shared.clone();
         registry.spawn(async move { shared.expire().await });
         registry
@@ -52,12 +61,16 @@ impl Registry {
     async fn accept(shared: Arc<Shared>, mut listener: MemoryListener, end: CancellationToken) {
         while let Some((server, stream)) = listener.accept().await {
             let (shared, end) = (shared.clone(), end.clone());
-            tokio::spawn(async move { end.run_until_cancelled(serve::connection(shared, server, stream)).await });
+            tokio::spawn(async move {
+                end.run_until_cancelled(serve::connection(shared, server, stream))
+                    .await
+            });
         }
     }
 
-    /// Also listens on a free port of 127.0.0.1 and returns its address, for tests of whole programs. The server's name
-    /// in [`Self::fault`] is that address. Real sockets need real time.
+    /// Also listens on a free port of 127.0.0.1 and returns its address, for tests of whole
+    /// programs. The server's name in [`Self::fault`] is that address. Real sockets need real
+    /// time.
     ///
     /// # Errors
     /// When no port can be bound.
@@ -73,14 +86,17 @@ impl Registry {
                     continue;
                 };
                 let (shared, end, server) = (shared.clone(), end.clone(), address.to_string());
-                tokio::spawn(async move { end.run_until_cancelled(serve::connection(shared, server, stream)).await });
+                tokio::spawn(async move {
+                    end.run_until_cancelled(serve::connection(shared, server, stream))
+                        .await
+                });
             }
         });
         Ok(address)
     }
 
-    /// Returns the settings of a client of this registry with one server, `one:1`. Further servers, with any name,
-    /// reach the same registry; faults distinguish them.
+    /// Returns the settings of a client of this registry with one server, `one:1`. Further servers,
+    /// with any name, reach the same registry; faults distinguish them.
     pub fn builder(&self) -> ClientBuilder {
         let mut builder = Client::builder().server("one:1").dialer(self.dialer());
         // Ejections and response times follow tokio's time, which a test may pause.
@@ -88,8 +104,8 @@ impl Registry {
         builder
     }
 
-    /// Returns the dialer of this registry, which ignores the names of servers. For clients that only some faults
-    /// should affect.
+    /// Returns the dialer of this registry, which ignores the names of servers. For clients that
+    /// only some faults should affect.
     #[must_use]
     pub fn dialer(&self) -> Dialer {
         Dialer::Memory(self.memory.clone())
@@ -103,13 +119,15 @@ impl Registry {
         self.builder().build()
     }
 
-    /// Applies a fault to all requests to `server` (any if empty) whose path has this prefix. `path` may begin with a
-    /// method, as in `PUT /v1/kv`. Pending blocking queries are affected as well.
+    /// Applies a fault to all requests to `server` (any if empty) whose path has this prefix.
+    /// `path` may begin with a method, as in `PUT /v1/kv`. Pending blocking queries are
+    /// affected as well.
     pub fn fault(&self, server: &str, path: &str, fault: Fault) {
         self.add_fault(server, path, fault, None);
     }
 
-    /// Applies a fault to the next `count` requests to `server` (any if empty) whose path has this prefix.
+    /// Applies a fault to the next `count` requests to `server` (any if empty) whose path has this
+    /// prefix.
     pub fn fault_times(&self, server: &str, path: &str, fault: Fault, count: u32) {
         self.add_fault(server, path, fault, Some(count));
     }
@@ -175,7 +193,8 @@ impl Registry {
         self.change(State::reset_index);
     }
 
-    /// Sets whether new connections may use HTTP/2, with this number of streams. At the start they may not.
+    /// Sets whether new connections may use HTTP/2, with this number of streams. At the start they
+    /// may not.
     pub fn speak_http2(&self, streams: Option<u32>) {
         self.shared.inner.lock().http2 = streams;
     }
@@ -194,8 +213,8 @@ impl Registry {
         reached(self.shared.heard.subscribe(), || wanted(self)).await;
     }
 
-    /// Restores an earlier copy, obtained with `look(State::clone)`, and closes every connection, like a control node
-    /// that restarts with older data. All TTLs start again.
+    /// Restores an earlier copy, obtained with `look(State::clone)`, and closes every connection,
+    /// like a control node that restarts with older data. All TTLs start again.
     pub fn set_back(&self, copy: State) {
         self.change(|state| state.set_back(copy, tokio::time::Instant::now()));
         self.hang_up();
@@ -215,7 +234,13 @@ impl Registry {
     /// Returns how many lines of the log contain this text.
     #[must_use]
     pub fn count(&self, part: &str) -> usize {
-        self.shared.inner.lock().log.iter().filter(|line| line.contains(part)).count()
+        self.shared
+            .inner
+            .lock()
+            .log
+            .iter()
+            .filter(|line| line.contains(part))
+            .count()
     }
 
     /// Waits until the state of the registry satisfies `wanted`.
@@ -240,6 +265,8 @@ async fn reached(mut changed: watch::Receiver<()>, mut is_true: impl FnMut() -> 
 
 impl std::fmt::Debug for Registry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Registry").field("index", &self.look(State::index)).finish_non_exhaustive()
+        f.debug_struct("Registry")
+            .field("index", &self.look(State::index))
+            .finish_non_exhaustive()
     }
 }

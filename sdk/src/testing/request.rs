@@ -26,7 +26,8 @@ pub(super) struct Reply {
     pub(super) body: Vec<u8>,
     /// None unless the request is a read that can block.
     pub(super) index: Option<u64>,
-    /// Whether the requested value does not exist. Changes of other values must not end such a blocking query.
+    /// Whether the requested value does not exist. Changes of other values must not end such a
+    /// blocking query.
     pub(super) absent: bool,
     /// Whether indexes can only be compared for equality.
     pub(super) pseudo: bool,
@@ -34,22 +35,37 @@ pub(super) struct Reply {
 
 impl Reply {
     pub(super) fn text(status: u16, text: impl Into<String>) -> Self {
-        Self { status, body: text.into().into_bytes(), index: None, absent: false, pseudo: false }
+        Self {
+            status,
+            body: text.into().into_bytes(),
+            index: None,
+            absent: false,
+            pseudo: false,
+        }
     }
 
     pub(super) fn json(value: &impl Serialize) -> Self {
         match serde_json::to_vec(value) {
-            Ok(body) => Self { body, ..Self::text(200, "") },
+            Ok(body) => Self {
+                body,
+                ..Self::text(200, "")
+            },
             Err(error) => Self::text(500, error.to_string()),
         }
     }
 
     pub(super) fn at(self, index: u64) -> Self {
-        Self { index: Some(index.max(1)), ..self }
+        Self {
+            index: Some(index.max(1)),
+            ..self
+        }
     }
 
     pub(super) fn absent(self) -> Self {
-        Self { absent: true, ..self }
+        Self {
+            absent: true,
+            ..self
+        }
     }
 }
 
@@ -57,7 +73,11 @@ impl Call<'_> {
     /// Returns the unescaped rest of the path after a prefix.
     pub(super) fn after(&self, prefix: &str) -> Option<String> {
         let rest = self.path.strip_prefix(prefix)?;
-        Some(percent_encoding::percent_decode_str(rest).decode_utf8_lossy().into_owned())
+        Some(
+            percent_encoding::percent_decode_str(rest)
+                .decode_utf8_lossy()
+                .into_owned(),
+        )
     }
 
     pub(super) fn node(&self) -> &str {

@@ -26,7 +26,11 @@ impl Row {
     /// Returns the worst status of its checks; passing without checks.
     #[must_use]
     pub fn status(&self) -> CheckStatus {
-        self.checks.iter().map(|check| check.status).max().unwrap_or(CheckStatus::Passing)
+        self.checks
+            .iter()
+            .map(|check| check.status)
+            .max()
+            .unwrap_or(CheckStatus::Passing)
     }
 
     /// Returns the output of the first check.
@@ -37,14 +41,19 @@ impl Row {
 }
 
 pub(super) fn is_ttl(check: &Check) -> bool {
-    check.definition.as_ref().is_some_and(|definition| matches!(definition.probe, Probe::Ttl { .. }))
+    check
+        .definition
+        .as_ref()
+        .is_some_and(|definition| matches!(definition.probe, Probe::Ttl { .. }))
 }
 
 pub(super) fn ttl(checks: &[Check]) -> Option<Duration> {
-    checks.iter().find_map(|check| match check.definition.as_ref()?.probe {
-        Probe::Ttl { ttl } => Some(ttl),
-        _ => None,
-    })
+    checks
+        .iter()
+        .find_map(|check| match check.definition.as_ref()?.probe {
+            Probe::Ttl { ttl } => Some(ttl),
+            _ => None,
+        })
 }
 
 pub(super) fn maintenance(row: &Row, id: CheckId, reason: &str) -> Check {

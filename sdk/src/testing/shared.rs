@@ -55,8 +55,17 @@ impl Shared {
         done
     }
 
-    pub(super) fn faults(&self, server: &str, method: &Method, path: &str, arrives: bool) -> ActiveFaults {
-        self.inner.lock().faults.affecting(server, method, path, arrives)
+    pub(super) fn faults(
+        &self,
+        server: &str,
+        method: &Method,
+        path: &str,
+        arrives: bool,
+    ) -> ActiveFaults {
+        self.inner
+            .lock()
+            .faults
+            .affecting(server, method, path, arrives)
     }
 
     pub(super) fn note(&self, line: String, over_http2: bool) {
@@ -70,8 +79,8 @@ impl Shared {
         self.heard.send_replace(());
     }
 
-    /// Counts a connection. Returns its maximum number of HTTP/2 streams, if it may use HTTP/2, and the token that
-    /// closes it.
+    /// Counts a connection. Returns its maximum number of HTTP/2 streams, if it may use HTTP/2, and
+    /// the token that closes it.
     pub(super) fn connected(&self) -> (Option<u32>, CancellationToken) {
         let mut inner = self.inner.lock();
         inner.traffic.connections += 1;

@@ -1,8 +1,10 @@
-//! The data of the registry in memory: instances with their checks, and the indexes. Pure: time is an argument.
+//! The data of the registry in memory: instances with their checks, and the indexes. Pure: time is
+//! an argument.
 //!
-//! Decides which write advances which index, by the rules of the API: a write without a change advances none, and a
-//! service without instances has the index of the last removal. Keys, sessions, config entries and events are in
-//! `store`. Used by `routes`, and by tests through [`super::Registry::change`].
+//! Decides which write advances which index, by the rules of the API: a write without a change
+//! advances none, and a service without instances has the index of the last removal. Keys,
+//! sessions, config entries and events are in `store`. Used by `routes`, and by tests through
+//! [`super::Registry::change`].
 
 use super::rows::{Row, SessionState, is_ttl, maintenance, ttl};
 use callboard_proto::api::agent::ServiceRequest;
@@ -80,7 +82,9 @@ impl State {
     /// Returns the first instance with this ID.
     #[must_use]
     pub fn instance(&self, id: &str) -> Option<&Row> {
-        self.rows.values().find(|row| row.instance.id.as_str() == id)
+        self.rows
+            .values()
+            .find(|row| row.instance.id.as_str() == id)
     }
 
     /// Returns the received heartbeats in order.
@@ -117,10 +121,16 @@ impl State {
             port,
             ..ServiceRequest::default()
         };
-        let check = format!(r#"{{"CheckID":"service:{id}","Name":"c","TTL":"24h","Status":"passing"}}"#);
         let check =
-            callboard_proto::api::decode::from_slice(check.as_bytes(), callboard_proto::api::decode::Unknown::Refuse);
-        let request = ServiceRequest { check: check.ok(), ..request };
+            format!(r#"{{"CheckID":"service:{id}","Name":"c","TTL":"24h","Status":"passing"}}"#);
+        let check = callboard_proto::api::decode::from_slice(
+            check.as_bytes(),
+            callboard_proto::api::decode::Unknown::Refuse,
+        );
+        let request = ServiceRequest {
+            check: check.ok(),
+            ..request
+        };
         if let Err(error) = self.register(request, NODE, "127.0.0.1", Instant::now()) {
             panic!("cannot add {service} {id}: {error}");
         }
@@ -141,17 +151,22 @@ impl State {
             check.service = instance.service.clone();
             check.service_tags = instance.tags.clone();
         }
-        let node = Node { name: name.clone(), address: address.into(), ..Node::default() };
+        let node = Node {
+            name: name.clone(),
+            address: address.into(),
+            ..Node::default()
+        };
         let key = (instance.id.to_string(), name.to_string());
         let beat_by = ttl(&checks).map(|ttl| now + ttl);
         if let Some(known) = self.rows.get_mut(&key) {
             let same = known.instance.same_as(&instance)
                 && known.checks.len() == checks.len()
-                && known
-                    .checks
-                    .iter()
-                    .zip(&checks)
-                    .all(|(old, new)| old.same_as(&Check { output: old.output.clone(), ..new.clone() }));
+                && known.checks.iter().zip(&checks).all(|(old, new)| {
+                    old.same_as(&Check {
+                        output: old.output.clone(),
+                        ..new.clone()
+                    })
+                });
             if same {
                 known.beat_by = beat_by;
                 return Ok(());
@@ -159,13 +174,23 @@ impl State {
         }
         let gone = self.rows.remove(&key);
         let index = self.next_index();
-        instance.created = gone.as_ref().map_or(Index(index), |row| row.instance.created);
+        instance.created = gone
+            .as_ref()
+            .map_or(Index(index), |row| row.instance.created);
         instance.modified = Index(index);
         for check in &mut checks {
             (check.created, check.modified) = (instance.created, Index(index));
         }
         let service = instance.service.folded().to_string();
-        self.rows.insert(key, Row { node, instance, checks, beat_by });
+        self.rows.insert(
+            key,
+            Row {
+                node,
+                instance,
+                checks,
+                beat_by,
+            },
+        );
         if let Some(old) = gone {
             self.touch(old.instance.service.folded().as_str(), index);
         }
@@ -175,12 +200,16 @@ impl State {
 
     /// Removes an instance; false when there was none.
     pub fn remove(&mut self, id: &str) -> bool {
-        let Some(key) = self.rows.keys().find(|(known, _)| known == id).cloned() else { return false };
+        let Some(key) = self.rows.keys().find(|(known, _)| known == id).cloned() else {
+            return false;
+        };
         self.remove_at(&key)
     }
 
     pub(super) fn remove_at(&mut self, key: &(String, String)) -> bool {
-        let Some(row) = self.rows.remove(key) else { return false };
+        let Some(row) = self.rows.remove(key) else {
+            return false;
+        };
         let index = self.next_index();
         self.touch(row.instance.service.folded().as_str(), index);
         true
@@ -197,7 +226,13 @@ impl State {
     /// Changes an instance without its owner's knowledge; false when there is none.
     pub fn alter(&mut self, id: &str, change: impl FnOnce(&mut Row)) -> bool {
         let index = self.index + 1;
-        let Some(row) = self.rows.values_mut().find(|row| row.instance.id.as_str() == id) else { return false };
+        let Some(row) = self
+            .rows
+            .values_mut()
+            .find(|row| row.instance.id.as_str() == id)
+        else {
+            return false;
+        };
         change(row);
         row.instance.modified = Index(index);
         let service = row.instance.service.folded().to_string();
@@ -216,17 +251,29 @@ impl State {
     }
 
     /// Applies a heartbeat; false when the check is unknown.
-    pub(super) fn beat(&mut self, node: &str, check: &str, update: CheckUpdate, now: Instant) -> Result<bool, String> {
-        let status: CheckStatus =
-            update.status.parse().map_err(|_| format!("Invalid check status: '{}'", update.status))?;
-        let found = self
-            .rows
-            .iter_mut()
-            .find(|((_, at), row)| at == node && row.checks.iter().any(|known| known.id.as_str() == check));
-        let Some((key, row)) = found else { return Ok(false) };
+    pub(super) fn beat(
+        &mut self,
+        node: &str,
+        check: &str,
+        update: CheckUpdate,
+        now: Instant,
+    ) -> Result<bool, String> {
+        let status: CheckStatus = update
+            .status
+            .parse()
+            .map_err(|_| format!("Invalid check status: '{}'", update.status))?;
+        let found = self.rows.iter_mut().find(|((_, at), row)| {
+            at == node && row.checks.iter().any(|known| known.id.as_str() == check)
+        });
+        let Some((key, row)) = found else {
+            return Ok(false);
+        };
         let key = key.clone();
         row.beat_by = ttl(&row.checks).map(|ttl| now + ttl);
-        let known = row.checks.iter_mut().find(|known| known.id.as_str() == check);
+        let known = row
+            .checks
+            .iter_mut()
+            .find(|known| known.id.as_str() == check);
         let news = known.is_some_and(|known| {
             let news = known.status != status;
             (known.status, known.output) = (status, update.output.as_str().into());
@@ -241,7 +288,9 @@ impl State {
 
     /// Enables or disables maintenance mode for an instance; false when it is unknown.
     pub(super) fn maintain(&mut self, key: &(String, String), on: bool, reason: &str) -> bool {
-        let Some(row) = self.rows.get_mut(key) else { return false };
+        let Some(row) = self.rows.get_mut(key) else {
+            return false;
+        };
         let id = format!("{SERVICE_MAINTENANCE}{}", row.instance.id);
         let before = row.checks.len();
         row.checks.retain(|check| check.id.as_str() != id);
@@ -257,7 +306,12 @@ impl State {
     /// Turns TTL checks without a timely heartbeat critical. Returns whether anything changed.
     pub(super) fn expire_beats(&mut self, now: Instant) -> bool {
         let late = |row: &Row| row.beat_by.is_some_and(|by| by <= now);
-        let keys: Vec<_> = self.rows.iter().filter(|(_, row)| late(row)).map(|(key, _)| key.clone()).collect();
+        let keys: Vec<_> = self
+            .rows
+            .iter()
+            .filter(|(_, row)| late(row))
+            .map(|(key, _)| key.clone())
+            .collect();
         for key in &keys {
             if let Some(row) = self.rows.get_mut(key) {
                 row.beat_by = None;
@@ -273,19 +327,29 @@ impl State {
     /// Returns when the next heartbeat or session expires.
     pub(super) fn next_expiry(&self) -> Option<Instant> {
         let beats = self.rows.values().filter_map(|row| row.beat_by);
-        beats.chain(self.sessions.values().filter_map(|session| session.expires)).min()
+        beats
+            .chain(self.sessions.values().filter_map(|session| session.expires))
+            .min()
     }
 
     fn touch_row(&mut self, key: &(String, String)) {
         let index = self.next_index();
-        let Some(row) = self.rows.get_mut(key) else { return };
-        row.checks.iter_mut().for_each(|check| check.modified = Index(index));
+        let Some(row) = self.rows.get_mut(key) else {
+            return;
+        };
+        row.checks
+            .iter_mut()
+            .for_each(|check| check.modified = Index(index));
         let service = row.instance.service.folded().to_string();
         self.touch(&service, index);
     }
 
     fn touch(&mut self, service: &str, index: u64) {
-        if self.rows.values().any(|row| row.instance.service.folded().as_str() == service) {
+        if self
+            .rows
+            .values()
+            .any(|row| row.instance.service.folded().as_str() == service)
+        {
             self.services.insert(service.to_owned(), index);
         } else {
             self.services.remove(service);
@@ -296,11 +360,20 @@ impl State {
     /// Returns the index of a service's instances.
     pub(super) fn service_index(&self, service: &str) -> u64 {
         let known = self.services.get(&service.to_ascii_lowercase()).copied();
-        known.unwrap_or(if self.last_removal > 0 { self.last_removal } else { self.services_index() })
+        known.unwrap_or(if self.last_removal > 0 {
+            self.last_removal
+        } else {
+            self.services_index()
+        })
     }
 
     pub(super) fn services_index(&self) -> u64 {
-        self.services.values().copied().max().unwrap_or(0).max(self.last_removal)
+        self.services
+            .values()
+            .copied()
+            .max()
+            .unwrap_or(0)
+            .max(self.last_removal)
     }
 
     /// Advances the index like writes of unrelated data.
@@ -310,14 +383,25 @@ impl State {
 
     /// Deletes everything, including the index, like a registry that lost its disk.
     pub fn lose_data(&mut self) {
-        *self = Self { named: self.named, beats: std::mem::take(&mut self.beats), ..Self::default() };
+        *self = Self {
+            named: self.named,
+            beats: std::mem::take(&mut self.beats),
+            ..Self::default()
+        };
     }
 
-    /// Restores an earlier copy, including its index. All TTLs start again. The recorded heartbeats stay.
+    /// Restores an earlier copy, including its index. All TTLs start again. The recorded heartbeats
+    /// stay.
     pub(super) fn set_back(&mut self, copy: Self, now: Instant) {
         let (named, beats) = (self.named.max(copy.named), std::mem::take(&mut self.beats));
-        *self = Self { named, beats, ..copy };
-        self.rows.values_mut().for_each(|row| row.beat_by = ttl(&row.checks).map(|ttl| now + ttl));
+        *self = Self {
+            named,
+            beats,
+            ..copy
+        };
+        self.rows
+            .values_mut()
+            .for_each(|row| row.beat_by = ttl(&row.checks).map(|ttl| now + ttl));
     }
 
     /// Keeps the data and restarts the index, like a registry restored from a backup.
@@ -327,11 +411,16 @@ impl State {
         self.last_removal = self.last_removal.min(1);
         self.kv_index = self.kv_index.min(1);
         self.tombstones.clear();
-        (self.sessions_index, self.config_index) = (self.sessions_index.min(1), self.config_index.min(1));
+        (self.sessions_index, self.config_index) =
+            (self.sessions_index.min(1), self.config_index.min(1));
         for row in self.rows.values_mut() {
             row.instance.modified = Index(1);
-            row.checks.iter_mut().for_each(|check| check.modified = Index(1));
+            row.checks
+                .iter_mut()
+                .for_each(|check| check.modified = Index(1));
         }
-        self.kv.values_mut().for_each(|entry| entry.modified = Index(1));
+        self.kv
+            .values_mut()
+            .for_each(|entry| entry.modified = Index(1));
     }
 }

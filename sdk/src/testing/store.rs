@@ -1,8 +1,9 @@
 //! Keys, sessions, config entries and events of the registry in memory. Pure: time is an argument.
 //!
-//! The rules are those of the API: which session can lock a key, what the end of a session does to its keys, and how
-//! long a key cannot be locked afterwards. A session ends exactly at its TTL, the earliest moment that a server may
-//! choose, so what passes here also passes with servers that wait longer.
+//! The rules are those of the API: which session can lock a key, what the end of a session does to
+//! its keys, and how long a key cannot be locked afterwards. A session ends exactly at its TTL, the
+//! earliest moment that a server may choose, so what passes here also passes with servers that wait
+//! longer.
 
 use callboard_proto::api::event::{EVENTS_MAX, UserEvent};
 use callboard_proto::api::session::{Session, SessionRequest, TTL_MIN};
@@ -33,8 +34,18 @@ impl State {
     }
 
     /// Writes a key as requested. An error is the text of a 500.
-    pub(super) fn put_as(&mut self, key: &str, value: &[u8], how: &Put, now: Instant) -> Result<bool, String> {
-        let holder = self.kv.get(key).map(|entry| entry.session.to_string()).unwrap_or_default();
+    pub(super) fn put_as(
+        &mut self,
+        key: &str,
+        value: &[u8],
+        how: &Put,
+        now: Instant,
+    ) -> Result<bool, String> {
+        let holder = self
+            .kv
+            .get(key)
+            .map(|entry| entry.session.to_string())
+            .unwrap_or_default();
         if let Some(cas) = how.cas {
             let modified = self.kv.get(key).map_or(0, |entry| entry.modified.0);
             if modified != cas {
@@ -68,10 +79,13 @@ impl State {
         let known = self.kv.get(key);
         let session = holder.unwrap_or_else(|| known.map_or("", |entry| &entry.session));
         let taken = !session.is_empty() && known.is_none_or(|entry| *entry.session != *session);
-        if known.is_some_and(|entry| *entry.value == *value && entry.flags == flags && *entry.session == *session) {
+        if known.is_some_and(|entry| {
+            *entry.value == *value && entry.flags == flags && *entry.session == *session
+        }) {
             return;
         }
-        let (created, lock_index) = known.map_or((None, 0), |entry| (Some(entry.created), entry.lock_index));
+        let (created, lock_index) =
+            known.map_or((None, 0), |entry| (Some(entry.created), entry.lock_index));
         let session = session.to_owned();
         let index = Index(self.next_index());
         let entry = KvEntry {
@@ -94,7 +108,9 @@ impl State {
 
     /// Deletes a key. Also returns true when there was none.
     pub(super) fn delete(&mut self, key: &str, cas: Option<u64>) -> bool {
-        let Some(entry) = self.kv.get(key) else { return true };
+        let Some(entry) = self.kv.get(key) else {
+            return true;
+        };
         if cas.is_some_and(|cas| entry.modified.0 != cas) {
             return false;
         }
@@ -103,8 +119,12 @@ impl State {
     }
 
     pub(super) fn delete_under(&mut self, prefix: &str, wanted: impl Fn(&str) -> bool) {
-        let keys: Vec<String> =
-            self.kv.keys().filter(|known| known.starts_with(prefix) && wanted(known)).cloned().collect();
+        let keys: Vec<String> = self
+            .kv
+            .keys()
+            .filter(|known| known.starts_with(prefix) && wanted(known))
+            .cloned()
+            .collect();
         if keys.is_empty() {
             return;
         }
@@ -118,20 +138,40 @@ impl State {
 
     /// Returns the index of the keys with a prefix.
     pub(super) fn prefix_index(&self, prefix: &str) -> u64 {
-        let live = self.kv.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(_, entry)| entry.modified.0).max();
-        let dead = self.tombstones.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(_, index)| *index).max();
+        let live = self
+            .kv
+            .iter()
+            .filter(|(key, _)| key.starts_with(prefix))
+            .map(|(_, entry)| entry.modified.0)
+            .max();
+        let dead = self
+            .tombstones
+            .iter()
+            .filter(|(key, _)| key.starts_with(prefix))
+            .map(|(_, index)| *index)
+            .max();
         live.max(dead).unwrap_or(self.kv_index)
     }
 
     /// Creates a session. An error is the text of a 500.
-    pub(super) fn open_session(&mut self, request: SessionRequest, now: Instant) -> Result<String, InvalidRequest> {
+    pub(super) fn open_session(
+        &mut self,
+        request: SessionRequest,
+        now: Instant,
+    ) -> Result<String, InvalidRequest> {
         let id = self.new_id();
         let mut row = request.validate(&id, &default_node(), TTL_MIN)?;
         for check in required_checks(&row) {
             match self.check_status(check) {
-                None => return Err(InvalidRequest(format!("Missing check '{check}' registration"))),
+                None => {
+                    return Err(InvalidRequest(format!(
+                        "Missing check '{check}' registration"
+                    )));
+                }
                 Some(CheckStatus::Critical) => {
-                    return Err(InvalidRequest(format!("Check '{check}' is in critical state")));
+                    return Err(InvalidRequest(format!(
+                        "Check '{check}' is in critical state"
+                    )));
                 }
                 Some(_) => {}
             }
@@ -140,7 +180,8 @@ impl State {
         self.sessions_index = index;
         (row.created, row.modified) = (Index(index), Index(index));
         let expires = row.ttl().map(|ttl| now + ttl);
-        self.sessions.insert(id.clone(), SessionState { row, expires });
+        self.sessions
+            .insert(id.clone(), SessionState { row, expires });
         Ok(id)
     }
 
@@ -156,17 +197,25 @@ impl State {
         Some(Session::of(&live.row))
     }
 
-    /// Ends a session and applies its behavior to its keys, in one write. Returns false when it is unknown.
+    /// Ends a session and applies its behavior to its keys, in one write. Returns false when it is
+    /// unknown.
     pub fn end_session(&mut self, id: &str) -> bool {
-        let Some(SessionState { row: session, .. }) = self.sessions.remove(id) else { return false };
+        let Some(SessionState { row: session, .. }) = self.sessions.remove(id) else {
+            return false;
+        };
         let index = self.next_index();
         self.sessions_index = index;
-        let held: Vec<String> =
-            self.kv.values().filter(|entry| *entry.session == *id).map(|entry| entry.key.to_string()).collect();
+        let held: Vec<String> = self
+            .kv
+            .values()
+            .filter(|entry| *entry.session == *id)
+            .map(|entry| entry.key.to_string())
+            .collect();
         for key in held {
             self.kv_index = index;
             if !session.lock_delay.is_zero() {
-                self.delays.insert(key.clone(), Instant::now() + session.lock_delay);
+                self.delays
+                    .insert(key.clone(), Instant::now() + session.lock_delay);
             }
             if session.behavior == SessionBehavior::Delete {
                 self.kv.remove(&key);
@@ -180,13 +229,21 @@ impl State {
 
     fn check_status(&self, wanted: &CheckId) -> Option<CheckStatus> {
         let mut checks = self.rows.values().flat_map(|row| &row.checks);
-        checks.find(|check| check.id == *wanted).map(|check| check.status)
+        checks
+            .find(|check| check.id == *wanted)
+            .map(|check| check.status)
     }
 
-    /// Ends the sessions that depend on a missing or critical check. Returns whether there were any.
+    /// Ends the sessions that depend on a missing or critical check. Returns whether there were
+    /// any.
     pub(super) fn end_dependants(&mut self) -> bool {
-        let is_bad = |check: &CheckId| self.check_status(check).is_none_or(|status| status == CheckStatus::Critical);
-        let bad = self.sessions().filter(|row| required_checks(row).any(is_bad));
+        let is_bad = |check: &CheckId| {
+            self.check_status(check)
+                .is_none_or(|status| status == CheckStatus::Critical)
+        };
+        let bad = self
+            .sessions()
+            .filter(|row| required_checks(row).any(is_bad));
         let ids: Vec<String> = bad.map(|row| row.id.to_string()).collect();
         for id in &ids {
             self.end_session(id);
@@ -197,21 +254,36 @@ impl State {
     /// Ends expired sessions. Returns whether there were any.
     pub(super) fn expire_sessions(&mut self, now: Instant) -> bool {
         let over = |live: &&SessionState| live.expires.is_some_and(|at| at <= now);
-        let ids: Vec<String> = self.sessions.values().filter(over).map(|live| live.row.id.to_string()).collect();
+        let ids: Vec<String> = self
+            .sessions
+            .values()
+            .filter(over)
+            .map(|live| live.row.id.to_string())
+            .collect();
         for id in &ids {
             self.end_session(id);
         }
         !ids.is_empty()
     }
 
-    /// Writes a config entry, identified by its `Kind` and `Name`. Returns false when one of them is missing.
+    /// Writes a config entry, identified by its `Kind` and `Name`. Returns false when one of them
+    /// is missing.
     pub fn put_config(&mut self, mut entry: Value) -> bool {
-        let part = |name: &str| entry.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let part = |name: &str| {
+            entry
+                .get(name)
+                .and_then(Value::as_str)
+                .unwrap_or_default()
+                .to_owned()
+        };
         let key = (part("Kind"), part("Name"));
         if key.0.is_empty() || key.1.is_empty() {
             return false;
         }
-        let created = self.config.get(&key).map(|known| known["CreateIndex"].clone());
+        let created = self
+            .config
+            .get(&key)
+            .map(|known| known["CreateIndex"].clone());
         if let Some(known) = self.config.get(&key) {
             entry["CreateIndex"] = known["CreateIndex"].clone();
             entry["ModifyIndex"] = known["ModifyIndex"].clone();
@@ -229,7 +301,11 @@ impl State {
 
     /// Deletes a config entry, if it exists.
     pub fn delete_config(&mut self, kind: &str, name: &str) {
-        if self.config.remove(&(kind.to_owned(), name.to_owned())).is_some() {
+        if self
+            .config
+            .remove(&(kind.to_owned(), name.to_owned()))
+            .is_some()
+        {
             self.config_index = self.next_index();
         }
     }
@@ -254,16 +330,29 @@ impl State {
     /// Returns a new ID in the form of a UUID. Every run generates the same IDs.
     fn new_id(&mut self) -> String {
         self.named += 1;
-        // Spread over both halves, because otherwise consecutive events would have consecutive pseudo indexes.
+        // Spread over both halves, because otherwise consecutive events would have consecutive
+        // pseudo indexes.
         let high = self.named.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let parts = (high >> 32, (high >> 16) & 0xffff, high & 0xfff, self.named & 0xffff_ffff_ffff);
-        format!("{:08x}-{:04x}-4{:03x}-8000-{:012x}", parts.0, parts.1, parts.2, parts.3)
+        let parts = (
+            high >> 32,
+            (high >> 16) & 0xffff,
+            high & 0xfff,
+            self.named & 0xffff_ffff_ffff,
+        );
+        format!(
+            "{:08x}-{:04x}-4{:03x}-8000-{:012x}",
+            parts.0, parts.1, parts.2, parts.3
+        )
     }
 }
 
-/// Returns the checks on which a session depends, except the health of its node, which is always good here.
+/// Returns the checks on which a session depends, except the health of its node, which is always
+/// good here.
 fn required_checks(row: &SessionRow) -> impl Iterator<Item = &CheckId> {
-    row.node_checks.iter().chain(&row.service_checks).filter(|check| check.as_str() != SERF_HEALTH)
+    row.node_checks
+        .iter()
+        .chain(&row.service_checks)
+        .filter(|check| check.as_str() != SERF_HEALTH)
 }
 
 /// Returns the default node.

@@ -34,14 +34,19 @@ fn kv_read(state: &State, call: &Call<'_>, key: &str) -> Reply {
     let absent = |index: u64| Reply::text(404, "").at(index).absent();
     let listed = |is_empty: bool, rows: Reply| {
         let index = state.prefix_index(key);
-        if is_empty { absent(index) } else { rows.at(index) }
+        if is_empty {
+            absent(index)
+        } else {
+            rows.at(index)
+        }
     };
     if call.params.has("keys") {
         let separator = call.params.filled("separator");
         let mut keys: Vec<String> = under()
             .map(|entry| {
                 let rest = &entry.key[key.len()..];
-                let end = separator.and_then(|separator| Some(rest.find(separator)? + separator.len()));
+                let end =
+                    separator.and_then(|separator| Some(rest.find(separator)? + separator.len()));
                 format!("{key}{}", end.map_or(rest, |end| &rest[..end]))
             })
             .collect();
@@ -55,9 +60,11 @@ fn kv_read(state: &State, call: &Call<'_>, key: &str) -> Reply {
     match state.kv.get(key) {
         _ if key.is_empty() => Reply::text(400, "Missing key name"),
         None => absent(state.kv_index),
-        Some(entry) if call.params.has("raw") => {
-            Reply { body: entry.value.to_vec(), ..Reply::text(200, "") }.at(entry.modified.0)
+        Some(entry) if call.params.has("raw") => Reply {
+            body: entry.value.to_vec(),
+            ..Reply::text(200, "")
         }
+        .at(entry.modified.0),
         Some(entry) => Reply::json(&[KvShown::of(entry)]).at(entry.modified.0),
     }
 }
@@ -69,7 +76,10 @@ fn kv_put(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
     if call.body.len() > VALUE_MAX {
         return Reply::text(
             413,
-            format!("Request body({} bytes) too large, max size: {VALUE_MAX} bytes.", call.body.len()),
+            format!(
+                "Request body({} bytes) too large, max size: {VALUE_MAX} bytes.",
+                call.body.len()
+            ),
         );
     }
     let number = |name: &str| call.params.filled(name).map(str::parse::<u64>).transpose();
@@ -77,8 +87,17 @@ fn kv_put(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
         return Reply::text(500, "flags and cas must be numbers");
     };
     let text = |name: &str| call.params.get(name).map(str::to_owned);
-    let how = Put { flags: flags.unwrap_or(0), cas, acquire: text("acquire"), release: text("release") };
-    if usize::from(how.cas.is_some()) + usize::from(how.acquire.is_some()) + usize::from(how.release.is_some()) > 1 {
+    let how = Put {
+        flags: flags.unwrap_or(0),
+        cas,
+        acquire: text("acquire"),
+        release: text("release"),
+    };
+    if usize::from(how.cas.is_some())
+        + usize::from(how.acquire.is_some())
+        + usize::from(how.release.is_some())
+        > 1
+    {
         return Reply::text(400, "Conflicting flags");
     }
     match state.put_as(key, call.body, &how, call.now) {
@@ -104,13 +123,19 @@ fn kv_delete(state: &mut State, call: &Call<'_>, key: &str) -> Reply {
 fn session(state: &mut State, call: &Call<'_>, rest: &str) -> Option<Reply> {
     let put = *call.method == Method::PUT;
     let shown = |state: &State, wanted: &dyn Fn(&str, &str) -> bool| {
-        let rows = state.sessions().filter(|row| wanted(&row.id, row.node.as_str()));
+        let rows = state
+            .sessions()
+            .filter(|row| wanted(&row.id, row.node.as_str()));
         Reply::json(&rows.map(Session::of).collect::<Vec<_>>()).at(state.sessions_index)
     };
     let (verb, name) = rest.split_once('/').unwrap_or((rest, ""));
     Some(match (put, verb) {
         (true, "create") => {
-            let body = if call.body.is_empty() { b"{}" } else { call.body };
+            let body = if call.body.is_empty() {
+                b"{}"
+            } else {
+                call.body
+            };
             match from_slice::<SessionRequest>(body, Unknown::Refuse) {
                 Err(error) => Reply::text(400, error.to_string()),
                 Ok(request) => match state.open_session(request, call.now) {
@@ -130,7 +155,11 @@ fn session(state: &mut State, call: &Call<'_>, rest: &str) -> Option<Reply> {
         }
         (false, "info") => {
             let reply = shown(state, &|id, _| id == name);
-            if state.sessions.contains_key(name) { reply } else { reply.absent() }
+            if state.sessions.contains_key(name) {
+                reply
+            } else {
+                reply.absent()
+            }
         }
         (false, "node") => shown(state, &|_, node| node == name),
         (false, "list") => shown(state, &|_, _| true),
@@ -154,16 +183,27 @@ fn config(state: &mut State, call: &Call<'_>) -> Option<Reply> {
             state.delete_config(kind, name);
             Reply::json(&json!({}))
         }
-        Method::GET if kind.is_empty() => Reply::text(404, "Must provide either a kind or both kind and name"),
+        Method::GET if kind.is_empty() => {
+            Reply::text(404, "Must provide either a kind or both kind and name")
+        }
         Method::GET if name.is_empty() => {
-            let entries = state.config.iter().filter(|((known, _), _)| known == kind).map(|(_, entry)| entry);
+            let entries = state
+                .config
+                .iter()
+                .filter(|((known, _), _)| known == kind)
+                .map(|(_, entry)| entry);
             Reply::json(&entries.collect::<Vec<_>>()).at(state.config_index)
         }
         Method::GET => match state.config.get(&(kind.to_owned(), name.to_owned())) {
-            Some(entry) => Reply::json(entry).at(entry["ModifyIndex"].as_u64().unwrap_or(state.config_index)),
-            None => Reply::text(404, format!("Config entry not found for {kind:?} / {name:?}"))
-                .at(state.config_index)
-                .absent(),
+            Some(entry) => {
+                Reply::json(entry).at(entry["ModifyIndex"].as_u64().unwrap_or(state.config_index))
+            }
+            None => Reply::text(
+                404,
+                format!("Config entry not found for {kind:?} / {name:?}"),
+            )
+            .at(state.config_index)
+            .absent(),
         },
         _ => return None,
     })
@@ -180,8 +220,14 @@ fn event(state: &mut State, call: &Call<'_>) -> Option<Reply> {
         return None;
     }
     let name = call.params.filled("name");
-    let events: Vec<&UserEvent> =
-        state.events.iter().filter(|event| name.is_none_or(|name| event.name == name)).collect();
+    let events: Vec<&UserEvent> = state
+        .events
+        .iter()
+        .filter(|event| name.is_none_or(|name| event.name == name))
+        .collect();
     let index = events.last().map_or(1, |event| event.list_index().0);
-    Some(Reply { pseudo: true, ..Reply::json(&events).at(index) })
+    Some(Reply {
+        pseudo: true,
+        ..Reply::json(&events).at(index)
+    })
 }

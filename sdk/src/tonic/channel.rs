@@ -18,10 +18,11 @@ use crate::retry::RetryBudget;
 
 /// Calls a service over gRPC; clones share the connections. Build one per runtime.
 ///
-/// A call that found no connection, or that its server did not deliver, is tried at another endpoint. Any other call is
-/// never repeated, since gRPC does not tell whether it may be. A call without a response fails with `UNAVAILABLE`, or
-/// with `DEADLINE_EXCEEDED` after its deadline; the [`CallError`] is its source. As usual in gRPC, a call without a
-/// deadline waits without a limit. With a balancer from [`Client::balancer`], calls follow the registry's rules.
+/// A call that found no connection, or that its server did not deliver, is tried at another
+/// endpoint. Any other call is never repeated, since gRPC does not tell whether it may be. A call
+/// without a response fails with `UNAVAILABLE`, or with `DEADLINE_EXCEEDED` after its deadline; the
+/// [`CallError`] is its source. As usual in gRPC, a call without a deadline waits without a limit.
+/// With a balancer from [`Client::balancer`], calls follow the registry's rules.
 ///
 /// ```no_run
 /// use callboard::balance::Policy;
@@ -43,12 +44,16 @@ pub struct Channel {
 }
 
 impl Channel {
-    /// Builds a channel to a service with default settings and its own retry budget. Its calls follow the registry's rules
-    /// like those of [`Client::http`].
+    /// Builds a channel to a service with default settings and its own retry budget. Its calls
+    /// follow the registry's rules like those of [`Client::http`].
     ///
     /// # Errors
     /// As [`Client::watch`].
-    pub fn of(client: &Client, service: &str, settings: impl Into<BalancerSettings>) -> Result<Self, Error> {
+    pub fn of(
+        client: &Client,
+        service: &str,
+        settings: impl Into<BalancerSettings>,
+    ) -> Result<Self, Error> {
         Ok(Self::new(client.balancer(service, settings)?))
     }
 
@@ -58,13 +63,16 @@ impl Channel {
         Self::with(balancer, HttpSettings::default(), Arc::default())
     }
 
-    /// Builds a channel over a balancer, with settings and a retry budget that may be shared. The protocol is always
-    /// HTTP/2 and responses are classified as gRPC, regardless of the settings.
+    /// Builds a channel over a balancer, with settings and a retry budget that may be shared. The
+    /// protocol is always HTTP/2 and responses are classified as gRPC, regardless of the
+    /// settings.
     #[must_use]
     pub fn with(balancer: Balancer, mut settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
         settings.pool.protocol = Protocol::Http2;
         settings.judge = ResponseClassifier::Grpc;
-        Self { service: HttpService::with(balancer, settings, budget) }
+        Self {
+            service: HttpService::with(balancer, settings, budget),
+        }
     }
 
     /// Returns the balancer.

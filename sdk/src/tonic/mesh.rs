@@ -34,7 +34,12 @@ impl Connected for Accepted {
 /// Puts the intentions in front of the routes.
 pub(super) fn enforced(routes: Routes) -> Routes {
     let router = Router::new().fallback_service(routes.into_axum_router());
-    Routes::from(router.layer(from_fn(enforce)).layer(MapRequestLayer::new(split_connect_info))).prepare()
+    Routes::from(
+        router
+            .layer(from_fn(enforce))
+            .layer(MapRequestLayer::new(split_connect_info)),
+    )
+    .prepare()
 }
 
 fn split_connect_info(mut request: Request) -> Request {

@@ -1,4 +1,5 @@
-//! A tonic server that registers and drains. Only the protocol is handled here; the rest is [`crate::axum`].
+//! A tonic server that registers and drains. Only the protocol is handled here; the rest is
+//! [`crate::axum`].
 
 use std::convert::Infallible;
 
@@ -19,9 +20,11 @@ use tower_service::Service;
 use crate::axum::{Acceptor, Serve};
 use crate::error::Cause;
 
-/// Describes a gRPC server that registers, reports its load and drains as one of [`crate::axum::serve`] does.
+/// Describes a gRPC server that registers, reports its load and drains as one of
+/// [`crate::axum::serve`] does.
 ///
-/// `Request::remote_addr` works in handlers, and their calls inherit the deadline and the trace context of the request.
+/// `Request::remote_addr` works in handlers, and their calls inherit the deadline and the trace
+/// context of the request.
 ///
 /// ```no_run
 /// use callboard::{Client, Service, signal};
@@ -41,24 +44,36 @@ pub fn serve(listener: TcpListener, routes: Routes) -> Serve {
     serve_with(listener, routes, Server::builder())
 }
 
-/// Describes a server as [`serve`] does, with the settings and layers of tonic's builder. As always with a listener of
-/// the application, tonic ignores its TCP options; `TCP_NODELAY` is set. [`Serve::probes`] over HTTP/1.1 need
-/// `accept_http1`. In the mesh, the builder's layers see a request before the intentions decide about it.
+/// Describes a server as [`serve`] does, with the settings and layers of tonic's builder. As always
+/// with a listener of the application, tonic ignores its TCP options; `TCP_NODELAY` is set.
+/// [`Serve::probes`] over HTTP/1.1 need `accept_http1`. In the mesh, the builder's layers see a
+/// request before the intentions decide about it.
 pub fn serve_with<L, S, B>(listener: TcpListener, routes: Routes, server: Server<L>) -> Serve
 where
     L: Layer<Routes, Service = S> + Send + Sync + 'static,
-    S: Service<Request<Body>, Response = Response<B>, Future: Send, Error: Into<Cause> + Send> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<B>, Future: Send, Error: Into<Cause> + Send>
+        + Clone
+        + Send
+        + 'static,
     B: http_body::Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
 {
-    let router = routes.into_axum_router().layer(MapRequestLayer::new(add_connect_info));
+    let router = routes
+        .into_axum_router()
+        .layer(MapRequestLayer::new(add_connect_info));
     Serve::new(listener, router, |acceptor, router, stop| {
         let (routes, stop) = (Routes::from(router).prepare(), stop.cancelled_owned());
         match acceptor {
-            Acceptor::Plain(listener) => server.serve_with_incoming_shutdown(routes, incoming(listener), stop).boxed(),
+            Acceptor::Plain(listener) => server
+                .serve_with_incoming_shutdown(routes, incoming(listener), stop)
+                .boxed(),
             #[cfg(feature = "tls")]
-            Acceptor::Mesh(listener) => {
-                server.serve_with_incoming_shutdown(super::mesh::enforced(routes), incoming(listener), stop).boxed()
-            }
+            Acceptor::Mesh(listener) => server
+                .serve_with_incoming_shutdown(
+                    super::mesh::enforced(routes),
+                    incoming(listener),
+                    stop,
+                )
+                .boxed(),
         }
         .err_into()
     })
@@ -66,12 +81,18 @@ where
 }
 
 fn incoming<L: Listener>(listener: L) -> impl Stream<Item = Result<L::Io, Infallible>> {
-    stream::unfold(listener, |mut listener| async move { Some((Ok(listener.accept().await.0), listener)) })
+    stream::unfold(listener, |mut listener| async move {
+        Some((Ok(listener.accept().await.0), listener))
+    })
 }
 
 /// Gives the caller's address to axum handlers among the routes.
 fn add_connect_info(mut request: axum::extract::Request) -> axum::extract::Request {
-    if let Some(address) = request.extensions().get().and_then(TcpConnectInfo::remote_addr) {
+    if let Some(address) = request
+        .extensions()
+        .get()
+        .and_then(TcpConnectInfo::remote_addr)
+    {
         request.extensions_mut().insert(ConnectInfo(address));
     }
     request

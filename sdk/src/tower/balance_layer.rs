@@ -1,9 +1,10 @@
 //! A layer that builds one balanced service from a maker of services.
 //!
-//! For protocols that already are tower services and do not use [`super::HttpService`]. The maker receives an endpoint
-//! and returns its service, which is cached and cloned for each call. Another endpoint is tried only while the request
-//! has not reached a service: the maker failed, or the service did not become ready. A request that a service received
-//! is repeated only after [`BalanceLayer::retry_undelivered`].
+//! For protocols that already are tower services and do not use [`super::HttpService`]. The maker
+//! receives an endpoint and returns its service, which is cached and cloned for each call. Another
+//! endpoint is tried only while the request has not reached a service: the maker failed, or the
+//! service did not become ready. A request that a service received is repeated only after
+//! [`BalanceLayer::retry_undelivered`].
 
 use std::collections::HashMap;
 use std::fmt;
@@ -22,7 +23,8 @@ use tracing::Instrument as _;
 use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::call::{
-    AttemptLog, CallPlan, CallTarget, Deadline, Destination, HttpSettings, OpenAttempt, Subject, TimeLimits,
+    AttemptLog, CallPlan, CallTarget, Deadline, Destination, HttpSettings, OpenAttempt, Subject,
+    TimeLimits,
 };
 use crate::catalog::{Member, Snapshot};
 use crate::client::Client;
@@ -30,17 +32,18 @@ use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::{Cause, Error, Reason};
 use crate::retry::RetryBudget;
 
-/// The default time for making the service of an endpoint, which may include a handshake and a login.
+/// The default time for making the service of an endpoint, which may include a handshake and a
+/// login.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Balances over the services of a maker (`Service<Arc<Endpoint>>`).
 ///
 /// ```
-/// use std::sync::Arc;
 /// use callboard::balance::Policy;
 /// use callboard::catalog::Catalog;
 /// use callboard::endpoint::Endpoint;
 /// use callboard::tower::BalanceLayer;
+/// use std::sync::Arc;
 /// use tower::{ServiceBuilder, ServiceExt, service_fn};
 ///
 /// # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -48,10 +51,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// let balancer = catalog.balancer("users", Policy::default());
 /// let maker = service_fn(|endpoint: Arc<Endpoint>| async move {
 ///     let id = endpoint.id().to_owned();
-///     let reply = move |request: u32| std::future::ready(Ok::<_, std::io::Error>(format!("{id}: {request}")));
+///     let reply = move |request: u32| {
+///         std::future::ready(Ok::<_, std::io::Error>(format!("{id}: {request}")))
+///     };
 ///     Ok::<_, std::io::Error>(service_fn(reply))
 /// });
-/// let service = ServiceBuilder::new().layer(BalanceLayer::new(balancer)).service(maker);
+/// let service = ServiceBuilder::new()
+///     .layer(BalanceLayer::new(balancer))
+///     .service(maker);
 /// assert_eq!(service.oneshot(7).await.unwrap(), "users-1: 7");
 /// # });
 /// ```
@@ -77,10 +84,15 @@ impl BalanceLayer<Bodies> {
 }
 
 impl<K> BalanceLayer<K> {
-    /// Builds a layer whose calls end as `K` defines, with three attempts at most and its own retry budget.
+    /// Builds a layer whose calls end as `K` defines, with three attempts at most and its own retry
+    /// budget.
     pub fn keeping(balancer: Balancer) -> Self {
         let mut settings = HttpSettings::without_timeout(3);
-        settings.pool.connect_timeout = if balancer.has_source() { CONNECT_TIMEOUT } else { Duration::MAX };
+        settings.pool.connect_timeout = if balancer.has_source() {
+            CONNECT_TIMEOUT
+        } else {
+            Duration::MAX
+        };
         Self {
             destination: Destination::new(balancer, Arc::default()),
             settings: Arc::new(settings),
@@ -88,8 +100,9 @@ impl<K> BalanceLayer<K> {
         }
     }
 
-    /// Sends a request to another endpoint when its response is marked as [`crate::call::Undelivered`], whatever its
-    /// method. Requests must implement [`Clone`], as an HTTP request does whose body is in memory. For streamed bodies
+    /// Sends a request to another endpoint when its response is marked as
+    /// [`crate::call::Undelivered`], whatever its method. Requests must implement [`Clone`], as
+    /// an HTTP request does whose body is in memory. For streamed bodies
     /// use [`super::HttpService`].
     pub fn retry_undelivered(self) -> BalanceLayer<K, Cloned> {
         self.converted()
@@ -98,31 +111,41 @@ impl<K> BalanceLayer<K> {
 
 impl<K, C> BalanceLayer<K, C> {
     fn converted<D>(&self) -> BalanceLayer<K, D> {
-        BalanceLayer { destination: self.destination.clone(), settings: Arc::clone(&self.settings), keep: PhantomData }
+        BalanceLayer {
+            destination: self.destination.clone(),
+            settings: Arc::clone(&self.settings),
+            keep: PhantomData,
+        }
     }
 
-    /// Declares that requests are [`http::Request`]s. Then routes, hash keys and the deadline of a request apply, and the
-    /// server is told the deadline and the trace. After [`BalanceLayer::retry_undelivered`], a route's retries apply too.
+    /// Declares that requests are [`http::Request`]s. Then routes, hash keys and the deadline of a
+    /// request apply, and the server is told the deadline and the trace. After
+    /// [`BalanceLayer::retry_undelivered`], a route's retries apply too.
     pub fn http_requests(self) -> BalanceLayer<K, HttpRequests<C>> {
         self.converted()
     }
 
-    /// Makes calls follow the registry's rules and count in the client's metrics, as they do anyway with a balancer from
-    /// [`Client::balancer`].
+    /// Makes calls follow the registry's rules and count in the client's metrics, as they do anyway
+    /// with a balancer from [`Client::balancer`].
     pub fn follow_rules(self, client: &Client) -> Self {
-        let Destination { balancer, budget, .. } = self.destination;
-        Self { destination: Destination::new(client.adopt(balancer), budget), ..self }
+        let Destination {
+            balancer, budget, ..
+        } = self.destination;
+        Self {
+            destination: Destination::new(client.adopt(balancer), budget),
+            ..self
+        }
     }
 
-    /// Sets the time for making the service of an endpoint; after it another endpoint is tried. The default is 5 s, and no
-    /// limit over a fixed catalog, which needs no tokio runtime.
+    /// Sets the time for making the service of an endpoint; after it another endpoint is tried. The
+    /// default is 5 s, and no limit over a fixed catalog, which needs no tokio runtime.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         Arc::make_mut(&mut self.settings).pool.connect_timeout = timeout;
         self
     }
 
-    /// Sets how many endpoints a call may try, at most 8. Above 1, an endpoint that could not be reached does not
-    /// count.
+    /// Sets how many endpoints a call may try, at most 8. Above 1, an endpoint that could not be
+    /// reached does not count.
     pub fn attempts_max(mut self, max: usize) -> Self {
         Arc::make_mut(&mut self.settings).retry.attempts_max = max;
         self
@@ -143,7 +166,9 @@ impl<K, C> Clone for BalanceLayer<K, C> {
 
 impl<K, C> fmt::Debug for BalanceLayer<K, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BalanceLayer").field("balancer", &self.destination).finish_non_exhaustive()
+        f.debug_struct("BalanceLayer")
+            .field("balancer", &self.destination)
+            .finish_non_exhaustive()
     }
 }
 
@@ -154,11 +179,16 @@ where
     type Service = Balanced<M, M::Response, K, C>;
 
     fn layer(&self, maker: M) -> Self::Service {
-        Balanced { layer: self.clone(), maker, made: Arc::default() }
+        Balanced {
+            layer: self.clone(),
+            maker,
+            made: Arc::default(),
+        }
     }
 }
 
-/// Calls the service of the endpoint that is picked for each call; clones share the cached services.
+/// Calls the service of the endpoint that is picked for each call; clones share the cached
+/// services.
 pub struct Balanced<M, S, K = Whole, C = Once> {
     layer: BalanceLayer<K, C>,
     maker: M,
@@ -170,13 +200,20 @@ type MadeServices<S> = HashMap<Arc<str>, HashMap<EndpointKey, S>>;
 
 impl<M: Clone, S, K, C> Clone for Balanced<M, S, K, C> {
     fn clone(&self) -> Self {
-        Self { layer: self.layer.clone(), maker: self.maker.clone(), made: Arc::clone(&self.made) }
+        Self {
+            layer: self.layer.clone(),
+            maker: self.maker.clone(),
+            made: Arc::clone(&self.made),
+        }
     }
 }
 
 impl<M, S, K, C> fmt::Debug for Balanced<M, S, K, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Balanced").field("layer", &self.layer).field("services", &self.made.lock().len()).finish()
+        f.debug_struct("Balanced")
+            .field("layer", &self.layer)
+            .field("services", &self.made.lock().len())
+            .finish()
     }
 }
 
@@ -187,16 +224,33 @@ where
 {
     /// Returns the service of an endpoint, and builds it if necessary.
     async fn service_of(&mut self, snapshot: &Snapshot, member: &Member) -> Result<S, Cause> {
-        if let Some(made) = self.made.lock().get(snapshot.service()).and_then(|made| made.get(&member.stats().key())) {
+        if let Some(made) = self
+            .made
+            .lock()
+            .get(snapshot.service())
+            .and_then(|made| made.get(&member.stats().key()))
+        {
             return Ok(made.clone());
         }
-        poll_fn(|cx| self.maker.poll_ready(cx)).await.map_err(Into::into)?;
-        let service = self.maker.call(Arc::new(member.endpoint().clone())).await.map_err(Into::into)?;
+        poll_fn(|cx| self.maker.poll_ready(cx))
+            .await
+            .map_err(Into::into)?;
+        let service = self
+            .maker
+            .call(Arc::new(member.endpoint().clone()))
+            .await
+            .map_err(Into::into)?;
         let mut made = self.made.lock();
         let made = made.entry(Arc::clone(snapshot.service())).or_default();
         if made.len() >= snapshot.members().len() {
-            // Services of endpoints that left are dropped here, so there are never more than endpoints.
-            made.retain(|key, _| snapshot.members().iter().any(|member| member.stats().key() == *key));
+            // Services of endpoints that left are dropped here, so there are never more than
+            // endpoints.
+            made.retain(|key, _| {
+                snapshot
+                    .members()
+                    .iter()
+                    .any(|member| member.stats().key() == *key)
+            });
         }
         made.insert(member.stats().key(), service.clone());
         Ok(service)
@@ -229,7 +283,10 @@ where
 
 impl<M, S, K, C, R> Service<R> for Balanced<M, S, K, C>
 where
-    M: Service<Arc<Endpoint>, Response = S, Error: Into<Cause>, Future: Send> + Clone + Send + 'static,
+    M: Service<Arc<Endpoint>, Response = S, Error: Into<Cause>, Future: Send>
+        + Clone
+        + Send
+        + 'static,
     S: Service<R, Error: Into<Cause>, Future: Send> + Clone + Send + 'static,
     K: Keep<S::Response> + 'static,
     C: CopyRequest<R> + 'static,
@@ -246,16 +303,29 @@ where
     fn call(&mut self, request: R) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
-            let BalanceLayer { destination, settings, .. } = this.layer.clone();
-            let (request, limits) = C::with_head(request, |head| TimeLimits::new(&settings, head.as_deref()));
+            let BalanceLayer {
+                destination,
+                settings,
+                ..
+            } = this.layer.clone();
+            let (request, limits) =
+                C::with_head(request, |head| TimeLimits::new(&settings, head.as_deref()));
             let rules = destination.begin(&limits).await;
             let (mut request, plan) = C::with_head(request, |head| {
                 let subject = head.map_or(Subject::Opaque(None), Subject::Request);
-                CallPlan::new(&destination, rules.as_deref(), &settings, limits, subject, PickRequest::any())
+                CallPlan::new(
+                    &destination,
+                    rules.as_deref(),
+                    &settings,
+                    limits,
+                    subject,
+                    PickRequest::any(),
+                )
             });
             let deadline = plan.limits.deadline;
             let mut ready = move |target: CallTarget<'_>, member| {
-                this.clone().ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
+                this.clone()
+                    .ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
             };
             let mut log = AttemptLog::new(&plan)?;
             let mut next = log.pick();
@@ -268,9 +338,15 @@ where
                 let calling = service.call(sent).instrument(attempt.span.0.clone());
                 (request, next) = match Deadline::within(deadline, calling).await {
                     Some(Ok(mut response)) => {
-                        attempt.span.answered(K::head(&mut response).map(|(status, _)| status));
-                        let again = copy
-                            .and_then(|copy| Some((copy, retry::<K, _>(&plan, &mut log, &attempt, &mut response)?)));
+                        attempt
+                            .span
+                            .answered(K::head(&mut response).map(|(status, _)| status));
+                        let again = copy.and_then(|copy| {
+                            Some((
+                                copy,
+                                retry::<K, _>(&plan, &mut log, &attempt, &mut response)?,
+                            ))
+                        });
                         let Some((copy, picked)) = again else {
                             plan.answered(K::head(&mut response));
                             return Ok(K::keep(response, attempt.picked));
@@ -287,7 +363,12 @@ where
                         (copy.ok_or_else(|| log.take_error())?, log.pick_again())
                     }
                     None => {
-                        log.fail(attempt, Outcome::Failed, Reason::Deadline, "no response in time".into());
+                        log.fail(
+                            attempt,
+                            Outcome::Failed,
+                            Reason::Deadline,
+                            "no response in time".into(),
+                        );
                         return Err(log.take_error().into());
                     }
                 };
@@ -306,7 +387,8 @@ fn retry<K: Keep<R>, R>(
     let (reason, cause) = match K::undelivered(response).filter(|_| plan.retry.on_connect) {
         Some(undelivered) => (Reason::Connect, undelivered.to_string()),
         None => {
-            let (status, _) = K::head(response).filter(|(status, headers)| plan.follows_response(*status, headers))?;
+            let (status, _) = K::head(response)
+                .filter(|(status, headers)| plan.follows_response(*status, headers))?;
             (Reason::Status, format!("status {}", status.as_u16()))
         }
     };

@@ -1,7 +1,8 @@
 //! The endpoints of a watch as tower's `Discover`, for load balancers of other crates.
 //!
-//! A stream of insertions and removals of endpoints that may be called. Only the differences between two snapshots are
-//! reported, so that a balancer keeps its statistics of the other endpoints. Suitable for `tower::balance::p2c`.
+//! A stream of insertions and removals of endpoints that may be called. Only the differences
+//! between two snapshots are reported, so that a balancer keeps its statistics of the other
+//! endpoints. Suitable for `tower::balance::p2c`.
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
@@ -18,8 +19,8 @@ use crate::endpoint::{Endpoint, EndpointKey};
 use crate::error::Error;
 use crate::watch::Watch;
 
-/// Reports new and removed endpoints, and builds a service for each new one. Ends when the client of the watch is shut
-/// down.
+/// Reports new and removed endpoints, and builds a service for each new one. Ends when the client
+/// of the watch is shut down.
 ///
 /// ```
 /// use callboard::catalog::Catalog;
@@ -33,10 +34,15 @@ use crate::watch::Watch;
 /// let catalog = Catalog::fixed([("users", [Endpoint::new("users-1", "127.0.0.1", 8080)])]);
 /// let discovery = Discovery::new(catalog.watch("users"), |endpoint: &Endpoint| {
 ///     let id = endpoint.id().to_owned();
-///     let reply = move |request: u32| std::future::ready(Ok::<_, std::io::Error>(format!("{id}: {request}")));
+///     let reply = move |request: u32| {
+///         std::future::ready(Ok::<_, std::io::Error>(format!("{id}: {request}")))
+///     };
 ///     Constant::new(service_fn(reply), 1)
 /// });
-/// assert_eq!(Balance::new(discovery).oneshot(7).await.unwrap(), "users-1: 7");
+/// assert_eq!(
+///     Balance::new(discovery).oneshot(7).await.unwrap(),
+///     "users-1: 7"
+/// );
 /// # });
 /// ```
 pub struct Discovery<F> {
@@ -59,8 +65,12 @@ impl<S, F: FnMut(&Endpoint) -> S> Discovery<F> {
     #[must_use]
     pub fn new(watch: Watch, make: F) -> Self {
         let snapshot = watch.snapshot();
-        let mut discovery =
-            Self { make, known: HashSet::new(), pending: VecDeque::new(), next: Box::pin(changed(watch)) };
+        let mut discovery = Self {
+            make,
+            known: HashSet::new(),
+            pending: VecDeque::new(),
+            next: Box::pin(changed(watch)),
+        };
         discovery.compare(&snapshot);
         discovery
     }
@@ -68,11 +78,17 @@ impl<S, F: FnMut(&Endpoint) -> S> Discovery<F> {
 
 impl<F> Discovery<F> {
     fn compare(&mut self, snapshot: &Snapshot) {
-        let now: HashSet<EndpointKey> = snapshot.eligible().map(|(_, member)| member.stats().key()).collect();
+        let now: HashSet<EndpointKey> = snapshot
+            .eligible()
+            .map(|(_, member)| member.stats().key())
+            .collect();
         let left = self.known.difference(&now).map(|key| Report::Removed(*key));
         self.pending.extend(left);
-        let came = snapshot.eligible().filter(|(_, member)| !self.known.contains(&member.stats().key()));
-        self.pending.extend(came.map(|(_, member)| Report::Added(Arc::clone(member))));
+        let came = snapshot
+            .eligible()
+            .filter(|(_, member)| !self.known.contains(&member.stats().key()));
+        self.pending
+            .extend(came.map(|(_, member)| Report::Added(Arc::clone(member))));
         self.known = now;
     }
 }
@@ -88,7 +104,8 @@ impl<S, F: FnMut(&Endpoint) -> S + Unpin> Stream for Discovery<F> {
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         loop {
-            // The pending reports are delivered before the next snapshot is compared, so they cannot accumulate.
+            // The pending reports are delivered before the next snapshot is compared, so they
+            // cannot accumulate.
             match this.pending.pop_front() {
                 Some(Report::Added(member)) => {
                     let service = (this.make)(member.endpoint());
@@ -111,6 +128,9 @@ impl<S, F: FnMut(&Endpoint) -> S + Unpin> Stream for Discovery<F> {
 impl<F> fmt::Debug for Discovery<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (known, pending) = (self.known.len(), self.pending.len());
-        f.debug_struct("Discovery").field("endpoints", &known).field("pending", &pending).finish_non_exhaustive()
+        f.debug_struct("Discovery")
+            .field("endpoints", &known)
+            .field("pending", &pending)
+            .finish_non_exhaustive()
     }
 }

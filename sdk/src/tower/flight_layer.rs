@@ -1,11 +1,11 @@
-//! A server-side layer that counts and measures requests, and asks callers to close their connections when the instance
-//! leaves.
+//! A server-side layer that counts and measures requests, and asks callers to close their
+//! connections when the instance leaves.
 //!
-//! A request counts from its arrival to the end of its response body. It counts as failed if it ended in an error, a
-//! 5xx, a server-side gRPC status, or a broken body. When the instance leaves, HTTP/1.1 responses carry
-//! `Connection: close`, so that kept connections are closed before the server stops reading from them; otherwise a
-//! request that arrives at that moment would be lost. Used by the axum adapter, and works with any server of tower
-//! services.
+//! A request counts from its arrival to the end of its response body. It counts as failed if it
+//! ended in an error, a 5xx, a server-side gRPC status, or a broken body. When the instance leaves,
+//! HTTP/1.1 responses carry `Connection: close`, so that kept connections are closed before the
+//! server stops reading from them; otherwise a request that arrives at that moment would be lost.
+//! Used by the axum adapter, and works with any server of tower services.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -36,8 +36,9 @@ impl Hold for InFlightRequest {
     }
 }
 
-/// Counts requests in flight and records failures; clones count together. Layers that refuse requests, such as
-/// [`crate::call::LoadShedLayer`], belong around this one, because refused requests were not served.
+/// Counts requests in flight and records failures; clones count together. Layers that refuse
+/// requests, such as [`crate::call::LoadShedLayer`], belong around this one, because refused
+/// requests were not served.
 ///
 /// ```
 /// use callboard::registration::InFlight;
@@ -58,7 +59,10 @@ impl FlightLayer {
     /// Builds a layer that counts with `in_flight`, such as [`crate::Registered::in_flight`].
     #[must_use]
     pub fn new(in_flight: InFlight) -> Self {
-        Self { in_flight, leaving: Arc::default() }
+        Self {
+            in_flight,
+            leaving: Arc::default(),
+        }
     }
 
     /// From now on asks HTTP/1.1 callers to close their connections.
@@ -77,7 +81,10 @@ impl<S> Layer<S> for FlightLayer {
     type Service = Flight<S>;
 
     fn layer(&self, inner: S) -> Flight<S> {
-        Flight { inner, layer: self.clone() }
+        Flight {
+            inner,
+            layer: self.clone(),
+        }
     }
 }
 
@@ -108,9 +115,12 @@ where
         let pending = self.inner.call(request);
         Box::pin(async move {
             let mut response = pending.await.inspect_err(|_| guard.fail())?;
-            // Checked at the response, because a long request may have started before the instance began to leave.
+            // Checked at the response, because a long request may have started before the instance
+            // began to leave.
             if closable && layer.is_leaving() && !response.status().is_informational() {
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                response
+                    .headers_mut()
+                    .insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(HeldBody::classify(response, guard))
         })
@@ -142,8 +152,15 @@ mod tests {
 
         fn call(&mut self, request: Request<Option<u16>>) -> Self::Future {
             std::future::ready(request.into_body().ok_or("no response").map(|status| {
-                let body = if status == 204 { Bytes::new() } else { Bytes::from_static(b"hello") };
-                Response::builder().status(status).body(Full::new(body)).unwrap()
+                let body = if status == 204 {
+                    Bytes::new()
+                } else {
+                    Bytes::from_static(b"hello")
+                };
+                Response::builder()
+                    .status(status)
+                    .body(Full::new(body))
+                    .unwrap()
             }))
         }
     }
@@ -164,7 +181,10 @@ mod tests {
         // A cancelled request is no longer in flight and not a failure.
         drop(service.call(Request::new(Some(200))));
         let quality = in_flight.quality().unwrap();
-        assert_eq!((in_flight.count(), quality.requests, quality.error_rate), (0, 5, 0.4));
+        assert_eq!(
+            (in_flight.count(), quality.requests, quality.error_rate),
+            (0, 5, 0.4)
+        );
         assert!(quality.p99 >= Duration::from_secs(1), "{quality:?}");
     }
 
@@ -178,7 +198,10 @@ mod tests {
         assert!(body.frame().await.unwrap().is_ok());
         assert_eq!(in_flight.count(), 1);
         assert!(body.frame().await.unwrap().is_err());
-        assert_eq!((in_flight.count(), in_flight.quality().unwrap().error_rate), (0, 1.0));
+        assert_eq!(
+            (in_flight.count(), in_flight.quality().unwrap().error_rate),
+            (0, 1.0)
+        );
     }
 
     struct Frames<F>(F);

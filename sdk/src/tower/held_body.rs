@@ -1,4 +1,5 @@
-//! A body that holds a guard while it is read, such as a call's place at its endpoint or a counted request.
+//! A body that holds a guard while it is read, such as a call's place at its endpoint or a counted
+//! request.
 //!
 //! The guard is dropped at the end of the body, at its error, or with the body. Used by the layers.
 
@@ -17,7 +18,8 @@ pub trait Hold {
     /// Called when the body failed, before the guard is dropped.
     fn broke(&mut self) {}
 
-    /// Called with the outcome of the call: at once if the head of its response tells it, else at the end of the body.
+    /// Called with the outcome of the call: at once if the head of its response tells it, else at
+    /// the end of the body.
     fn ended(&mut self, outcome: Outcome) {
         let _ = outcome;
     }
@@ -55,33 +57,55 @@ impl<B: Body, G> HeldBody<B, G> {
     /// Wraps a body. Drops the guard immediately when there is nothing to read.
     pub fn new(body: B, guard: G) -> Self {
         let guard = (!body.is_end_stream()).then_some(guard);
-        Self { body, guard, awaits_status: false, judged: None }
+        Self {
+            body,
+            guard,
+            awaits_status: false,
+            judged: None,
+        }
     }
 
     /// Wraps the body of an endpoint's response.
     #[cfg(feature = "tower")]
     pub(super) fn judged(body: B, judged: JudgedBody) -> Self {
         let judged = (!body.is_end_stream()).then_some(judged);
-        Self { body, guard: None, awaits_status: false, judged }
+        Self {
+            body,
+            guard: None,
+            awaits_status: false,
+            judged,
+        }
     }
 }
 
 impl<B: Body, G: Hold> HeldBody<B, G> {
-    /// Records the outcome of a response, by its head or else by its end, and holds the guard until then.
+    /// Records the outcome of a response, by its head or else by its end, and holds the guard until
+    /// then.
     #[cfg(feature = "tower")]
     pub(crate) fn classify(response: http::Response<B>, mut guard: G) -> http::Response<Self> {
-        let without_body = || ResponseClassifier::Grpc.end(None).filter(|_| response.body().is_end_stream());
-        let outcome = ResponseClassifier::Http.head(&response).or_else(without_body);
+        let without_body = || {
+            ResponseClassifier::Grpc
+                .end(None)
+                .filter(|_| response.body().is_end_stream())
+        };
+        let outcome = ResponseClassifier::Http
+            .head(&response)
+            .or_else(without_body);
         match outcome {
             Some(outcome) => guard.ended(outcome),
             None => guard.began(),
         }
-        response.map(|body| Self { awaits_status: outcome.is_none(), ..Self::new(body, guard) })
+        response.map(|body| Self {
+            awaits_status: outcome.is_none(),
+            ..Self::new(body, guard)
+        })
     }
 
     fn end(&mut self, trailers: Option<&HeaderMap>) {
         self.judged = None;
-        let outcome = ResponseClassifier::Grpc.end(trailers).filter(|_| self.awaits_status);
+        let outcome = ResponseClassifier::Grpc
+            .end(trailers)
+            .filter(|_| self.awaits_status);
         if let (Some(mut guard), Some(outcome)) = (self.guard.take(), outcome) {
             guard.ended(outcome);
         }
@@ -92,7 +116,10 @@ impl<B: Body + Unpin, G: Hold + Unpin> Body for HeldBody<B, G> {
     type Data = B::Data;
     type Error = B::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let this = self.get_mut();
         let frame = Pin::new(&mut this.body).poll_frame(cx);
         if let Some(judged) = &mut this.judged {

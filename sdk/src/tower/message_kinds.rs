@@ -51,7 +51,10 @@ impl<B, C: CopyRequest<Request<B>>> CopyRequest<Request<B>> for HttpRequests<C> 
         C::copy(request)
     }
 
-    fn with_head<T>(request: Request<B>, work: impl FnOnce(Option<&mut Parts>) -> T) -> (Request<B>, T) {
+    fn with_head<T>(
+        request: Request<B>,
+        work: impl FnOnce(Option<&mut Parts>) -> T,
+    ) -> (Request<B>, T) {
         let (mut head, body) = request.into_parts();
         let result = work(Some(&mut head));
         (Request::from_parts(head, body), result)
@@ -82,7 +85,8 @@ impl<R: Clone> CopyRequest<R> for Cloned {
 #[derive(Debug, Clone, Copy)]
 pub enum Whole {}
 
-/// The call ends with the body of its HTTP response; any 5xx and gRPC's server-side statuses are failures.
+/// The call ends with the body of its HTTP response; any 5xx and gRPC's server-side statuses are
+/// failures.
 #[derive(Debug, Clone, Copy)]
 pub enum Bodies {}
 
@@ -99,7 +103,8 @@ impl<B: Body> Keep<Response<B>> for Bodies {
     type Response = Response<HeldBody<B, PickGuard>>;
 
     fn keep(mut response: Response<B>, mut picked: PickGuard) -> Self::Response {
-        let awaited = ResponseClassifier::Http.judge(&response, Self::undelivered(&response), &mut picked);
+        let awaited =
+            ResponseClassifier::Http.judge(&response, Self::undelivered(&response), &mut picked);
         load::end_hop(&mut response);
         let judged = JudgedBody::new(picked, awaited, response.body());
         response.map(|body| HeldBody::judged(body, judged))

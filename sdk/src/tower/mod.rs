@@ -1,8 +1,9 @@
-//! Adapters for `tower`: [`HttpService`] is a tower service, and layers balance or measure other services.
+//! Adapters for `tower`: [`HttpService`] is a tower service, and layers balance or measure other
+//! services.
 //!
-//! [`BalanceLayer`] balances over services that a maker builds per endpoint, [`Discovery`] feeds tower's own balancers,
-//! and [`FlightLayer`] counts the requests of a server. The module also re-exports what users of [`HttpService`] need
-//! from [`crate::call`].
+//! [`BalanceLayer`] balances over services that a maker builds per endpoint, [`Discovery`] feeds
+//! tower's own balancers, and [`FlightLayer`] counts the requests of a server. The module also
+//! re-exports what users of [`HttpService`] need from [`crate::call`].
 
 #[cfg(feature = "tower")]
 mod balance_layer;
@@ -27,6 +28,6 @@ pub use held_body::{HeldBody, Hold};
 pub use message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 
 pub use crate::call::{
-    Attempt, CallError, HashKey, HttpService, HttpSettings, Judge, Reason, ResponseBody, ResponseClassifier,
-    RetryBudget,
+    Attempt, CallError, HashKey, HttpService, HttpSettings, Judge, Reason, ResponseBody,
+    ResponseClassifier, RetryBudget,
 };

@@ -1,11 +1,11 @@
-//! The client side of blocking queries: what to request next, given the last response. Pure, without a socket or a
-//! clock.
+//! The client side of blocking queries: what to request next, given the last response. Pure,
+//! without a socket or a clock.
 //!
-//! An equal index means that nothing changed, a higher one is an update. A lower one means that a server lags or the
-//! registry lost data, so nothing is published before the leader has confirmed it. The same applies to a response that
-//! removes nearly all endpoints (`mass_removal`). An error changes nothing that is known: the index stays, the next
-//! query does not block (another server may serve it), and the waits between attempts grow. Used by `service_loop` and
-//! `query_loop`.
+//! An equal index means that nothing changed, a higher one is an update. A lower one means that a
+//! server lags or the registry lost data, so nothing is published before the leader has confirmed
+//! it. The same applies to a response that removes nearly all endpoints (`mass_removal`). An error
+//! changes nothing that is known: the index stays, the next query does not block (another server
+//! may serve it), and the waits between attempts grow. Used by `service_loop` and `query_loop`.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ pub struct BlockingQuerySettings {
     pub stale: bool,
     /// The wait between attempts after failures.
     pub backoff: Backoff,
-    /// The wait after the registry refused the query, since the reason rarely disappears without a change by an
-    /// operator.
+    /// The wait after the registry refused the query, since the reason rarely disappears without a
+    /// change by an operator.
     pub refused_pause: Duration,
 }
 
@@ -53,7 +53,8 @@ pub enum Reply {
         meta: ReadMeta,
         /// Whether there was no row.
         empty: bool,
-        /// Whether the rows remove this many endpoints that the leader must confirm it and the removal must be checked.
+        /// Whether the rows remove this many endpoints that the leader must confirm it and the
+        /// removal must be checked.
         suspicious: bool,
     },
     /// No response, a 5xx, a 429, or a response that cannot be used, such as one without an index.
@@ -64,7 +65,11 @@ pub enum Reply {
 
 impl Reply {
     pub(super) fn from_error(error: &Error) -> Self {
-        if error.is_refusal() { Reply::Refused } else { Reply::Failed }
+        if error.is_refusal() {
+            Reply::Refused
+        } else {
+            Reply::Failed
+        }
     }
 }
 
@@ -75,11 +80,11 @@ pub enum Step {
     Publish,
     /// The published rows were confirmed.
     Unchanged,
-    /// Publish nothing and query the leader immediately: the index went backwards, or nearly all endpoints were
-    /// removed.
+    /// Publish nothing and query the leader immediately: the index went backwards, or nearly all
+    /// endpoints were removed.
     Confirm,
-    /// The leader confirmed that nearly all endpoints were removed. Either call [`BlockingQuery::believe`] and publish,
-    /// or keep the known rows and ask the leader again.
+    /// The leader confirmed that nearly all endpoints were removed. Either call
+    /// [`BlockingQuery::believe`] and publish, or keep the known rows and ask the leader again.
     Doubt,
     /// Publish nothing, and send the query again after this time.
     Retry(Duration),
@@ -110,13 +115,22 @@ impl BlockingQuery {
     /// Builds a query that has seen no response.
     #[must_use]
     pub fn new(settings: BlockingQuerySettings) -> Self {
-        Self { settings, seen: Index::ZERO, mode: Mode::Look, failures: 0, ordered: true }
+        Self {
+            settings,
+            seen: Index::ZERO,
+            mode: Mode::Look,
+            failures: 0,
+            ordered: true,
+        }
     }
 
     /// Builds a query whose indexes can only be compared for equality, as those of event lists.
     #[must_use]
     pub fn by_equality(settings: BlockingQuerySettings) -> Self {
-        Self { ordered: false, ..Self::new(settings) }
+        Self {
+            ordered: false,
+            ..Self::new(settings)
+        }
     }
 
     /// Returns the index of the published rows.
@@ -134,17 +148,32 @@ impl BlockingQuery {
     /// Returns the parameters of the next request.
     #[must_use]
     pub fn question(&self) -> QueryParameters {
-        let default = if self.settings.stale { Consistency::Stale } else { Consistency::Leader };
+        let default = if self.settings.stale {
+            Consistency::Stale
+        } else {
+            Consistency::Leader
+        };
         match self.mode {
-            Mode::Follow => {
-                QueryParameters { index: Some(self.seen), wait: Some(self.settings.wait), consistency: default }
-            }
-            Mode::Look => QueryParameters { index: None, wait: None, consistency: default },
-            Mode::Confirm => QueryParameters { index: None, wait: None, consistency: Consistency::Consistent },
+            Mode::Follow => QueryParameters {
+                index: Some(self.seen),
+                wait: Some(self.settings.wait),
+                consistency: default,
+            },
+            Mode::Look => QueryParameters {
+                index: None,
+                wait: None,
+                consistency: default,
+            },
+            Mode::Confirm => QueryParameters {
+                index: None,
+                wait: None,
+                consistency: Consistency::Consistent,
+            },
         }
     }
 
-    /// Decides what a response means. `holding`: whether endpoints are published. `random` is any random number.
+    /// Decides what a response means. `holding`: whether endpoints are published. `random` is any
+    /// random number.
     pub fn reply(&mut self, reply: Reply, holding: bool, random: u32) -> Step {
         match reply {
             Reply::Failed => self.fail(random),
@@ -155,22 +184,36 @@ impl BlockingQuery {
                 Step::Retry(pause - pause.mul_f64(0.25 * f64::from(random) / f64::from(u32::MAX)))
             }
             Reply::Rows { meta, .. } if meta.index == Index::ZERO => self.fail(random),
-            // A lagging server without a leader cannot confirm anything, and another one may have a leader at any moment.
-            Reply::Rows { meta, .. } if self.ordered && meta.index < self.seen && !meta.known_leader => {
+            // A lagging server without a leader cannot confirm anything, and another one may have a
+            // leader at any moment.
+            Reply::Rows { meta, .. }
+                if self.ordered && meta.index < self.seen && !meta.known_leader =>
+            {
                 self.failures = self.failures.saturating_add(1);
                 self.look();
-                Step::Retry(self.settings.backoff.delay(self.failures, random).min(LEADERLESS_PAUSE_MAX))
+                Step::Retry(
+                    self.settings
+                        .backoff
+                        .delay(self.failures, random)
+                        .min(LEADERLESS_PAUSE_MAX),
+                )
             }
             // A server without a leader may have lost its rows, or never had them.
-            Reply::Rows { meta, empty: true, .. } if holding && !meta.known_leader => self.fail(random),
-            Reply::Rows { meta, suspicious, .. }
-                if ((self.ordered && meta.index < self.seen) || suspicious) && self.mode != Mode::Confirm =>
+            Reply::Rows {
+                meta, empty: true, ..
+            } if holding && !meta.known_leader => self.fail(random),
+            Reply::Rows {
+                meta, suspicious, ..
+            } if ((self.ordered && meta.index < self.seen) || suspicious)
+                && self.mode != Mode::Confirm =>
             {
                 self.failures = 0;
                 self.mode = Mode::Confirm;
                 Step::Confirm
             }
-            Reply::Rows { suspicious: true, .. } => {
+            Reply::Rows {
+                suspicious: true, ..
+            } => {
                 self.failures = 0;
                 Step::Doubt
             }
@@ -225,15 +268,28 @@ mod tests {
     }
 
     fn rows_of(index: u64, known_leader: bool, empty: bool) -> Reply {
-        Reply::Rows { meta: meta(index, known_leader), empty, suspicious: false }
+        Reply::Rows {
+            meta: meta(index, known_leader),
+            empty,
+            suspicious: false,
+        }
     }
 
     fn meta(index: u64, known_leader: bool) -> ReadMeta {
-        ReadMeta { index: Index(index), known_leader, last_contact: Duration::ZERO, consistency: None }
+        ReadMeta {
+            index: Index(index),
+            known_leader,
+            last_contact: Duration::ZERO,
+            consistency: None,
+        }
     }
 
     fn loss(index: u64) -> Reply {
-        Reply::Rows { meta: meta(index, true), empty: true, suspicious: true }
+        Reply::Rows {
+            meta: meta(index, true),
+            empty: true,
+            suspicious: true,
+        }
     }
 
     fn waits(query: &BlockingQuery) -> Option<u64> {
@@ -256,13 +312,29 @@ mod tests {
     fn errors_keep_the_index_and_the_next_query_does_not_block() {
         let mut query = query();
         query.reply(rows(7), false, 0);
-        assert_eq!(query.reply(Reply::Failed, true, 0), Step::Retry(Duration::from_millis(100)));
-        assert_eq!(query.reply(Reply::Failed, true, 0), Step::Retry(Duration::from_millis(200)));
+        assert_eq!(
+            query.reply(Reply::Failed, true, 0),
+            Step::Retry(Duration::from_millis(100))
+        );
+        assert_eq!(
+            query.reply(Reply::Failed, true, 0),
+            Step::Retry(Duration::from_millis(200))
+        );
         assert_eq!((waits(&query), query.seen()), (None, Index(7)));
         assert_eq!(query.reply(rows(7), true, 0), Step::Unchanged);
-        assert_eq!(query.reply(Reply::Failed, true, 0), Step::Retry(Duration::from_millis(100)));
-        assert_eq!(query.reply(rows(0), true, 0), Step::Retry(Duration::from_millis(200)), "0 is an error");
-        assert_eq!(query.reply(Reply::Refused, true, 0), Step::Retry(Duration::from_secs(30)));
+        assert_eq!(
+            query.reply(Reply::Failed, true, 0),
+            Step::Retry(Duration::from_millis(100))
+        );
+        assert_eq!(
+            query.reply(rows(0), true, 0),
+            Step::Retry(Duration::from_millis(200)),
+            "0 is an error"
+        );
+        assert_eq!(
+            query.reply(Reply::Refused, true, 0),
+            Step::Retry(Duration::from_secs(30))
+        );
     }
 
     #[test]
@@ -270,13 +342,35 @@ mod tests {
         let mut query = query();
         query.reply(rows(70), false, 0);
         assert_eq!(query.reply(rows(3), true, 0), Step::Confirm);
-        assert_eq!(query.question(), QueryParameters { index: None, wait: None, consistency: Consistency::Consistent });
-        assert_eq!(query.reply(Reply::Failed, true, 0), Step::Retry(Duration::from_millis(100)));
-        assert_eq!(query.question().consistency, Consistency::Consistent, "an error keeps the confirmation pending");
-        assert_eq!(query.reply(rows(3), true, 0), Step::Publish, "the registry did lose data");
+        assert_eq!(
+            query.question(),
+            QueryParameters {
+                index: None,
+                wait: None,
+                consistency: Consistency::Consistent
+            }
+        );
+        assert_eq!(
+            query.reply(Reply::Failed, true, 0),
+            Step::Retry(Duration::from_millis(100))
+        );
+        assert_eq!(
+            query.question().consistency,
+            Consistency::Consistent,
+            "an error keeps the confirmation pending"
+        );
+        assert_eq!(
+            query.reply(rows(3), true, 0),
+            Step::Publish,
+            "the registry did lose data"
+        );
         assert_eq!(waits(&query), Some(3));
         assert_eq!(query.reply(rows(2), true, 0), Step::Confirm);
-        assert_eq!(query.reply(rows(3), true, 0), Step::Unchanged, "a server lagged");
+        assert_eq!(
+            query.reply(rows(3), true, 0),
+            Step::Unchanged,
+            "a server lagged"
+        );
     }
 
     #[test]
@@ -292,9 +386,16 @@ mod tests {
     fn a_server_without_a_leader_cannot_remove_all_endpoints() {
         let mut query = query();
         query.reply(rows(7), false, 0);
-        assert!(matches!(query.reply(rows_of(8, false, true), true, 0), Step::Retry(_)));
+        assert!(matches!(
+            query.reply(rows_of(8, false, true), true, 0),
+            Step::Retry(_)
+        ));
         assert_eq!(query.seen(), Index(7));
-        assert_eq!(query.reply(rows_of(8, false, false), true, 0), Step::Publish, "rows are accepted from any server");
+        assert_eq!(
+            query.reply(rows_of(8, false, false), true, 0),
+            Step::Publish,
+            "rows are accepted from any server"
+        );
         assert_eq!(
             query.reply(rows_of(9, true, true), true, 0),
             Step::Publish,
@@ -309,8 +410,16 @@ mod tests {
         assert_eq!(query.reply(loss(9), true, 0), Step::Confirm);
         assert_eq!(query.question().consistency, Consistency::Consistent);
         assert_eq!(query.reply(loss(9), true, 0), Step::Doubt);
-        assert_eq!((query.seen(), waits(&query)), (Index(7), None), "withheld rows do not advance the index");
-        assert_eq!(query.reply(rows(10), true, 0), Step::Publish, "the endpoints are back");
+        assert_eq!(
+            (query.seen(), waits(&query)),
+            (Index(7), None),
+            "withheld rows do not advance the index"
+        );
+        assert_eq!(
+            query.reply(rows(10), true, 0),
+            Step::Publish,
+            "the endpoints are back"
+        );
         assert_eq!(query.reply(loss(7), true, 0), Step::Confirm);
         assert_eq!(query.reply(loss(7), true, 0), Step::Doubt);
         query.believe(Index(7));

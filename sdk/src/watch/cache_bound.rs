@@ -33,17 +33,29 @@ impl Drop for InUse {
     }
 }
 
-/// Removes a quarter of the unused files if there are too many: those without instances first, then the oldest.
+/// Removes a quarter of the unused files if there are too many: those without instances first, then
+/// the oldest.
 pub(super) fn prune(directory: &Path) -> io::Result<()> {
-    let mut unused: Vec<PathBuf> = directory.read_dir()?.map(|file| Ok(file?.path())).collect::<io::Result<_>>()?;
-    unused.retain(|path| path.extension().is_some_and(|end| end == "last") && !IN_USE.lock().contains_key(path));
+    let mut unused: Vec<PathBuf> = directory
+        .read_dir()?
+        .map(|file| Ok(file?.path()))
+        .collect::<io::Result<_>>()?;
+    unused.retain(|path| {
+        path.extension().is_some_and(|end| end == "last") && !IN_USE.lock().contains_key(path)
+    });
     if unused.len() <= UNUSED_MAX {
         return Ok(());
     }
-    unused.sort_by_cached_key(|path| path.metadata().ok().map(|file| (file.len() > EMPTY_BYTES, file.modified().ok())));
+    unused.sort_by_cached_key(|path| {
+        path.metadata()
+            .ok()
+            .map(|file| (file.len() > EMPTY_BYTES, file.modified().ok()))
+    });
     unused.truncate(unused.len() - UNUSED_MAX * 3 / 4);
-    unused.iter().try_for_each(|path| match std::fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    })
+    unused
+        .iter()
+        .try_for_each(|path| match std::fs::remove_file(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        })
 }

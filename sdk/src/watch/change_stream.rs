@@ -1,6 +1,8 @@
-//! The rows of one service as a control node streams them: the whole response first, then what changed.
+//! The rows of one service as a control node streams them: the whole response first, then what
+//! changed.
 //!
-//! Lines that arrive together are returned as one change. `service_loop` opens the stream and publishes the changes.
+//! Lines that arrive together are returned as one change. `service_loop` opens the stream and
+//! publishes the changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,22 +60,38 @@ pub(super) struct ChangeStream {
 
 impl ChangeStream {
     pub(super) fn new(lines: LineStream, meta: ReadMeta, keeps_rows: bool) -> Self {
-        Self { lines, meta, rows: keeps_rows.then(BTreeMap::new) }
+        Self {
+            lines,
+            meta,
+            rows: keeps_rows.then(BTreeMap::new),
+        }
     }
 
     /// Waits for the next change; none at the end of the stream.
     pub(super) async fn next(&mut self, doing: &str) -> Result<Option<StreamedChange>, Error> {
-        let unusable = |source| Error::Answer { doing: doing.to_owned(), source };
+        let unusable = |source| Error::Answer {
+            doing: doing.to_owned(),
+            source,
+        };
         let lines = match tokio::time::timeout(SILENCE_MAX, self.lines.lines()).await {
             Ok(Ok(Some(lines))) => lines,
             Ok(Ok(None)) => return Ok(None),
             Ok(Err(error)) => return Err(error),
             Err(_) => return Err(unusable(format!("no line for {SILENCE_MAX:?}").into())),
         };
-        let mut change =
-            StreamedChange { meta: self.meta, is_whole: false, put: Vec::new(), gone: Vec::new(), body: None };
-        for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-            let line: Line = serde_json::from_slice(line).map_err(|error| unusable(error.into()))?;
+        let mut change = StreamedChange {
+            meta: self.meta,
+            is_whole: false,
+            put: Vec::new(),
+            gone: Vec::new(),
+            body: None,
+        };
+        for line in lines
+            .split(|byte| *byte == b'\n')
+            .filter(|line| !line.is_empty())
+        {
+            let line: Line =
+                serde_json::from_slice(line).map_err(|error| unusable(error.into()))?;
             self.meta.index = line.index;
             if let Some(known_leader) = line.known_leader {
                 self.meta.known_leader = known_leader;
@@ -87,9 +105,17 @@ impl ChangeStream {
             }
         }
         change.meta = self.meta;
-        if let Some(rows) = self.rows.as_ref().filter(|_| change.is_whole || !change.is_empty()) {
+        if let Some(rows) = self
+            .rows
+            .as_ref()
+            .filter(|_| change.is_whole || !change.is_empty())
+        {
             let separated = rows.values().flat_map(|row| [&b","[..], row]).skip(1);
-            let parts: Vec<&[u8]> = [&b"["[..]].into_iter().chain(separated).chain([&b"]"[..]]).collect();
+            let parts: Vec<&[u8]> = [&b"["[..]]
+                .into_iter()
+                .chain(separated)
+                .chain([&b"]"[..]])
+                .collect();
             change.body = Some(parts.concat().into());
         }
         Ok(Some(change))
@@ -109,13 +135,15 @@ impl StreamedChange {
             self.put = all.iter().map(endpoint).collect();
         }
         for identity in &line.gone {
-            self.put.retain(|row| (row.node(), row.id()) != (&*identity.0, &*identity.1));
+            self.put
+                .retain(|row| (row.node(), row.id()) != (&*identity.0, &*identity.1));
             if !self.is_whole {
                 self.gone.push(identity.clone());
             }
         }
         for row in line.set.iter().map(endpoint) {
-            self.gone.retain(|identity| (&*identity.0, &*identity.1) != (row.node(), row.id()));
+            self.gone
+                .retain(|identity| (&*identity.0, &*identity.1) != (row.node(), row.id()));
             // Of two rows of one instance the later one counts.
             self.put.push(row);
         }
@@ -130,7 +158,10 @@ fn keep(rows: &mut BTreeMap<Identity, Bytes>, line: Line, doing: &str) -> Result
         rows.remove(identity);
     }
     for row in line.all.into_iter().flatten().chain(line.set) {
-        rows.insert((row.node.node.to_string(), row.service.id.to_string()), encode(doing, &row)?);
+        rows.insert(
+            (row.node.node.to_string(), row.service.id.to_string()),
+            encode(doing, &row)?,
+        );
     }
     Ok(())
 }
@@ -140,11 +171,32 @@ mod tests {
     use super::*;
 
     fn change(lines: &[&str]) -> (bool, Vec<String>, Vec<String>) {
-        let meta = ReadMeta { index: Index(1), known_leader: true, last_contact: Duration::ZERO, consistency: None };
-        let mut change = StreamedChange { meta, is_whole: false, put: Vec::new(), gone: Vec::new(), body: None };
-        lines.iter().for_each(|line| change.add(&serde_json::from_str(line).unwrap()));
-        let put = change.put.iter().map(|row| format!("{}:{}", row.id(), row.port())).collect();
-        (change.is_whole, put, change.gone.into_iter().map(|(_, id)| id).collect())
+        let meta = ReadMeta {
+            index: Index(1),
+            known_leader: true,
+            last_contact: Duration::ZERO,
+            consistency: None,
+        };
+        let mut change = StreamedChange {
+            meta,
+            is_whole: false,
+            put: Vec::new(),
+            gone: Vec::new(),
+            body: None,
+        };
+        lines
+            .iter()
+            .for_each(|line| change.add(&serde_json::from_str(line).unwrap()));
+        let put = change
+            .put
+            .iter()
+            .map(|row| format!("{}:{}", row.id(), row.port()))
+            .collect();
+        (
+            change.is_whole,
+            put,
+            change.gone.into_iter().map(|(_, id)| id).collect(),
+        )
     }
 
     fn row(id: &str, port: u16) -> String {
@@ -165,7 +217,13 @@ mod tests {
             change(&[gone, &format!(r#"{{"Index":9,"Set":[{}]}}"#, row("b", 3))]),
             (false, text(&["b:3"]), vec![])
         );
-        assert_eq!(change(&[&set, r#"{"Index":9,"Gone":[["n","a"]]}"#]), (false, vec![], text(&["a"])));
-        assert_eq!(change(&[gone, &all, gone, idle]), (true, text(&["a:1"]), vec![]));
+        assert_eq!(
+            change(&[&set, r#"{"Index":9,"Gone":[["n","a"]]}"#]),
+            (false, vec![], text(&["a"]))
+        );
+        assert_eq!(
+            change(&[gone, &all, gone, idle]),
+            (true, text(&["a:1"]), vec![])
+        );
     }
 }

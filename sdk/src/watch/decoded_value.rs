@@ -1,8 +1,8 @@
 //! Keys, prefixes and config entries as live values of the application.
 //!
-//! Decides how a response changes what is known. A value that cannot be decoded does not replace the last good one; the
-//! error is available in addition. A deleted key has no value. An outage changes nothing. Created by
-//! [`crate::Client::watch_key`] and its siblings.
+//! Decides how a response changes what is known. A value that cannot be decoded does not replace
+//! the last good one; the error is available in addition. A deleted key has no value. An outage
+//! changes nothing. Created by [`crate::Client::watch_key`] and its siblings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,41 +46,77 @@ pub struct Values<T> {
 
 impl<T> Value<T> {
     pub(crate) fn unknown() -> Self {
-        Self { value: None, index: Index::ZERO, is_known: false, error: None }
+        Self {
+            value: None,
+            index: Index::ZERO,
+            is_known: false,
+            error: None,
+        }
     }
 
     fn with(&self, error: Option<Arc<Error>>) -> Self {
-        Self { value: self.value.clone(), index: self.index, is_known: self.is_known, error }
+        Self {
+            value: self.value.clone(),
+            index: self.index,
+            is_known: self.is_known,
+            error,
+        }
     }
 
-    /// Applies an update; returns the new state, if it differs. `read` returns the index at which the value was last
-    /// modified, and the value.
+    /// Applies an update; returns the new state, if it differs. `read` returns the index at which
+    /// the value was last modified, and the value.
     pub(crate) fn next<A>(
         known: &Arc<Self>,
         update: Update<Option<A>>,
         read: impl FnOnce(A) -> (Index, Result<T, Error>),
     ) -> Option<Self> {
         match update {
-            Update::Changed(None) if known.is_known && known.value.is_none() && known.error.is_none() => None,
-            Update::Changed(None) => Some(Self { is_known: true, ..Self::unknown() }),
+            Update::Changed(None)
+                if known.is_known && known.value.is_none() && known.error.is_none() =>
+            {
+                None
+            }
+            Update::Changed(None) => Some(Self {
+                is_known: true,
+                ..Self::unknown()
+            }),
             Update::Changed(Some(found)) => match read(found) {
                 // The index of a query may advance without a change of this value.
                 (index, Ok(_)) if known.index == index && known.error.is_none() => None,
-                (index, Ok(value)) => Some(Self { value: Some(Arc::new(value)), index, is_known: true, error: None }),
-                (_, Err(error)) => Some(Self { is_known: true, ..known.with(Some(Arc::new(error))) }),
+                (index, Ok(value)) => Some(Self {
+                    value: Some(Arc::new(value)),
+                    index,
+                    is_known: true,
+                    error: None,
+                }),
+                (_, Err(error)) => Some(Self {
+                    is_known: true,
+                    ..known.with(Some(Arc::new(error)))
+                }),
             },
             // The latest value still cannot be decoded.
-            Update::Unchanged if matches!(known.error.as_deref(), Some(Error::Decode { .. })) => None,
+            Update::Unchanged if matches!(known.error.as_deref(), Some(Error::Decode { .. })) => {
+                None
+            }
             Update::Unchanged => known.error.is_some().then(|| known.with(None)),
             // The first error stays, a decoding error included.
-            Update::Failed(error) => known.error.is_none().then(|| known.with(Some(Arc::new(error)))),
+            Update::Failed(error) => known
+                .error
+                .is_none()
+                .then(|| known.with(Some(Arc::new(error)))),
         }
     }
 }
 
 impl<T> Values<T> {
     pub(crate) fn unknown() -> Self {
-        Self { values: BTreeMap::new(), bad: BTreeMap::new(), is_known: false, error: None, seen: BTreeMap::new() }
+        Self {
+            values: BTreeMap::new(),
+            bad: BTreeMap::new(),
+            is_known: false,
+            error: None,
+            seen: BTreeMap::new(),
+        }
     }
 
     fn with(&self, error: Option<Arc<Error>>) -> Self {
@@ -93,13 +129,25 @@ impl<T> Values<T> {
         }
     }
 
-    pub(crate) fn next(known: &Arc<Self>, update: Update<Option<Vec<KvShown>>>, decode: &Decoder<T>) -> Option<Self> {
+    pub(crate) fn next(
+        known: &Arc<Self>,
+        update: Update<Option<Vec<KvShown>>>,
+        decode: &Decoder<T>,
+    ) -> Option<Self> {
         let rows = match update {
             Update::Changed(rows) => rows.unwrap_or_default(),
             Update::Unchanged => return known.error.is_some().then(|| known.with(None)),
-            Update::Failed(error) => return known.error.is_none().then(|| known.with(Some(Arc::new(error)))),
+            Update::Failed(error) => {
+                return known
+                    .error
+                    .is_none()
+                    .then(|| known.with(Some(Arc::new(error))));
+            }
         };
-        let mut new = Self { is_known: true, ..Self::unknown() };
+        let mut new = Self {
+            is_known: true,
+            ..Self::unknown()
+        };
         for row in &rows {
             let key = row.key.to_string();
             let good = known.values.get(&key).cloned();
@@ -107,7 +155,9 @@ impl<T> Values<T> {
             let read = match (old, known.bad.get(&key)) {
                 (true, Some(bad)) => Err(Arc::clone(bad)),
                 (true, None) => Ok(None),
-                (false, _) => decoded(row, decode).map(|value| Some(Arc::new(value))).map_err(Arc::new),
+                (false, _) => decoded(row, decode)
+                    .map(|value| Some(Arc::new(value)))
+                    .map_err(Arc::new),
             };
             let (value, bad) = match read {
                 Ok(fresh) => (fresh.or(good), None),
@@ -125,5 +175,10 @@ impl<T> Values<T> {
 /// Decodes the value of a key.
 pub(crate) fn decoded<T>(row: &KvShown, decode: &Decoder<T>) -> Result<T, Error> {
     let bytes = row.bytes().map_err(Cause::from);
-    bytes.and_then(|bytes| decode(&bytes)).map_err(|source| Error::Decode { key: row.key.to_string(), source })
+    bytes
+        .and_then(|bytes| decode(&bytes))
+        .map_err(|source| Error::Decode {
+            key: row.key.to_string(),
+            source,
+        })
 }

@@ -1,7 +1,8 @@
 //! New user events, found by comparing each list of events with the previous one.
 //!
-//! The index of an event list only shows whether the list is the same, and after a failure another server may respond
-//! with another list. So events are recognized by their IDs. Created by [`crate::Client::watch_events`].
+//! The index of an event list only shows whether the list is the same, and after a failure another
+//! server may respond with another list. So events are recognized by their IDs. Created by
+//! [`crate::Client::watch_events`].
 
 use std::collections::HashSet;
 
@@ -10,7 +11,8 @@ use callboard_proto::api::event::UserEvent;
 use super::query_loop::{QueryLoop, Update};
 use crate::error::Error;
 
-/// Watches the events with a name. A server remembers 256 events; a watch that falls further behind misses some.
+/// Watches the events with a name. A server remembers 256 events; a watch that falls further behind
+/// misses some.
 pub struct EventWatch {
     query: QueryLoop<Vec<UserEvent>>,
     seen: HashSet<String>,
@@ -22,7 +24,11 @@ impl EventWatch {
         loop {
             match query.next().await {
                 Update::Changed(events) => {
-                    let seen = events.unwrap_or_default().into_iter().map(|event| event.id).collect();
+                    let seen = events
+                        .unwrap_or_default()
+                        .into_iter()
+                        .map(|event| event.id)
+                        .collect();
                     return Ok(Self { query, seen });
                 }
                 Update::Unchanged => {}
@@ -31,8 +37,9 @@ impl EventWatch {
         }
     }
 
-    /// Waits for events that were not returned yet, and returns them in the server's order. Keeps waiting while no
-    /// server responds. The future may be dropped and the method called again without missing an event.
+    /// Waits for events that were not returned yet, and returns them in the server's order. Keeps
+    /// waiting while no server responds. The future may be dropped and the method called again
+    /// without missing an event.
     ///
     /// # Errors
     /// When the registry refuses the query. The method may be called again.
@@ -43,7 +50,10 @@ impl EventWatch {
                     let events = events.unwrap_or_default();
                     let ids = events.iter().map(|event| event.id.clone()).collect();
                     let seen = std::mem::replace(&mut self.seen, ids);
-                    let fresh: Vec<_> = events.into_iter().filter(|event| !seen.contains(&event.id)).collect();
+                    let fresh: Vec<_> = events
+                        .into_iter()
+                        .filter(|event| !seen.contains(&event.id))
+                        .collect();
                     if !fresh.is_empty() {
                         return Ok(fresh);
                     }
@@ -57,6 +67,8 @@ impl EventWatch {
 
 impl std::fmt::Debug for EventWatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EventWatch").field("seen", &self.seen.len()).finish_non_exhaustive()
+        f.debug_struct("EventWatch")
+            .field("seen", &self.seen.len())
+            .finish_non_exhaustive()
     }
 }

@@ -1,8 +1,9 @@
 //! Endpoints for a service while the registry has not responded since the start.
 //!
-//! The sources are, in this order: the cache file, DNS, and the static endpoints of the configuration. The first one
-//! that has endpoints is used; [`Origin`] names it. `service_loop` decides when the fallback is used. It ends
-//! permanently with the registry's first response, because the last good response is in memory from then on.
+//! The sources are, in this order: the cache file, DNS, and the static endpoints of the
+//! configuration. The first one that has endpoints is used; [`Origin`] names it. `service_loop`
+//! decides when the fallback is used. It ends permanently with the registry's first response,
+//! because the last good response is in memory from then on.
 
 #[cfg(feature = "dns")]
 use std::time::Duration;
@@ -27,7 +28,8 @@ use crate::net::Resolver;
 const DNS_EVERY: Duration = Duration::from_secs(5);
 
 /// The pending read of the cache file.
-type Reading = JoinHandle<Result<Option<(LastGood, Result<Vec<Endpoint>, serde_json::Error>)>, StoreError>>;
+type Reading =
+    JoinHandle<Result<Option<(LastGood, Result<Vec<Endpoint>, serde_json::Error>)>, StoreError>>;
 
 /// Endpoints from one of the sources.
 #[derive(Debug)]
@@ -65,7 +67,11 @@ pub(crate) struct FallbackSource {
 }
 
 impl FallbackSource {
-    pub(crate) fn new(service: ServiceName, store: Option<Store>, static_endpoints: Vec<Endpoint>) -> Self {
+    pub(crate) fn new(
+        service: ServiceName,
+        store: Option<Store>,
+        static_endpoints: Vec<Endpoint>,
+    ) -> Self {
         Self {
             service,
             store,
@@ -82,7 +88,10 @@ impl FallbackSource {
 
     /// Uses the cache file even if it lists no endpoint.
     pub(crate) fn accepting_empty(self) -> Self {
-        Self { accepts_empty: true, ..self }
+        Self {
+            accepts_empty: true,
+            ..self
+        }
     }
 
     #[cfg(feature = "dns")]
@@ -93,7 +102,9 @@ impl FallbackSource {
 
     /// Starts to read the cache file.
     pub(super) fn prepare(&mut self) {
-        let Some(store) = self.store.clone() else { return };
+        let Some(store) = self.store.clone() else {
+            return;
+        };
         self.file = Some(tokio::task::spawn_blocking(move || {
             let file = store.load()?;
             Ok(file.map(|file| {
@@ -119,7 +130,12 @@ impl FallbackSource {
         }
         if self.used.is_none() && !self.static_endpoints.is_empty() {
             let endpoints = self.static_endpoints.clone();
-            return self.use_source(FallbackEndpoints { endpoints, origin: Origin::Static, index: 0, saved: None });
+            return self.use_source(FallbackEndpoints {
+                endpoints,
+                origin: Origin::Static,
+                index: 0,
+                saved: None,
+            });
         }
         None
     }
@@ -137,19 +153,29 @@ impl FallbackSource {
 
     async fn read_file(&self, reading: Reading) -> Option<FallbackEndpoints> {
         match reading.await.ok()? {
-            Ok(Some((file, Ok(endpoints)))) if self.accepts_empty || !endpoints.is_empty() => Some(FallbackEndpoints {
-                endpoints,
-                origin: Origin::File,
-                index: file.index.0,
-                saved: Some(file.saved()),
-            }),
+            Ok(Some((file, Ok(endpoints)))) if self.accepts_empty || !endpoints.is_empty() => {
+                Some(FallbackEndpoints {
+                    endpoints,
+                    origin: Origin::File,
+                    index: file.index.0,
+                    saved: Some(file.saved()),
+                })
+            }
             Ok(Some((_, Ok(_))) | None) => None,
             Ok(Some((_, Err(error)))) => {
-                warn!(service = %self.service, error = %error, "cache file contains no valid response; ignored");
+                warn!(
+                    service = %self.service,
+                    error = %error,
+                    "cache file contains no valid response; ignored"
+                );
                 None
             }
             Err(error) => {
-                warn!(service = %self.service, error = chain(&error), "cache file cannot be read; ignored");
+                warn!(
+                    service = %self.service,
+                    error = chain(&error),
+                    "cache file cannot be read; ignored"
+                );
                 None
             }
         }
@@ -165,20 +191,34 @@ impl FallbackSource {
         self.resolved = Some(now);
         let domain = dns.domain.trim_matches('.');
         let name = match super::prepared_query::query_of(&self.service) {
-            Some(query) => format!("{query}.query.{}.", domain.strip_prefix("service.").unwrap_or(domain)),
+            Some(query) => format!(
+                "{query}.query.{}.",
+                domain.strip_prefix("service.").unwrap_or(domain)
+            ),
             None => match callboard_proto::spill::split(self.service.as_str()) {
                 (service, Some(datacenter)) => {
-                    format!("{service}.service.{datacenter}.{}.", domain.strip_prefix("service.").unwrap_or(domain))
+                    format!(
+                        "{service}.service.{datacenter}.{}.",
+                        domain.strip_prefix("service.").unwrap_or(domain)
+                    )
                 }
                 (service, None) => format!("{service}.{domain}."),
             },
         };
         match dns.resolver.endpoints(&name).await {
-            Ok(endpoints) => {
-                Some(FallbackEndpoints { endpoints, origin: Origin::Dns, index: 0, saved: Some(SystemTime::now()) })
-            }
+            Ok(endpoints) => Some(FallbackEndpoints {
+                endpoints,
+                origin: Origin::Dns,
+                index: 0,
+                saved: Some(SystemTime::now()),
+            }),
             Err(error) => {
-                warn!(service = %self.service, name, error = %error, "DNS lookup of the fallback endpoints failed");
+                warn!(
+                    service = %self.service,
+                    name,
+                    error = %error,
+                    "DNS lookup of the fallback endpoints failed"
+                );
                 None
             }
         }
@@ -199,8 +239,12 @@ mod tests {
     use super::*;
 
     fn fallback(file: Option<Store>, static_endpoints: &[&str]) -> FallbackSource {
-        let static_endpoints = static_endpoints.iter().map(|id| Endpoint::new(id, "10.0.0.1", 80)).collect();
-        let mut fallback = FallbackSource::new(ServiceName::parse("web").unwrap(), file, static_endpoints);
+        let static_endpoints = static_endpoints
+            .iter()
+            .map(|id| Endpoint::new(id, "10.0.0.1", 80))
+            .collect();
+        let mut fallback =
+            FallbackSource::new(ServiceName::parse("web").unwrap(), file, static_endpoints);
         fallback.prepare();
         fallback
     }
@@ -212,16 +256,29 @@ mod tests {
     async fn the_first_source_with_endpoints_is_used() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::new(folder.path(), "", "web");
-        store.save(&LastGood::now(Index(7), Bytes::from_static(BODY))).unwrap();
+        store
+            .save(&LastGood::now(Index(7), Bytes::from_static(BODY)))
+            .unwrap();
         let mut both = fallback(Some(store.clone()), &["x"]);
         let found = both.find().await.unwrap();
-        assert_eq!((found.origin, found.index, found.endpoints[0].id()), (Origin::File, 7, "a"));
-        assert!(both.find().await.is_none(), "no source is better than the file");
+        assert_eq!(
+            (found.origin, found.index, found.endpoints[0].id()),
+            (Origin::File, 7, "a")
+        );
+        assert!(
+            both.find().await.is_none(),
+            "no source is better than the file"
+        );
         // A file without endpoints is not used.
-        store.save(&LastGood::now(Index(8), Bytes::from_static(b"[]"))).unwrap();
+        store
+            .save(&LastGood::now(Index(8), Bytes::from_static(b"[]")))
+            .unwrap();
         let mut both = fallback(Some(store), &["x"]);
         let found = both.find().await.unwrap();
-        assert_eq!((found.origin, found.saved, found.endpoints[0].id()), (Origin::Static, None, "x"));
+        assert_eq!(
+            (found.origin, found.saved, found.endpoints[0].id()),
+            (Origin::Static, None, "x")
+        );
         assert!(both.find().await.is_none());
         assert!(fallback(None, &[]).find().await.is_none());
     }
@@ -230,13 +287,22 @@ mod tests {
     async fn a_damaged_cache_file_is_ignored() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::new(folder.path(), "", "web");
-        store.save(&LastGood::now(Index(7), Bytes::from_static(BODY))).unwrap();
+        store
+            .save(&LastGood::now(Index(7), Bytes::from_static(BODY)))
+            .unwrap();
         let whole = std::fs::read(store.path()).unwrap();
         let mut later = whole.clone();
         later[8] += 1;
         let mut flipped = whole.clone();
         flipped[whole.len() - 1] ^= 1;
-        for damaged in [&whole[..whole.len() - 1], &whole[..10], &[], &later, &flipped, b"[]"] {
+        for damaged in [
+            &whole[..whole.len() - 1],
+            &whole[..10],
+            &[],
+            &later,
+            &flipped,
+            b"[]",
+        ] {
             std::fs::write(store.path(), damaged).unwrap();
             assert!(store.load().is_err(), "{} bytes", damaged.len());
             let found = fallback(Some(store.clone()), &["x"]).find().await.unwrap();

@@ -21,7 +21,10 @@ use crate::endpoint::Endpoint;
 ///
 /// let catalog = Catalog::fixed([("web", [Endpoint::new("web-1", "127.0.0.1", 80)])]);
 /// let balancer = catalog.balancer("web", Policy::RoundRobin);
-/// assert_eq!(balancer.pick(&PickRequest::any()).unwrap().endpoint().id(), "web-1");
+/// assert_eq!(
+///     balancer.pick(&PickRequest::any()).unwrap().endpoint().id(),
+///     "web-1"
+/// );
 /// catalog.set("web", []);
 /// assert!(balancer.pick(&PickRequest::any()).is_err());
 /// ```
@@ -33,7 +36,9 @@ pub struct Catalog {
 impl Catalog {
     /// Builds a catalog of services and their endpoints.
     #[must_use]
-    pub fn fixed<'a, E: IntoIterator<Item = Endpoint>>(services: impl IntoIterator<Item = (&'a str, E)>) -> Self {
+    pub fn fixed<'a, E: IntoIterator<Item = Endpoint>>(
+        services: impl IntoIterator<Item = (&'a str, E)>,
+    ) -> Self {
         let catalog = Self::default();
         for (service, endpoints) in services {
             catalog.set(service, endpoints);
@@ -56,7 +61,8 @@ impl Catalog {
         Watch::new(self.handle(service))
     }
 
-    /// Returns the balancer of a service with a policy or whole settings; equal settings return the same one.
+    /// Returns the balancer of a service with a policy or whole settings; equal settings return the
+    /// same one.
     #[must_use]
     pub fn balancer(&self, service: &str, settings: impl Into<BalancerSettings>) -> Balancer {
         self.handle(service).shared.balancer(settings.into())
@@ -73,7 +79,12 @@ impl Catalog {
         let mut services = self.services.lock();
         let handle = services.entry(service.to_owned()).or_insert_with(|| {
             let shared = Arc::new(ServiceState::new(Snapshot::empty(service), None));
-            Arc::new(WatchHandle { shared, ended: CancellationToken::new(), _end: None, probing: None })
+            Arc::new(WatchHandle {
+                shared,
+                ended: CancellationToken::new(),
+                _end: None,
+                probing: None,
+            })
         });
         Arc::clone(handle)
     }

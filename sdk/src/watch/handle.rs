@@ -19,7 +19,8 @@ pub(crate) struct WatchHandle {
     // Cancelled when the client is shut down.
     pub(crate) ended: CancellationToken,
     pub(crate) _end: Option<DropGuard>,
-    // None in a catalog that the program fills: it has no registry to wait for, and its endpoints are not probed.
+    // None in a catalog that the program fills: it has no registry to wait for, and its endpoints
+    // are not probed.
     pub(crate) probing: Option<Probing>,
 }
 
@@ -39,7 +40,11 @@ impl WatchHandle {
             balancer.set_source(source);
         }
         if let Some(Probing { tasks, budget }) = &self.probing
-            && let Some(prober) = Prober::new(balancer.clone(), ProberSettings::default(), Arc::clone(budget))
+            && let Some(prober) = Prober::new(
+                balancer.clone(),
+                ProberSettings::default(),
+                Arc::clone(budget),
+            )
         {
             tasks.spawn_until(&self.ended, prober.run());
         }
@@ -68,7 +73,10 @@ pub struct Watch {
 
 impl Watch {
     pub(crate) fn new(handle: Arc<WatchHandle>) -> Self {
-        Self { receiver: handle.shared.snapshot.subscribe(), handle }
+        Self {
+            receiver: handle.shared.snapshot.subscribe(),
+            handle,
+        }
     }
 
     /// Returns whether the service is in a datacenter whose link is down.
@@ -82,13 +90,18 @@ impl Watch {
         Arc::clone(&self.receiver.borrow())
     }
 
-    /// Waits for a snapshot that this handle has not returned yet, and returns the latest. Snapshots in between are
-    /// skipped; [`crate::catalog::Change::between`] compares two.
+    /// Waits for a snapshot that this handle has not returned yet, and returns the latest.
+    /// Snapshots in between are skipped; [`crate::catalog::Change::between`] compares two.
     ///
     /// # Errors
     /// [`Error::Closed`] when the client was shut down.
     pub async fn changed(&mut self) -> Result<Arc<Snapshot>, Error> {
-        match self.handle.ended.run_until_cancelled(self.receiver.changed()).await {
+        match self
+            .handle
+            .ended
+            .run_until_cancelled(self.receiver.changed())
+            .await
+        {
             Some(Ok(())) => Ok(Arc::clone(&self.receiver.borrow_and_update())),
             Some(Err(_)) | None => Err(Error::Closed),
         }
@@ -99,8 +112,15 @@ impl Watch {
     /// # Errors
     /// [`Error::NotReady`] when there are too few in time. The watch continues.
     pub async fn ready(&mut self, min: usize, timeout: Duration) -> Result<Arc<Snapshot>, Error> {
-        let enough = |snapshot: &Arc<Snapshot>| snapshot.eligible_len() as usize >= min && snapshot.generation() > 0;
-        let waiting = async { self.receiver.wait_for(enough).await.map(|snapshot| Arc::clone(&snapshot)) };
+        let enough = |snapshot: &Arc<Snapshot>| {
+            snapshot.eligible_len() as usize >= min && snapshot.generation() > 0
+        };
+        let waiting = async {
+            self.receiver
+                .wait_for(enough)
+                .await
+                .map(|snapshot| Arc::clone(&snapshot))
+        };
         let waiting = self.handle.ended.run_until_cancelled(waiting);
         match tokio::time::timeout(timeout, waiting).await {
             Ok(Some(Ok(snapshot))) => Ok(snapshot),
@@ -117,8 +137,9 @@ impl Watch {
         }
     }
 
-    /// Returns the time since the registry last confirmed the snapshot; none while nothing is known. A snapshot from
-    /// the cache file has the age of the file, one from DNS that of the DNS response, and static endpoints have none.
+    /// Returns the time since the registry last confirmed the snapshot; none while nothing is
+    /// known. A snapshot from the cache file has the age of the file, one from DNS that of the
+    /// DNS response, and static endpoints have none.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
         self.handle.shared.view().age
@@ -130,9 +151,9 @@ impl Watch {
         self.handle.shared.origin()
     }
 
-    /// Returns the update that is withheld, if there is one: it removes nearly all endpoints while some of them still
-    /// accept connections. [`Self::error`] describes it. It is withheld for at most
-    /// [`super::MassRemovalSettings::hold`].
+    /// Returns the update that is withheld, if there is one: it removes nearly all endpoints while
+    /// some of them still accept connections. [`Self::error`] describes it. It is withheld for
+    /// at most [`super::MassRemovalSettings::hold`].
     #[must_use]
     pub fn held(&self) -> Option<WithheldUpdate> {
         self.handle.shared.view().held
@@ -144,11 +165,13 @@ impl Watch {
         self.handle.shared.view().error
     }
 
-    /// Returns the balancer of this service with a policy or complete settings; the same one for equal settings. It
-    /// keeps the watch running.
+    /// Returns the balancer of this service with a policy or complete settings; the same one for
+    /// equal settings. It keeps the watch running.
     #[must_use]
     pub fn balancer(&self, settings: impl Into<BalancerSettings>) -> Balancer {
-        self.handle.balancer(settings.into()).keeping(self.handle.clone())
+        self.handle
+            .balancer(settings.into())
+            .keeping(self.handle.clone())
     }
 }
 

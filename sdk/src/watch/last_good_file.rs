@@ -1,8 +1,10 @@
-//! The cache file of a service: the last response of the registry, for a start while no server responds.
+//! The cache file of a service: the last response of the registry, for a start while no server
+//! responds.
 //!
-//! A file contains a magic number, the format version, a checksum (XXH3-64) and the unchanged response. It is written
-//! to a temporary file, synced and renamed, so that a reader sees either the old or the new one, even after a power
-//! failure. Written at most once per second in the background. `fallback` decides when the file is used.
+//! A file contains a magic number, the format version, a checksum (XXH3-64) and the unchanged
+//! response. It is written to a temporary file, synced and renamed, so that a reader sees either
+//! the old or the new one, even after a power failure. Written at most once per second in the
+//! background. `fallback` decides when the file is used.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -71,14 +73,22 @@ impl LastGood {
     /// Builds the entry from a response that has just arrived.
     #[must_use]
     pub fn now(index: Index, body: Bytes) -> Self {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { index, body, saved_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX) }
+        let since = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        Self {
+            index,
+            body,
+            saved_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+        }
     }
 
     /// Returns when the response arrived.
     #[must_use]
     pub fn saved(&self) -> SystemTime {
-        UNIX_EPOCH.checked_add(Duration::from_millis(self.saved_ms)).unwrap_or_else(SystemTime::now)
+        UNIX_EPOCH
+            .checked_add(Duration::from_millis(self.saved_ms))
+            .unwrap_or_else(SystemTime::now)
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -95,7 +105,10 @@ impl LastGood {
     }
 
     fn decode(file: Vec<u8>, path: &Path) -> Result<Self, StoreError> {
-        let corrupt = |what| StoreError::Corrupt { path: path.to_owned(), what };
+        let corrupt = |what| StoreError::Corrupt {
+            path: path.to_owned(),
+            what,
+        };
         let word = |at: usize| {
             let bytes = file.get(at..at + 8)?;
             Some(u64::from_le_bytes(bytes.try_into().ok()?))
@@ -103,10 +116,17 @@ impl LastGood {
         if file.len() < HEAD || !file.starts_with(MAGIC) {
             return Err(corrupt("not a cache file of this program"));
         }
-        let version = file.get(8..12).and_then(|bytes| Some(u32::from_le_bytes(bytes.try_into().ok()?)));
+        let version = file
+            .get(8..12)
+            .and_then(|bytes| Some(u32::from_le_bytes(bytes.try_into().ok()?)));
         match version {
             Some(VERSION) => {}
-            Some(version) => return Err(StoreError::Version { path: path.to_owned(), version }),
+            Some(version) => {
+                return Err(StoreError::Version {
+                    path: path.to_owned(),
+                    version,
+                });
+            }
             None => return Err(corrupt("truncated")),
         }
         let (Some(sum), Some(index), Some(saved_ms)) = (word(12), word(20), word(28)) else {
@@ -115,7 +135,11 @@ impl LastGood {
         if XxHash3_64::oneshot(&file[20..]) != sum {
             return Err(corrupt("wrong checksum"));
         }
-        Ok(Self { index: Index(index), body: Bytes::from(file).slice(HEAD..), saved_ms })
+        Ok(Self {
+            index: Index(index),
+            body: Bytes::from(file).slice(HEAD..),
+            saved_ms,
+        })
     }
 }
 
@@ -126,15 +150,17 @@ pub struct Store {
 }
 
 impl Store {
-    /// Returns the location for a service in a directory, which need not exist. `datacenter` separates the files of
-    /// several datacenters; it may be empty.
+    /// Returns the location for a service in a directory, which need not exist. `datacenter`
+    /// separates the files of several datacenters; it may be empty.
     #[must_use]
     pub fn new(folder: &Path, datacenter: &str, service: &str) -> Self {
         let service = service.to_ascii_lowercase();
         let readable: String = escape(&service).to_string().chars().take(80).collect();
         // The hash distinguishes datacenters, and names that are equal after truncation.
         let sum = XxHash3_64::oneshot(format!("{datacenter}\0{service}").as_bytes());
-        Self { path: folder.join(format!("{readable}-{sum:016x}.last")) }
+        Self {
+            path: folder.join(format!("{readable}-{sum:016x}.last")),
+        }
     }
 
     /// Returns the path of the file.
@@ -164,7 +190,9 @@ impl Store {
             let metadata = file.metadata()?;
             let (owner, mode) = (metadata.uid(), metadata.mode() & 0o777);
             if owner != rustix::process::geteuid().as_raw() || mode & 0o077 != 0 {
-                let reason = format!("it has owner {owner} and mode {mode:o}, but must be private to this user");
+                let reason = format!(
+                    "it has owner {owner} and mode {mode:o}, but must be private to this user"
+                );
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
             }
             let mut bytes = Vec::new();
@@ -177,7 +205,11 @@ impl Store {
         match read {
             Ok(file) => LastGood::decode(file, &self.path).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(StoreError::Io { doing: "reading", path: self.path.clone(), source }),
+            Err(source) => Err(StoreError::Io {
+                doing: "reading",
+                path: self.path.clone(),
+                source,
+            }),
         }
     }
 
@@ -188,16 +220,27 @@ impl Store {
     pub fn save(&self, response: &LastGood) -> Result<(), StoreError> {
         let io = |doing, path: &Path| {
             let path = path.to_owned();
-            move |source| StoreError::Io { doing, path, source }
+            move |source| StoreError::Io {
+                doing,
+                path,
+                source,
+            }
         };
         if let Some(folder) = self.path.parent() {
             let mut builder = std::fs::DirBuilder::new();
             #[cfg(unix)]
             std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-            builder.recursive(true).create(folder).map_err(io("creating", folder))?;
+            builder
+                .recursive(true)
+                .create(folder)
+                .map_err(io("creating", folder))?;
         }
         // Several processes may share the directory, and several clients a process.
-        let temporary = self.path.with_extension(format!("{}-{:x}.tmp", std::process::id(), fastrand::u64(..)));
+        let temporary = self.path.with_extension(format!(
+            "{}-{:x}.tmp",
+            std::process::id(),
+            fastrand::u64(..)
+        ));
         let write = || {
             let mut options = std::fs::OpenOptions::new();
             // An existing file would keep its owner and mode.
@@ -222,7 +265,9 @@ impl Store {
         // Sync the directory to make the rename durable.
         #[cfg(unix)]
         if let Some(folder) = self.path.parent() {
-            std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(io("syncing", folder))?;
+            std::fs::File::open(folder)
+                .and_then(|folder| folder.sync_all())
+                .map_err(io("syncing", folder))?;
         }
         if let Some(folder) = self.path.parent().filter(|_| is_new) {
             prune(folder).map_err(io("removing unused files from", folder))?;
@@ -235,21 +280,34 @@ impl Store {
         let (sender, receiver) = watch::channel(None);
         let end = CancellationToken::new();
         tasks.spawn(self.write_behind(receiver, end.clone()));
-        Writer { sender, _end: end.drop_guard() }
+        Writer {
+            sender,
+            _end: end.drop_guard(),
+        }
     }
 
-    async fn write_behind(self, mut updates: watch::Receiver<Option<LastGood>>, end: CancellationToken) {
+    async fn write_behind(
+        self,
+        mut updates: watch::Receiver<Option<LastGood>>,
+        end: CancellationToken,
+    ) {
         let _in_use = InUse::new(&self.path);
         // Ends with the watch that sends the responses, after the last one is written.
         while updates.changed().await.is_ok() {
-            let Some(response) = updates.borrow_and_update().clone() else { continue };
+            let Some(response) = updates.borrow_and_update().clone() else {
+                continue;
+            };
             let store = self.clone();
             let saved = tokio::task::spawn_blocking(move || store.save(&response)).await;
             if let Ok(Err(error)) = saved {
-                warn!(error = crate::error::chain(&error), "could not write cache file");
+                warn!(
+                    error = crate::error::chain(&error),
+                    "could not write cache file"
+                );
             }
             // Only the latest response of a burst is written.
-            end.run_until_cancelled(tokio::time::sleep(WRITE_EVERY)).await;
+            end.run_until_cancelled(tokio::time::sleep(WRITE_EVERY))
+                .await;
         }
     }
 }
@@ -280,8 +338,14 @@ mod tests {
         let response = LastGood::now(Index(7), Bytes::from_static(b"[]"));
         store.save(&response).unwrap();
         assert_eq!(store.load().unwrap(), Some(response));
-        assert!(Store::new(folder.path(), "dc2", "web").path() != Store::new(folder.path(), "", "web").path());
-        let names: Vec<_> = std::fs::read_dir(store.path().parent().unwrap()).unwrap().flatten().collect();
+        assert!(
+            Store::new(folder.path(), "dc2", "web").path()
+                != Store::new(folder.path(), "", "web").path()
+        );
+        let names: Vec<_> = std::fs::read_dir(store.path().parent().unwrap())
+            .unwrap()
+            .flatten()
+            .collect();
         assert_eq!(names.len(), 1, "a temporary file remains: {names:?}");
         #[cfg(unix)]
         {
@@ -291,9 +355,17 @@ mod tests {
         }
         let blocked = Store::new(folder.path(), "", "blocked");
         std::fs::create_dir_all(blocked.path().join("x")).unwrap();
-        assert!(blocked.save(&LastGood::now(Index(1), Bytes::new())).is_err());
+        assert!(
+            blocked
+                .save(&LastGood::now(Index(1), Bytes::new()))
+                .is_err()
+        );
         let strays = std::fs::read_dir(folder.path()).unwrap().flatten();
-        assert!(!strays.map(|file| file.path()).any(|path| path.extension().is_some_and(|end| end == "tmp")));
+        assert!(
+            !strays
+                .map(|file| file.path())
+                .any(|path| path.extension().is_some_and(|end| end == "tmp"))
+        );
         let long = Store::new(folder.path(), "", &"ü".repeat(256));
         long.save(&LastGood::now(Index(1), Bytes::new())).unwrap();
     }
@@ -305,13 +377,19 @@ mod tests {
         let empty = LastGood::now(Index(1), Bytes::from_static(b"[]"));
         let _in_use = InUse::new(store("watched").path());
         store("watched").save(&empty).unwrap();
-        store("listed").save(&LastGood::now(Index(1), vec![b' '; 200].into())).unwrap();
+        store("listed")
+            .save(&LastGood::now(Index(1), vec![b' '; 200].into()))
+            .unwrap();
         let foreign = folder.path().join("notes.txt");
         std::fs::write(&foreign, "").unwrap();
-        (0..2000).for_each(|name| std::fs::write(store(&name.to_string()).path(), empty.encode()).unwrap());
+        (0..2000).for_each(|name| {
+            std::fs::write(store(&name.to_string()).path(), empty.encode()).unwrap()
+        });
         store("next").save(&empty).unwrap();
         assert!(folder.path().read_dir().unwrap().count() < 1024);
-        assert!(store("watched").path().exists() && store("listed").path().exists() && foreign.exists());
+        assert!(
+            store("watched").path().exists() && store("listed").path().exists() && foreign.exists()
+        );
     }
 
     #[test]

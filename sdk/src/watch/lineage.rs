@@ -15,7 +15,9 @@ pub(super) enum Lineage {
 
 impl Lineage {
     pub(super) fn read<'a>(header: impl Fn(&str) -> Option<&'a str>) -> Self {
-        header(LINEAGE).and_then(|text| text.parse().ok()).map_or(Self::Unstated, Self::Stated)
+        header(LINEAGE)
+            .and_then(|text| text.parse().ok())
+            .map_or(Self::Unstated, Self::Stated)
     }
 
     /// Returns whether this many endpoints, which the next response lacks, count as deregistered.

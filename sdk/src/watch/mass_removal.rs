@@ -1,16 +1,18 @@
-//! Decides whether an update that removes nearly all endpoints is applied. The registry may have lost its data, be
-//! partly restored or be misled, while the endpoints still serve.
+//! Decides whether an update that removes nearly all endpoints is applied. The registry may have
+//! lost its data, be partly restored or be misled, while the endpoints still serve.
 //!
-//! When more than a certain share of the callable endpoints disappears in one update, the leader must confirm it, and a
-//! few of the missing endpoints are dialed. If none accepts a connection, the update is applied. Otherwise the old
-//! snapshot is kept until the registry lists the endpoints again, none of them accepts connections, or the maximum time
-//! is over. Removals that `lineage` knows to be deregistrations are not checked.
+//! When more than a certain share of the callable endpoints disappears in one update, the leader
+//! must confirm it, and a few of the missing endpoints are dialed. If none accepts a connection,
+//! the update is applied. Otherwise the old snapshot is kept until the registry lists the endpoints
+//! again, none of them accepts connections, or the maximum time is over. Removals that `lineage`
+//! knows to be deregistrations are not checked.
 //!
-//! If the registry's index went backwards, the registry has lost data, and any missing endpoint counts; so a registry
-//! that fills up again removes no endpoint in between. Endpoints that were critical before, as after a drain, are never
-//! missed. An endpoint that is listed at another address is missed at its old one, because the registry may be an older
-//! copy of itself, regardless of its index; if the endpoint accepts connections at the new address, it has moved. Pure:
-//! time and the results of dialing are arguments. Used by `service_loop`.
+//! If the registry's index went backwards, the registry has lost data, and any missing endpoint
+//! counts; so a registry that fills up again removes no endpoint in between. Endpoints that were
+//! critical before, as after a drain, are never missed. An endpoint that is listed at another
+//! address is missed at its old one, because the registry may be an older copy of itself,
+//! regardless of its index; if the endpoint accepts connections at the new address, it has moved.
+//! Pure: time and the results of dialing are arguments. Used by `service_loop`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,19 +27,22 @@ use crate::endpoint::Endpoint;
 const LOOK_FIRST: Duration = Duration::from_secs(1);
 const LOOK_MAX: Duration = Duration::from_secs(8);
 
-/// Settings for withholding an update that removes nearly all endpoints of a service. [`MassRemovalSettings::NONE`]
-/// applies every update.
+/// Settings for withholding an update that removes nearly all endpoints of a service.
+/// [`MassRemovalSettings::NONE`] applies every update.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MassRemovalSettings {
-    /// The share of callable endpoints that must disappear in one update, 0.7 by default. Rolling updates and the loss
-    /// of one of three zones stay below it. The removal of all endpoints is always checked.
+    /// The share of callable endpoints that must disappear in one update, 0.7 by default. Rolling
+    /// updates and the loss of one of three zones stay below it. The removal of all endpoints
+    /// is always checked.
     pub share: f64,
     /// With fewer endpoints than this only the removal of all is checked: 3 by default.
     pub least: usize,
-    /// The maximum time for which an update is withheld, 30 s by default. Instances are registered again within that
-    /// time after the registry lost its data: the longest wait between two attempts is 15 s.
+    /// The maximum time for which an update is withheld, 30 s by default. Instances are registered
+    /// again within that time after the registry lost its data: the longest wait between two
+    /// attempts is 15 s.
     pub hold: Duration,
-    /// How many missing endpoints are dialed at each check, 3 by default. There are at most seven checks in 30 s.
+    /// How many missing endpoints are dialed at each check, 3 by default. There are at most seven
+    /// checks in 30 s.
     pub samples: usize,
     /// Timeout of one connection, 1 s by default.
     pub connect_timeout: Duration,
@@ -45,8 +50,13 @@ pub struct MassRemovalSettings {
 
 impl MassRemovalSettings {
     /// Immediately applies every update that the leader confirms.
-    pub const NONE: Self =
-        Self { share: 1.0, least: usize::MAX, hold: Duration::ZERO, samples: 0, connect_timeout: Duration::ZERO };
+    pub const NONE: Self = Self {
+        share: 1.0,
+        least: usize::MAX,
+        hold: Duration::ZERO,
+        samples: 0,
+        connect_timeout: Duration::ZERO,
+    };
 }
 
 impl Default for MassRemovalSettings {
@@ -91,33 +101,59 @@ impl MassRemovalGuard {
     /// Builds the guard without a withheld update.
     #[must_use]
     pub fn new(settings: MassRemovalSettings) -> Self {
-        Self { settings, since: None, looks: 0 }
+        Self {
+            settings,
+            since: None,
+            looks: 0,
+        }
     }
 
-    /// Returns the endpoints that `rows` with this index removes or lists at another address, if they are suspiciously
-    /// many; otherwise nothing. New endpoints count against the missing ones, because a replaced fleet is not lost.
+    /// Returns the endpoints that `rows` with this index removes or lists at another address, if
+    /// they are suspiciously many; otherwise nothing. New endpoints count against the missing
+    /// ones, because a replaced fleet is not lost.
     #[must_use]
     pub fn missing(&self, old: &Snapshot, rows: &[Endpoint], index: u64) -> Vec<Arc<Member>> {
         let callable = old.eligible_len() as usize;
         let all = old.members().len();
-        let Some(bound) = self.bound(old, index) else { return Vec::new() };
+        let Some(bound) = self.bound(old, index) else {
+            return Vec::new();
+        };
         // A cheap upper bound first: most updates end here after a part of their rows.
         let mut unseen = all;
         for row in rows {
             let is_known = |member: &Arc<Member>| member.endpoint().authority() == row.authority();
-            unseen -= usize::from(unseen > 0 && old.find(row.id(), row.node()).is_some_and(is_known));
+            unseen -=
+                usize::from(unseen > 0 && old.find(row.id(), row.node()).is_some_and(is_known));
             if (unseen as f64) < bound {
                 return Vec::new();
             }
         }
-        let listed: HashMap<(&str, &str), &str> = rows.iter().map(|row| (row.identity(), row.authority())).collect();
-        let is_listed = |endpoint: &Endpoint| listed.get(&endpoint.identity()) == Some(&endpoint.authority());
-        let known = old.members().iter().filter(|member| listed.contains_key(&member.endpoint().identity())).count();
+        let listed: HashMap<(&str, &str), &str> = rows
+            .iter()
+            .map(|row| (row.identity(), row.authority()))
+            .collect();
+        let is_listed =
+            |endpoint: &Endpoint| listed.get(&endpoint.identity()) == Some(&endpoint.authority());
+        let known = old
+            .members()
+            .iter()
+            .filter(|member| listed.contains_key(&member.endpoint().identity()))
+            .count();
         let come = listed.len() - known;
-        let is_missing = |member: &&Arc<Member>| is_callable(member) && !is_listed(member.endpoint());
-        let missing: Vec<Arc<Member>> = old.members().iter().filter(is_missing).map(Arc::clone).collect();
+        let is_missing =
+            |member: &&Arc<Member>| is_callable(member) && !is_listed(member.endpoint());
+        let missing: Vec<Arc<Member>> = old
+            .members()
+            .iter()
+            .filter(is_missing)
+            .map(Arc::clone)
+            .collect();
         let lost = missing.len().saturating_sub(come);
-        if lost == callable || lost as f64 > bound { missing } else { Vec::new() }
+        if lost == callable || lost as f64 > bound {
+            missing
+        } else {
+            Vec::new()
+        }
     }
 
     /// Returns how many callable endpoints an update may remove; none if it may remove all.
@@ -133,16 +169,21 @@ impl MassRemovalGuard {
         (!self.settings.hold.is_zero() && callable > 0).then_some(limit * callable as f64)
     }
 
-    /// Decides about an update that the leader confirmed. If no endpoint was dialed, the leader's response alone
-    /// decides.
+    /// Decides about an update that the leader confirmed. If no endpoint was dialed, the leader's
+    /// response alone decides.
     pub fn weigh(&mut self, dialed: DialCounts, now: Instant) -> Verdict {
         let since = *self.since.get_or_insert(now);
-        let left = self.settings.hold.saturating_sub(now.saturating_duration_since(since));
+        let left = self
+            .settings
+            .hold
+            .saturating_sub(now.saturating_duration_since(since));
         if dialed.answered == 0 || left.is_zero() {
             self.settle();
             return Verdict::Believe;
         }
-        let look = LOOK_FIRST.saturating_mul(1 << self.looks.min(8)).min(LOOK_MAX);
+        let look = LOOK_FIRST
+            .saturating_mul(1 << self.looks.min(8))
+            .min(LOOK_MAX);
         self.looks = self.looks.saturating_add(1);
         Verdict::Hold(look.min(left))
     }
@@ -171,22 +212,34 @@ mod tests {
     use crate::endpoint::Health;
 
     fn rows(ids: impl IntoIterator<Item = usize>) -> Vec<Endpoint> {
-        ids.into_iter().map(|id| Endpoint::new(&format!("web-{id}"), "10.0.0.1", 80)).collect()
+        ids.into_iter()
+            .map(|id| Endpoint::new(&format!("web-{id}"), "10.0.0.1", 80))
+            .collect()
     }
 
     fn missing(old: Vec<Endpoint>, new: &[Endpoint]) -> usize {
         let old = Snapshot::empty("web").next(old, 1);
-        MassRemovalGuard::new(MassRemovalSettings::default()).missing(&old, new, 2).len()
+        MassRemovalGuard::new(MassRemovalSettings::default())
+            .missing(&old, new, 2)
+            .len()
     }
 
     #[test]
     fn the_removal_of_most_endpoints_is_suspicious() {
         assert_eq!(missing(rows(0..1), &[]), 1, "all of one");
-        assert_eq!(missing(rows(0..2), &rows(0..1)), 0, "one of two is not suspicious");
+        assert_eq!(
+            missing(rows(0..2), &rows(0..1)),
+            0,
+            "one of two is not suspicious"
+        );
         assert_eq!(missing(rows(0..10), &rows(0..3)), 0, "70 %");
         assert_eq!(missing(rows(0..10), &rows(0..2)), 8, "more than 70 %");
         assert_eq!(missing(rows(0..10), &rows(20..30)), 0, "replaced");
-        assert_eq!(missing(rows(0..10), &rows(20..21)), 10, "one new endpoint does not replace ten");
+        assert_eq!(
+            missing(rows(0..10), &rows(20..21)),
+            10,
+            "one new endpoint does not replace ten"
+        );
         assert_eq!(missing(Vec::new(), &[]), 0, "there was no endpoint");
     }
 
@@ -194,17 +247,32 @@ mod tests {
     fn a_moved_endpoint_is_missed_at_its_old_address() {
         let moved = |ids| {
             let mut moved: Vec<Endpoint> = rows(ids);
-            moved.iter_mut().for_each(|row| *row = Endpoint::new(row.id(), "10.0.0.1", 81));
+            moved
+                .iter_mut()
+                .for_each(|row| *row = Endpoint::new(row.id(), "10.0.0.1", 81));
             moved
         };
         let old = Snapshot::empty("web").next(rows(0..5), 9);
         let missing = |rows: &[Endpoint], index| {
-            MassRemovalGuard::new(MassRemovalSettings::default()).missing(&old, rows, index).len()
+            MassRemovalGuard::new(MassRemovalSettings::default())
+                .missing(&old, rows, index)
+                .len()
         };
-        assert_eq!((missing(&moved(0..5), 10), missing(&moved(0..5), 8)), (5, 5));
+        assert_eq!(
+            (missing(&moved(0..5), 10), missing(&moved(0..5), 8)),
+            (5, 5)
+        );
         let one = [moved(0..1), rows(1..5)].concat();
-        assert_eq!((missing(&one, 10), missing(&one, 8)), (0, 1), "one of five is a restart");
-        assert_eq!(missing(&[moved(0..4), rows(4..5)].concat(), 10), 4, "more than 70 %");
+        assert_eq!(
+            (missing(&one, 10), missing(&one, 8)),
+            (0, 1),
+            "one of five is a restart"
+        );
+        assert_eq!(
+            missing(&[moved(0..4), rows(4..5)].concat(), 10),
+            4,
+            "more than 70 %"
+        );
         assert_eq!(
             missing(&[moved(0..4), rows(4..6)].concat(), 10),
             0,
@@ -218,7 +286,11 @@ mod tests {
         assert_eq!(missing(vec![drained(0), drained(1)], &[]), 0);
         let mut mixed = rows(0..3);
         mixed.extend([drained(3), drained(4), drained(5)]);
-        assert_eq!(missing(mixed.clone(), &mixed[3..]), 3, "the remaining endpoints cannot be called");
+        assert_eq!(
+            missing(mixed.clone(), &mixed[3..]),
+            3,
+            "the remaining endpoints cannot be called"
+        );
         assert_eq!(missing(mixed.clone(), &mixed[..3]), 0);
     }
 
@@ -227,10 +299,24 @@ mod tests {
         let old = Snapshot::empty("web").next(rows(0..10), 70);
         let mut guard = MassRemovalGuard::new(MassRemovalSettings::default());
         assert_eq!(guard.missing(&old, &rows(0..8), 71).len(), 0);
-        assert_eq!(guard.missing(&old, &rows(0..8), 3).len(), 2, "its index went backwards");
+        assert_eq!(
+            guard.missing(&old, &rows(0..8), 3).len(),
+            2,
+            "its index went backwards"
+        );
         assert_eq!(guard.missing(&old, &rows(0..10), 3).len(), 0);
-        guard.weigh(DialCounts { answered: 1, failed: 0 }, Instant::now());
-        assert_eq!(guard.missing(&old, &rows(0..8), 71).len(), 2, "an update is withheld already");
+        guard.weigh(
+            DialCounts {
+                answered: 1,
+                failed: 0,
+            },
+            Instant::now(),
+        );
+        assert_eq!(
+            guard.missing(&old, &rows(0..8), 71).len(),
+            2,
+            "an update is withheld already"
+        );
         guard.settle();
         assert_eq!(guard.missing(&old, &rows(0..8), 71).len(), 0);
     }
@@ -241,7 +327,13 @@ mod tests {
         let start = Instant::now();
         let mut now = start;
         let mut looks = 1;
-        while let Verdict::Hold(after) = guard.weigh(DialCounts { answered: 1, failed: 2 }, now) {
+        while let Verdict::Hold(after) = guard.weigh(
+            DialCounts {
+                answered: 1,
+                failed: 2,
+            },
+            now,
+        ) {
             assert!(!after.is_zero() && guard.since() == Some(start));
             now += after;
             looks += 1;
@@ -254,11 +346,33 @@ mod tests {
     fn an_update_is_applied_at_once_if_no_endpoint_answers() {
         let mut guard = MassRemovalGuard::new(MassRemovalSettings::default());
         let now = Instant::now();
-        assert_eq!(guard.weigh(DialCounts { answered: 0, failed: 3 }, now), Verdict::Believe);
-        assert_eq!(guard.weigh(DialCounts { answered: 3, failed: 0 }, now), Verdict::Hold(LOOK_FIRST));
+        assert_eq!(
+            guard.weigh(
+                DialCounts {
+                    answered: 0,
+                    failed: 3
+                },
+                now
+            ),
+            Verdict::Believe
+        );
+        assert_eq!(
+            guard.weigh(
+                DialCounts {
+                    answered: 3,
+                    failed: 0
+                },
+                now
+            ),
+            Verdict::Hold(LOOK_FIRST)
+        );
         assert_eq!(guard.weigh(DialCounts::default(), now), Verdict::Believe);
         let old = Snapshot::empty("web").next(rows(0..9), 1);
-        assert!(MassRemovalGuard::new(MassRemovalSettings::NONE).missing(&old, &[], 1).is_empty());
+        assert!(
+            MassRemovalGuard::new(MassRemovalSettings::NONE)
+                .missing(&old, &[], 1)
+                .is_empty()
+        );
     }
 
     proptest! {

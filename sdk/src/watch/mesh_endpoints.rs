@@ -1,8 +1,9 @@
 //! The endpoints at which a service accepts mutual TLS, joined from two watches.
 //!
-//! `/v1/health/connect` lists proxies and native instances. Servers of earlier releases accept mutual TLS without being
-//! registered as native, so they are taken from `/v1/health/service`. An instance that turns out to have no certificate
-//! fails the handshake, and gets none of the caller's data.
+//! `/v1/health/connect` lists proxies and native instances. Servers of earlier releases accept
+//! mutual TLS without being registered as native, so they are taken from `/v1/health/service`. An
+//! instance that turns out to have no certificate fails the handshake, and gets none of the
+//! caller's data.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -30,9 +31,15 @@ pub(crate) enum Listing {
 }
 
 /// Publishes the joined endpoints until it is dropped.
-pub(crate) async fn join(joined: Arc<ServiceState>, plain: Arc<WatchHandle>, connect: WatchHandle, tasks: Tasks) {
+pub(crate) async fn join(
+    joined: Arc<ServiceState>,
+    plain: Arc<WatchHandle>,
+    connect: WatchHandle,
+    tasks: Tasks,
+) {
     let (plain, connect) = (&plain.shared, &connect.shared);
-    let (mut plain_changes, mut connect_changes) = (plain.snapshot.subscribe(), connect.snapshot.subscribe());
+    let (mut plain_changes, mut connect_changes) =
+        (plain.snapshot.subscribe(), connect.snapshot.subscribe());
     let (mut published, mut is_late) = ([0, 0], false);
     loop {
         let (instances, declared) = (plain.newest(), connect.newest());
@@ -47,8 +54,15 @@ pub(crate) async fn join(joined: Arc<ServiceState>, plain: Arc<WatchHandle>, con
         if is_known && generations != published {
             published = generations;
             let old = joined.newest();
-            let new = old.next(endpoints(&instances, &declared), instances.index().max(declared.index()));
-            let origin = if declared.generation() == 0 { plain.origin() } else { connect.origin() };
+            let new = old.next(
+                endpoints(&instances, &declared),
+                instances.index().max(declared.index()),
+            );
+            let origin = if declared.generation() == 0 {
+                plain.origin()
+            } else {
+                connect.origin()
+            };
             publish(&joined, &tasks, &old, new, origin).await;
         }
         joined.copy_freshness(connect, plain);
@@ -63,16 +77,33 @@ pub(crate) async fn join(joined: Arc<ServiceState>, plain: Arc<WatchHandle>, con
 
 fn endpoints(instances: &Snapshot, declared: &Snapshot) -> Vec<Endpoint> {
     let listed = || declared.members().iter().map(|member| member.endpoint());
-    let proxied: HashSet<_> = listed().filter_map(|it| Some((it.node(), it.proxied.as_deref()?.clone()))).collect();
+    let proxied: HashSet<_> = listed()
+        .filter_map(|it| Some((it.node(), it.proxied.as_deref()?.clone())))
+        .collect();
     let has_proxy = |instance: &Endpoint| {
-        let names = [Proxied::Id(instance.id().to_owned()), Proxied::Port(instance.port().into()), Proxied::Any];
-        names.into_iter().any(|name| proxied.contains(&(instance.node(), name)))
+        let names = [
+            Proxied::Id(instance.id().to_owned()),
+            Proxied::Port(instance.port().into()),
+            Proxied::Any,
+        ];
+        names
+            .into_iter()
+            .any(|name| proxied.contains(&(instance.node(), name)))
     };
-    // Only the rows of instances have slots, so they stand for the native ones. The SDK registers a start time.
-    let direct = instances.members().iter().map(|member| member.endpoint()).filter(|it| {
-        declared.members().is_empty()
-            || declared.find(it.id(), it.node()).is_some()
-            || (it.started().is_some() && !has_proxy(it))
-    });
-    listed().filter(|it| instances.find(it.id(), it.node()).is_none()).chain(direct).cloned().collect()
+    // Only the rows of instances have slots, so they stand for the native ones. The SDK registers a
+    // start time.
+    let direct = instances
+        .members()
+        .iter()
+        .map(|member| member.endpoint())
+        .filter(|it| {
+            declared.members().is_empty()
+                || declared.find(it.id(), it.node()).is_some()
+                || (it.started().is_some() && !has_proxy(it))
+        });
+    listed()
+        .filter(|it| instances.find(it.id(), it.node()).is_none())
+        .chain(direct)
+        .cloned()
+        .collect()
 }

@@ -1,9 +1,10 @@
 //! Live copies of what the registry knows: services, keys, config entries and events.
 //!
-//! One task per service and client runs `service_loop`, regardless of the number of handles: it follows the change stream
-//! of a control node, or sends blocking queries to other servers, and publishes snapshots to the balancers.
-//! `blocking_query` decides what a response means, `mass_removal` whether a response that removes nearly all endpoints is
-//! applied, and `fallback` supplies endpoints until the registry responds. `query_loop` follows everything else, and
+//! One task per service and client runs `service_loop`, regardless of the number of handles: it
+//! follows the change stream of a control node, or sends blocking queries to other servers, and
+//! publishes snapshots to the balancers. `blocking_query` decides what a response means,
+//! `mass_removal` whether a response that removes nearly all endpoints is applied, and `fallback`
+//! supplies endpoints until the registry responds. `query_loop` follows everything else, and
 //! [`WatchedValue`] keeps it live.
 
 mod blocking_query;
@@ -47,7 +48,8 @@ pub use service_state::{Origin, WatchView, WithheldUpdate};
 pub(crate) use tick::tick;
 pub use watched_value::WatchedValue;
 
-// Internals, public for the other crates of this workspace and for programs written for earlier releases.
+// Internals, public for the other crates of this workspace and for programs written for earlier
+// releases.
 #[doc(hidden)]
 pub use self::{
     blocking_query::{BlockingQuery, BlockingQuerySettings, QueryParameters, Reply, Step},

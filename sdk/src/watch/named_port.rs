@@ -1,6 +1,7 @@
 //! The endpoints of a service at a named port, derived from the watch of the service.
 //!
-//! All ports share one query and one cache file. Each has its own statistics, so a failing port ejects no other.
+//! All ports share one query and one cache file. Each has its own statistics, so a failing port
+//! ejects no other.
 
 use std::sync::Arc;
 
@@ -11,16 +12,32 @@ use super::service_state::ServiceState;
 use crate::net::Tasks;
 
 /// Publishes the instances that have the port, until it is dropped.
-pub(crate) async fn follow(derived: Arc<ServiceState>, service: Arc<WatchHandle>, port: String, tasks: Tasks) {
+pub(crate) async fn follow(
+    derived: Arc<ServiceState>,
+    service: Arc<WatchHandle>,
+    port: String,
+    tasks: Tasks,
+) {
     let service = &service.shared;
     let (mut changes, mut published) = (service.snapshot.subscribe(), 0);
     loop {
         let instances = service.newest();
         if instances.generation() != published {
             published = instances.generation();
-            let endpoints: Vec<_> = instances.members().iter().filter_map(|it| it.endpoint().at_port(&port)).collect();
+            let endpoints: Vec<_> = instances
+                .members()
+                .iter()
+                .filter_map(|it| it.endpoint().at_port(&port))
+                .collect();
             let old = derived.newest();
-            publish(&derived, &tasks, &old, old.next(endpoints, instances.index()), service.origin()).await;
+            publish(
+                &derived,
+                &tasks,
+                &old,
+                old.next(endpoints, instances.index()),
+                service.origin(),
+            )
+            .await;
         }
         derived.copy_freshness(service, service);
         // The handle keeps the channel open.

@@ -1,4 +1,5 @@
-//! Prepared queries as a source of endpoints: the service name `NAME.query.consul` stands for the result of one.
+//! Prepared queries as a source of endpoints: the service name `NAME.query.consul` stands for the
+//! result of one.
 //!
 //! The registry cannot block on a prepared query, so `service_loop` executes it at intervals.
 
@@ -8,7 +9,8 @@ use bytes::Bytes;
 use callboard_proto::ServiceName;
 use serde::Deserialize;
 
-/// Turns the name or id of a prepared query into a name that can be watched and called like that of a service.
+/// Turns the name or id of a prepared query into a name that can be watched and called like that of
+/// a service.
 pub const QUERY_SUFFIX: &str = ".query.consul";
 
 /// Returns the prepared query that a name stands for, if any.
@@ -18,12 +20,14 @@ pub(super) fn query_of(service: &ServiceName) -> Option<&str> {
     suffix.eq_ignore_ascii_case(QUERY_SUFFIX).then_some(query)
 }
 
-/// Returns the time until the next execution. It varies, so that clients that start together spread out.
+/// Returns the time until the next execution. It varies, so that clients that start together spread
+/// out.
 pub(super) fn pause() -> Duration {
     Duration::from_millis(fastrand::u64(1_500..2_000))
 }
 
-/// Converts the result of a query to the form of `GET /v1/health/service/:name`, which the cache file has as well.
+/// Converts the result of a query to the form of `GET /v1/health/service/:name`, which the cache
+/// file has as well.
 pub(super) fn rows_of(result: &[u8]) -> Result<Bytes, serde_json::Error> {
     #[derive(Deserialize)]
     struct Executed {

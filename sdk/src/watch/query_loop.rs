@@ -1,8 +1,9 @@
 //! Repeats one blocking query, for any kind of response.
 //!
-//! Owns the timing, as `service_loop` does for services: timeouts beyond the server's wait, waits after failures, and
-//! the rate limit. It publishes nothing; the caller decides what an update means. Used by [`super::WatchedValue`],
-//! locks, sessions and events. The future may be dropped between two responses; the next call sends the query again.
+//! Owns the timing, as `service_loop` does for services: timeouts beyond the server's wait, waits
+//! after failures, and the rate limit. It publishes nothing; the caller decides what an update
+//! means. Used by [`super::WatchedValue`], locks, sessions and events. The future may be dropped
+//! between two responses; the next call sends the query again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +21,16 @@ use crate::error::{Error, chain};
 use crate::registry::{Api, ApiResponse, RegistryHandle, decode, response_meta};
 use crate::token_bucket::TokenBucket;
 
-/// How long to wait after the registry refused a query: the reason rarely disappears without a change by an operator.
+/// How long to wait after the registry refused a query: the reason rarely disappears without a
+/// change by an operator.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 /// Stands for the headers of a response that has no index.
-const WITHOUT_INDEX: ReadMeta =
-    ReadMeta { index: Index::ZERO, known_leader: true, last_contact: Duration::ZERO, consistency: None };
+const WITHOUT_INDEX: ReadMeta = ReadMeta {
+    index: Index::ZERO,
+    known_leader: true,
+    last_contact: Duration::ZERO,
+    consistency: None,
+};
 
 /// The result of one query.
 #[derive(Debug)]
@@ -60,7 +66,10 @@ impl QueryLoop<serde_json::Value> {
     pub(crate) fn config_entry(registry: &RegistryHandle, kind: &str, name: &str) -> Self {
         let path = format!("/v1/config/{}/{}", escape(kind), escape(name));
         let query = Self::json(registry, path, BlockingQuery::new(query_settings(registry)));
-        Self { modified: Some(|entry| Index(entry["ModifyIndex"].as_u64().unwrap_or_default())), ..query }
+        Self {
+            modified: Some(|entry| Index(entry["ModifyIndex"].as_u64().unwrap_or_default())),
+            ..query
+        }
     }
 }
 
@@ -91,7 +100,9 @@ impl<T> QueryLoop<T> {
     where
         T: DeserializeOwned,
     {
-        Self::new(registry, path, query, |response| from_json(response).map(Some))
+        Self::new(registry, path, query, |response| {
+            from_json(response).map(Some)
+        })
     }
 
     /// Builds the loop for a path whose responses are JSON lists with at most one row.
@@ -99,26 +110,34 @@ impl<T> QueryLoop<T> {
     where
         T: DeserializeOwned,
     {
-        Self::new(registry, path, query, |response| from_json::<Vec<T>>(response).map(|rows| rows.into_iter().next()))
+        Self::new(registry, path, query, |response| {
+            from_json::<Vec<T>>(response).map(|rows| rows.into_iter().next())
+        })
     }
 
-    /// For values that can change without their index: every response is an update, and one without an index is requested
-    /// again after `pause`.
+    /// For values that can change without their index: every response is an update, and one without
+    /// an index is requested again after `pause`.
     #[cfg(feature = "tls")]
     pub(crate) fn polling(self, pause: Duration) -> Self {
-        Self { poll: Some(pause), ..self }
+        Self {
+            poll: Some(pause),
+            ..self
+        }
     }
 
     /// Counts the last response as a failure, so that it is requested again.
     #[cfg(feature = "tls")]
     pub(crate) fn retry(&mut self) {
-        if let Step::Retry(after) = self.query.reply(Reply::Failed, self.has_value, fastrand::u32(..)) {
+        if let Step::Retry(after) =
+            self.query
+                .reply(Reply::Failed, self.has_value, fastrand::u32(..))
+        {
             self.resume = Instant::now() + after;
         }
     }
 
-    /// Sends the query and returns its result. Queries that only confirm a response with the leader are sent as part of
-    /// the same call.
+    /// Sends the query and returns its result. Queries that only confirm a response with the leader
+    /// are sent as part of the same call.
     pub(crate) async fn next(&mut self) -> Update<Option<T>> {
         loop {
             self.api.transport.pause_until(self.resume).await;
@@ -132,22 +151,37 @@ impl<T> QueryLoop<T> {
                 (response, _) => response,
             };
             let reply = match &response {
-                Ok((value, meta)) => Reply::Rows { meta: *meta, empty: value.is_none(), suspicious: false },
+                Ok((value, meta)) => Reply::Rows {
+                    meta: *meta,
+                    empty: value.is_none(),
+                    suspicious: false,
+                },
                 Err(error) => Reply::from_error(error),
             };
-            match (self.query.reply(reply, self.has_value, fastrand::u32(..)), response) {
+            match (
+                self.query.reply(reply, self.has_value, fastrand::u32(..)),
+                response,
+            ) {
                 (Step::Publish, Ok((value, _))) => {
                     self.has_value = value.is_some();
                     return Update::Changed(value);
                 }
-                (Step::Unchanged, Ok((value, _))) if self.poll.is_some() => return Update::Changed(value),
+                (Step::Unchanged, Ok((value, _))) if self.poll.is_some() => {
+                    return Update::Changed(value);
+                }
                 (Step::Unchanged, _) => return Update::Unchanged,
                 // No update is withheld here: the leader's response counts.
                 (Step::Confirm | Step::Doubt, _) => {}
                 (Step::Retry(after), response) => {
                     self.resume = Instant::now() + after;
-                    let error = response.err().unwrap_or_else(|| no_leader(format!("GET {}", self.path)));
-                    debug!(path = self.path, error = chain(&error), "blocking query failed");
+                    let error = response
+                        .err()
+                        .unwrap_or_else(|| no_leader(format!("GET {}", self.path)));
+                    debug!(
+                        path = self.path,
+                        error = chain(&error),
+                        "blocking query failed"
+                    );
                     return Update::Failed(error);
                 }
                 // Only responses are published.
@@ -159,10 +193,23 @@ impl<T> QueryLoop<T> {
     async fn send(&self) -> Result<(Option<T>, ReadMeta), Error> {
         let options = read_options(&self.query);
         let (value, meta) = self.read_once(&options).await?;
-        // When a config entry is deleted during a blocking query, Consul 1.7 returns it once more, with the new index.
-        let modified = self.modified.zip(value.as_ref()).map(|(modified, value)| modified(value));
-        if modified.zip(options.index).is_some_and(|(modified, seen)| modified <= seen && seen < meta.index) {
-            return self.read_once(&ReadOptions { index: None, wait: None, ..options }).await;
+        // When a config entry is deleted during a blocking query, Consul 1.7 returns it once more,
+        // with the new index.
+        let modified = self
+            .modified
+            .zip(value.as_ref())
+            .map(|(modified, value)| modified(value));
+        if modified
+            .zip(options.index)
+            .is_some_and(|(modified, seen)| modified <= seen && seen < meta.index)
+        {
+            return self
+                .read_once(&ReadOptions {
+                    index: None,
+                    wait: None,
+                    ..options
+                })
+                .await;
         }
         Ok((value, meta))
     }
@@ -170,29 +217,57 @@ impl<T> QueryLoop<T> {
     async fn read_once(&self, options: &ReadOptions) -> Result<(Option<T>, ReadMeta), Error> {
         let response = self.api.read_raw(&self.path, options).await?;
         let doing = format!("GET {}", self.path.split('?').next().unwrap_or(&self.path));
-        // A 404 with an index means that there is no value; without an index the query itself is wrong.
-        let absent = response.status == StatusCode::NOT_FOUND && response.header(meta::INDEX).is_some();
-        let response = if absent { response } else { response.success(&doing)? };
+        // A 404 with an index means that there is no value; without an index the query itself is
+        // wrong.
+        let absent =
+            response.status == StatusCode::NOT_FOUND && response.header(meta::INDEX).is_some();
+        let response = if absent {
+            response
+        } else {
+            response.success(&doing)?
+        };
         let is_polled = self.poll.is_some() && response.header(meta::INDEX).is_none();
-        let meta = if is_polled { WITHOUT_INDEX } else { response_meta(&doing, &response)? };
-        Ok((if absent { None } else { (self.read)(&response)? }, meta))
+        let meta = if is_polled {
+            WITHOUT_INDEX
+        } else {
+            response_meta(&doing, &response)?
+        };
+        Ok((
+            if absent {
+                None
+            } else {
+                (self.read)(&response)?
+            },
+            meta,
+        ))
     }
 }
 
 /// Returns the options of the next request.
 pub(super) fn read_options(query: &BlockingQuery) -> ReadOptions {
     let next = query.question();
-    ReadOptions { index: next.index, wait: next.wait, consistency: next.consistency, ..ReadOptions::default() }
+    ReadOptions {
+        index: next.index,
+        wait: next.wait,
+        consistency: next.consistency,
+        ..ReadOptions::default()
+    }
 }
 
 /// The error of a response that must not replace the known value.
 pub(super) fn no_leader(doing: String) -> Error {
-    Error::Answer { doing, source: "outdated or empty response from a server without a leader".into() }
+    Error::Answer {
+        doing,
+        source: "outdated or empty response from a server without a leader".into(),
+    }
 }
 
 /// Decodes a complete response as JSON.
 pub(crate) fn from_json<T: DeserializeOwned>(response: &ApiResponse) -> Result<T, Error> {
-    decode(&format!("reading the response of {}", response.server), &response.body)
+    decode(
+        &format!("reading the response of {}", response.server),
+        &response.body,
+    )
 }
 
 /// Returns the settings of blocking queries, as the client is configured.
@@ -206,7 +281,11 @@ pub(crate) fn query_settings(registry: &RegistryHandle) -> BlockingQuerySettings
     }
 }
 
-/// Returns the settings of queries that only the leader may serve, because a lagging server would mislead the caller.
+/// Returns the settings of queries that only the leader may serve, because a lagging server would
+/// mislead the caller.
 pub(crate) fn leader_only(registry: &RegistryHandle) -> BlockingQuerySettings {
-    BlockingQuerySettings { stale: false, ..query_settings(registry) }
+    BlockingQuerySettings {
+        stale: false,
+        ..query_settings(registry)
+    }
 }

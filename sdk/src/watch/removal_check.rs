@@ -1,4 +1,5 @@
-//! Connects to endpoints that the registry suddenly no longer lists, to learn whether they are gone.
+//! Connects to endpoints that the registry suddenly no longer lists, to learn whether they are
+//! gone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +18,33 @@ pub(super) struct RemovalCheck {
 
 impl RemovalCheck {
     pub(super) fn new(dialer: Option<Dialer>, settings: &MassRemovalSettings) -> Self {
-        Self { dialer, samples: settings.samples, timeout: settings.connect_timeout }
+        Self {
+            dialer,
+            samples: settings.samples,
+            timeout: settings.connect_timeout,
+        }
     }
 
-    /// Connects to a random sample of the missing endpoints, at their old address and where `listed` has them now.
-    pub(super) async fn dial(&self, mut missing: Vec<Arc<Member>>, listed: &[Endpoint]) -> DialCounts {
+    /// Connects to a random sample of the missing endpoints, at their old address and where
+    /// `listed` has them now.
+    pub(super) async fn dial(
+        &self,
+        mut missing: Vec<Arc<Member>>,
+        listed: &[Endpoint],
+    ) -> DialCounts {
         let mut counts = DialCounts::default();
-        let Some(dialer) = &self.dialer else { return counts };
+        let Some(dialer) = &self.dialer else {
+            return counts;
+        };
         let mut attempts = tokio::task::JoinSet::new();
         for _ in 0..self.samples.min(missing.len()) {
             let member = missing.swap_remove(fastrand::usize(..missing.len()));
-            let moved_to = listed.iter().rfind(|row| row.identity() == member.endpoint().identity());
-            let moved_to = moved_to.filter(|row| row.authority() != member.endpoint().authority()).cloned();
+            let moved_to = listed
+                .iter()
+                .rfind(|row| row.identity() == member.endpoint().identity());
+            let moved_to = moved_to
+                .filter(|row| row.authority() != member.endpoint().authority())
+                .cloned();
             attempts.spawn(is_lost(dialer.clone(), member, moved_to, self.timeout));
         }
         while let Some(lost) = attempts.join_next().await {
@@ -41,15 +57,27 @@ impl RemovalCheck {
     }
 }
 
-/// Returns whether an endpoint accepts connections at its old address and not where it is listed now. A connection to
-/// the new address is sufficient proof of a move, because the old one may still accept connections for a while.
-async fn is_lost(dialer: Dialer, member: Arc<Member>, moved_to: Option<Endpoint>, timeout: Duration) -> bool {
+/// Returns whether an endpoint accepts connections at its old address and not where it is listed
+/// now. A connection to the new address is sufficient proof of a move, because the old one may
+/// still accept connections for a while.
+async fn is_lost(
+    dialer: Dialer,
+    member: Arc<Member>,
+    moved_to: Option<Endpoint>,
+    timeout: Duration,
+) -> bool {
     let accepts = |endpoint: &Endpoint| {
-        let (dialer, authority, socket) = (dialer.clone(), endpoint.authority().to_owned(), endpoint.socket());
+        let (dialer, authority, socket) = (
+            dialer.clone(),
+            endpoint.authority().to_owned(),
+            endpoint.socket(),
+        );
         async move { dialer.accepts(&authority, socket, timeout).await }
     };
     let old = accepts(member.endpoint());
-    let Some(moved_to) = moved_to else { return old.await };
+    let Some(moved_to) = moved_to else {
+        return old.await;
+    };
     let new = accepts(&moved_to);
     tokio::pin!(old, new);
     tokio::select! {
@@ -71,19 +99,44 @@ mod tests {
 
     #[tokio::test]
     async fn an_endpoint_is_lost_if_only_its_old_address_accepts_connections() {
-        let (old, new) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-        let (old_port, new_port) = (old.local_addr().unwrap().port(), new.local_addr().unwrap().port());
+        let (old, new) = (
+            TcpListener::bind("127.0.0.1:0").await.unwrap(),
+            TcpListener::bind("127.0.0.1:0").await.unwrap(),
+        );
+        let (old_port, new_port) = (
+            old.local_addr().unwrap().port(),
+            new.local_addr().unwrap().port(),
+        );
         let snapshot = Snapshot::empty("web").next([at(old_port)], 1);
-        let missing = || snapshot.members().iter().map(Arc::clone).collect::<Vec<_>>();
-        let settings =
-            MassRemovalSettings { connect_timeout: Duration::from_secs(10), ..MassRemovalSettings::default() };
+        let missing = || {
+            snapshot
+                .members()
+                .iter()
+                .map(Arc::clone)
+                .collect::<Vec<_>>()
+        };
+        let settings = MassRemovalSettings {
+            connect_timeout: Duration::from_secs(10),
+            ..MassRemovalSettings::default()
+        };
         let check = RemovalCheck::new(Some(Dialer::Tcp), &settings);
         let lost = async |listed: &[Endpoint]| check.dial(missing(), listed).await.answered;
-        assert_eq!((lost(&[at(new_port)]).await, lost(&[]).await), (0, 1), "it moved; then it is not listed");
+        assert_eq!(
+            (lost(&[at(new_port)]).await, lost(&[]).await),
+            (0, 1),
+            "it moved; then it is not listed"
+        );
         drop(new);
-        assert_eq!(lost(&[at(new_port)]).await, 1, "the listed address refuses connections");
+        assert_eq!(
+            lost(&[at(new_port)]).await,
+            1,
+            "the listed address refuses connections"
+        );
         drop(old);
-        assert_eq!((lost(&[at(new_port)]).await, lost(&[]).await), (0, 0), "both addresses refuse connections");
+        assert_eq!(
+            (lost(&[at(new_port)]).await, lost(&[]).await),
+            (0, 0),
+            "both addresses refuse connections"
+        );
     }
 }

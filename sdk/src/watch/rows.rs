@@ -22,49 +22,87 @@ pub fn endpoints(body: &[u8]) -> Result<Vec<Endpoint>, serde_json::Error> {
     Ok(entries.iter().map(endpoint).collect())
 }
 
-/// Returns whether an instance is critical only because the registry has not heard from it or from its agent.
+/// Returns whether an instance is critical only because the registry has not heard from it or from
+/// its agent.
 pub(super) fn is_unheard(entry: &ServiceEntry) -> bool {
-    let mut critical = entry.checks.iter().filter(|check| check.status == CheckStatus::Critical).peekable();
+    let mut critical = entry
+        .checks
+        .iter()
+        .filter(|check| check.status == CheckStatus::Critical)
+        .peekable();
     critical.peek().is_some()
-        && critical.all(|check| check.id.as_str() == SERF_HEALTH || check.output.starts_with(TTL_EXPIRED))
+        && critical
+            .all(|check| check.id.as_str() == SERF_HEALTH || check.output.starts_with(TTL_EXPIRED))
 }
 
 /// Converts one row.
 #[must_use]
 pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
     let (node, service) = (&entry.node, &entry.service);
-    let host = if service.address.is_empty() { &node.address } else { &service.address };
+    let host = if service.address.is_empty() {
+        &node.address
+    } else {
+        &service.address
+    };
     let status = entry.status();
     // Maintenance is deliberate. A weight of zero excludes the endpoint even from panic mode.
     let in_use = u32::from(status != AggregatedStatus::Maintenance);
     let health = match status {
         AggregatedStatus::Status(CheckStatus::Passing) => Health::Passing,
         AggregatedStatus::Status(CheckStatus::Warning) => Health::Warning,
-        AggregatedStatus::Status(CheckStatus::Critical) | AggregatedStatus::Maintenance => Health::Critical,
+        AggregatedStatus::Status(CheckStatus::Critical) | AggregatedStatus::Maintenance => {
+            Health::Critical
+        }
     };
-    let meta: BTreeMap<String, String> =
-        service.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    let zone = service.meta.get(ZONE).or_else(|| node.meta.get(ZONE)).map_or("", |zone| &**zone);
-    let started = service.meta.get(STARTED_META).and_then(|seconds| seconds.parse().ok());
-    let probe = service.meta.get(PROBE_META).and_then(|port| port.parse().ok()).unwrap_or(0);
+    let meta: BTreeMap<String, String> = service
+        .meta
+        .iter()
+        .map(|(key, value)| (key.to_string(), value.to_string()))
+        .collect();
+    let zone = service
+        .meta
+        .get(ZONE)
+        .or_else(|| node.meta.get(ZONE))
+        .map_or("", |zone| &**zone);
+    let started = service
+        .meta
+        .get(STARTED_META)
+        .and_then(|seconds| seconds.parse().ok());
+    let probe = service
+        .meta
+        .get(PROBE_META)
+        .and_then(|port| port.parse().ok())
+        .unwrap_or(0);
     let mut endpoint = Endpoint::new(service.id.as_str(), host, service.port)
         .on_node(node.node.as_str())
-        .weighted(in_use * u32::from(service.weights.passing), in_use * u32::from(service.weights.warning))
+        .weighted(
+            in_use * u32::from(service.weights.passing),
+            in_use * u32::from(service.weights.warning),
+        )
         .with_health(health)
         .in_zone(zone)
         .probed_on(probe)
         .tagged(service.tags.iter().map(ToString::to_string).collect())
         .with_meta(meta);
-    endpoint.is_suspect = entry.checks.iter().any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
+    endpoint.is_suspect = entry
+        .checks
+        .iter()
+        .any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
     if !service.socket_path.is_empty() {
         endpoint = endpoint.at_path(&service.socket_path);
     } else if service.connect["Native"] == true {
         endpoint.mesh_service = Some(service.service.as_str().into());
     }
     if &*service.kind == "connect-proxy" {
-        let id = service.proxy["DestinationServiceID"].as_str().filter(|id| !id.is_empty());
-        let port = service.proxy["LocalServicePort"].as_u64().filter(|port| *port != 0);
-        let proxied = id.map(|id| Proxied::Id(id.to_owned())).or(port.map(Proxied::Port));
+        let id = service.proxy["DestinationServiceID"]
+            .as_str()
+            .filter(|id| !id.is_empty());
+        let port = service.proxy["LocalServicePort"]
+            .as_u64()
+            .filter(|port| *port != 0);
+        let proxied = id
+            .map(|id| Proxied::Id(id.to_owned()))
+            .or(port.map(Proxied::Port));
         endpoint.proxied = Some(Box::new(proxied.unwrap_or(Proxied::Any)));
     }
     if let Some(seconds) = started {
@@ -89,13 +127,36 @@ mod tests {
             {"Node":{"Node":"n2","Address":"10.0.0.2"},"Service":{"ID":"web-2","Service":"web","Address":"10.1.1.1","Port":81,"Slot":7},
             "Checks":[{"Node":"n2","CheckID":"_node_maintenance","Name":"m","Status":"critical"}]}]"#;
         let rows = endpoints(body).unwrap();
-        assert_eq!((rows[0].authority(), rows[0].weight_effective(), rows[0].zone()), ("10.0.0.1:80", 1, Some("a")));
-        assert_eq!((rows[0].identity(), rows[0].tags()), (("web-1", "n1"), &["v1".to_owned()][..]));
-        assert_eq!((rows[1].authority(), rows[1].health()), ("10.1.1.1:81", Health::Critical));
-        assert_eq!((rows[0].weight(), rows[1].weight()), (3, 0), "an endpoint in maintenance is never called");
+        assert_eq!(
+            (
+                rows[0].authority(),
+                rows[0].weight_effective(),
+                rows[0].zone()
+            ),
+            ("10.0.0.1:80", 1, Some("a"))
+        );
+        assert_eq!(
+            (rows[0].identity(), rows[0].tags()),
+            (("web-1", "n1"), &["v1".to_owned()][..])
+        );
+        assert_eq!(
+            (rows[1].authority(), rows[1].health()),
+            ("10.1.1.1:81", Health::Critical)
+        );
+        assert_eq!(
+            (rows[0].weight(), rows[1].weight()),
+            (3, 0),
+            "an endpoint in maintenance is never called"
+        );
         assert_eq!((rows[0].slot(), rows[1].slot()), (None, Some(7)));
-        assert_eq!((rows[0].started(), rows[1].started()), (Some(1_700_000_000), None));
-        assert_eq!((rows[0].probe_port(), rows[1].probe_port()), (Some(4001), None));
+        assert_eq!(
+            (rows[0].started(), rows[1].started()),
+            (Some(1_700_000_000), None)
+        );
+        assert_eq!(
+            (rows[0].probe_port(), rows[1].probe_port()),
+            (Some(4001), None)
+        );
         assert!(endpoints(b"{}").is_err());
         let body = br#"[{"Node":{"Node":"n1","Address":"10.0.0.1"},"Service":{"ID":"db","Service":"db","Port":0,
             "SocketPath":"/run/db.sock"},"Checks":[]}]"#;

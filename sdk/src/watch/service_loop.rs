@@ -1,9 +1,11 @@
-//! The task that watches one service: follows its change stream, or sends blocking queries, and publishes snapshots.
+//! The task that watches one service: follows its change stream, or sends blocking queries, and
+//! publishes snapshots.
 //!
-//! The first rows, and those after an error, are read by queries that do not block. Then the server is asked for
-//! changes; one without change streams treats the request as a blocking query. [`BlockingQuery`] decides what a
-//! response means. This task owns the timing: timeouts beyond the server's wait, waits after failures, the rate limit,
-//! and when the fallback source is used because no server has responded yet.
+//! The first rows, and those after an error, are read by queries that do not block. Then the server
+//! is asked for changes; one without change streams treats the request as a blocking query.
+//! [`BlockingQuery`] decides what a response means. This task owns the timing: timeouts beyond the
+//! server's wait, waits after failures, the rate limit, and when the fallback source is used
+//! because no server has responded yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +41,8 @@ use crate::token_bucket::TokenBucket;
 const PICKERS_WAIT: Duration = Duration::from_millis(100);
 /// How long the first query may be pending before the fallback source is used.
 const FALLBACK_AFTER: Duration = Duration::from_millis(25);
-/// The longest wait of a query for a remote service. A link that fails between two queries does not end the second.
+/// The longest wait of a query for a remote service. A link that fails between two queries does not
+/// end the second.
 const REMOTE_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct ServiceLoop {
@@ -65,7 +68,8 @@ struct Rows {
     meta: ReadMeta,
     lineage: Lineage,
     endpoints: Vec<Endpoint>,
-    /// For a change, the instances that left; `endpoints` are only those that are new or differ then.
+    /// For a change, the instances that left; `endpoints` are only those that are new or differ
+    /// then.
     gone: Option<Vec<Identity>>,
     /// The whole response as JSON; none if it is not needed.
     body: Option<Bytes>,
@@ -98,7 +102,10 @@ impl ServiceLoop {
 
     /// Follows the proxies and the native instances of the service instead of its instances.
     pub(crate) fn connect(self) -> Self {
-        Self { is_connect: true, ..self }
+        Self {
+            is_connect: true,
+            ..self
+        }
     }
 
     /// Runs until it is dropped. `fallback` supplies endpoints until the registry responds.
@@ -115,12 +122,15 @@ impl ServiceLoop {
             tokio::time::sleep_until(rate.take(Instant::now())).await;
             let follows = query.question().index.is_some();
             if !follows {
-                // Close the stream: its changes are relative to its own rows, and other rows are about to be published.
+                // Close the stream: its changes are relative to its own rows, and other rows are
+                // about to be published.
                 self.changes = None;
             }
             let response = match self.shared.origin() {
                 // Copies of remote services have no change streams.
-                Origin::Registry if follows && self.datacenter().is_none() => self.next_change(&query).await,
+                Origin::Registry if follows && self.datacenter().is_none() => {
+                    self.next_change(&query).await
+                }
                 Origin::Registry => self.send(&query).await,
                 _ => Box::pin(self.send_with_fallback(self.send(&query), &mut fallback)).await,
             };
@@ -132,19 +142,29 @@ impl ServiceLoop {
             let reply = match &response {
                 Ok(rows) => {
                     let empty = rows.gone.is_none() && rows.endpoints.is_empty();
-                    Reply::Rows { meta: rows.meta, empty, suspicious: !missing.is_empty() }
+                    Reply::Rows {
+                        meta: rows.meta,
+                        empty,
+                        suspicious: !missing.is_empty(),
+                    }
                 }
                 Err(error) => Reply::from_error(error),
             };
             let failures = query.failures();
-            match (query.reply(reply, !old.members().is_empty(), fastrand::u32(..)), response) {
+            match (
+                query.reply(reply, !old.members().is_empty(), fastrand::u32(..)),
+                response,
+            ) {
                 (Step::Publish, Ok(rows)) => self.accept(rows).await,
                 // A registry that lost its data may reach the same index with other rows.
                 (Step::Unchanged, Ok(rows)) => self.accept(rows).await,
                 (Step::Confirm, _) => {
                     warn!(
-                        service = %self.service, index = query.seen().0, missing = missing.len(),
-                        "registry index went backwards or endpoints are missing; confirming with the leader"
+                        service = %self.service,
+                        index = query.seen().0,
+                        missing = missing.len(),
+                        "registry index went backwards or endpoints are missing; confirming with \
+                         the leader"
                     );
                 }
                 (Step::Doubt, Ok(rows)) => match self.check_removal(&rows, missing).await {
@@ -156,7 +176,11 @@ impl ServiceLoop {
                 },
                 (Step::Retry(after), response) => {
                     self.failed(response.err(), failures, after);
-                    self.registry.api().transport.pause_until(Instant::now() + after).await;
+                    self.registry
+                        .api()
+                        .transport
+                        .pause_until(Instant::now() + after)
+                        .await;
                 }
                 // Only responses are published or withheld.
                 (Step::Publish | Step::Unchanged | Step::Doubt, Err(_)) => {}
@@ -171,12 +195,19 @@ impl ServiceLoop {
             let has_responded = self.shared.origin() == Origin::Registry;
             let response = match has_responded {
                 true => self.execute(path).await,
-                false => self.send_with_fallback(self.execute(path), &mut fallback).await,
+                false => {
+                    self.send_with_fallback(self.execute(path), &mut fallback)
+                        .await
+                }
             };
             let pause = prepared_query::pause();
             match response {
                 Ok(mut rows) => {
-                    let (body, index, before) = (rows.body.take(), rows.meta.index, self.shared.newest().generation());
+                    let (body, index, before) = (
+                        rows.body.take(),
+                        rows.meta.index,
+                        self.shared.newest().generation(),
+                    );
                     self.accept(rows).await;
                     // Most results repeat the previous one, and need no write to the disk.
                     if let (Some(writer), Some(body)) = (&self.writer, body)
@@ -195,12 +226,26 @@ impl ServiceLoop {
         }
     }
 
-    /// Executes a prepared query at the leader, because a result has no index that would show it to be outdated.
+    /// Executes a prepared query at the leader, because a result has no index that would show it to
+    /// be outdated.
     async fn execute(&self, path: &str) -> Result<Rows, Error> {
-        let response = self.registry.api().read_raw(path, &ReadOptions::default()).await?.success(&self.doing())?;
-        let malformed = |error: serde_json::Error| Error::Answer { doing: self.doing(), source: error.into() };
+        let response = self
+            .registry
+            .api()
+            .read_raw(path, &ReadOptions::default())
+            .await?
+            .success(&self.doing())?;
+        let malformed = |error: serde_json::Error| Error::Answer {
+            doing: self.doing(),
+            source: error.into(),
+        };
         let body = prepared_query::rows_of(&response.body).map_err(malformed)?;
-        let meta = ReadMeta { index: Index(1), known_leader: true, last_contact: Duration::ZERO, consistency: None };
+        let meta = ReadMeta {
+            index: Index(1),
+            known_leader: true,
+            last_contact: Duration::ZERO,
+            consistency: None,
+        };
         Ok(Rows {
             meta,
             lineage: Lineage::Unstated,
@@ -214,7 +259,11 @@ impl ServiceLoop {
         self.removal_guard.settle();
         self.has_failed = false;
         self.lineage = rows.lineage;
-        if rows.endpoints.iter().any(|endpoint| endpoint.mesh_service.is_some()) {
+        if rows
+            .endpoints
+            .iter()
+            .any(|endpoint| endpoint.mesh_service.is_some())
+        {
             self.mesh_seen.notify_one();
         }
         if let (Some(writer), Some(body)) = (&self.writer, rows.body) {
@@ -225,32 +274,55 @@ impl ServiceLoop {
         let new = match &rows.gone {
             None => old.next(rows.endpoints, index),
             Some(gone) => {
-                let gone: Vec<(&str, &str)> = gone.iter().map(|(node, id)| (&**id, &**node)).collect();
+                let gone: Vec<(&str, &str)> =
+                    gone.iter().map(|(node, id)| (&**id, &**node)).collect();
                 old.changed(rows.endpoints, &gone, index)
             }
         };
-        publish(&self.shared, self.registry.tasks(), &old, new, Origin::Registry).await;
+        publish(
+            &self.shared,
+            self.registry.tasks(),
+            &old,
+            new,
+            Origin::Registry,
+        )
+        .await;
         match self.datacenter() {
-            Some(_) if !rows.meta.known_leader => self.shared.cut_off(rows.meta.last_contact, Instant::now()),
+            Some(_) if !rows.meta.known_leader => {
+                self.shared.cut_off(rows.meta.last_contact, Instant::now())
+            }
             _ => self.shared.confirm(Instant::now()),
         }
     }
 
-    /// Returns the endpoints that a complete response removes, if they are suspiciously many. A registry that was cut off
-    /// has missed all heartbeats, and this client may be back before the first of them.
+    /// Returns the endpoints that a complete response removes, if they are suspiciously many. A
+    /// registry that was cut off has missed all heartbeats, and this client may be back before
+    /// the first of them.
     fn missing(&self, old: &Snapshot, rows: &Rows) -> Vec<Arc<Member>> {
-        let mut missing = self.removal_guard.missing(old, &rows.endpoints, rows.meta.index.0);
-        let is_continuous = !self.has_failed && self.removal_guard.since().is_none() && rows.meta.index.0 > old.index();
+        let mut missing = self
+            .removal_guard
+            .missing(old, &rows.endpoints, rows.meta.index.0);
+        let is_continuous = !self.has_failed
+            && self.removal_guard.since().is_none()
+            && rows.meta.index.0 > old.index();
         if is_continuous && self.lineage.explains(rows.lineage, missing.len()) {
             return Vec::new();
         }
         if self.has_failed
             && rows.endpoints.iter().all(|row| row.weight_effective() == 0)
-            && let Some(Ok(entries)) = rows.body.as_deref().map(serde_json::from_slice::<Vec<ServiceEntry>>)
+            && let Some(Ok(entries)) = rows
+                .body
+                .as_deref()
+                .map(serde_json::from_slice::<Vec<ServiceEntry>>)
         {
             let unheard = entries.iter().filter(|entry| is_unheard(entry));
-            let known = unheard.filter_map(|entry| old.find(entry.service.id.as_str(), entry.node.node.as_str()));
-            missing.extend(known.filter(|member| member.endpoint().weight_effective() > 0).cloned());
+            let known = unheard
+                .filter_map(|entry| old.find(entry.service.id.as_str(), entry.node.node.as_str()));
+            missing.extend(
+                known
+                    .filter(|member| member.endpoint().weight_effective() > 0)
+                    .cloned(),
+            );
         }
         missing
     }
@@ -297,7 +369,12 @@ impl ServiceLoop {
         let error = error.unwrap_or_else(|| no_leader(format!("watching {}", self.service)));
         let (text, retry_ms) = (chain(&error), retry_after.as_millis() as u64);
         if failures_before == 0 {
-            warn!(service = %self.service, error = text, retry_ms, "watch failed; keeping the last snapshot");
+            warn!(
+                service = %self.service,
+                error = text,
+                retry_ms,
+                "watch failed; keeping the last snapshot"
+            );
         } else {
             debug!(service = %self.service, error = text, retry_ms, "watch failed again");
         }
@@ -305,7 +382,8 @@ impl ServiceLoop {
         self.shared.fail(error);
     }
 
-    /// Waits for a change: with a change stream if the server has them, otherwise with a blocking query.
+    /// Waits for a change: with a change stream if the server has them, otherwise with a blocking
+    /// query.
     async fn next_change(&mut self, query: &BlockingQuery) -> Result<Rows, Error> {
         let doing = self.doing();
         if let Some(mut changes) = self.changes.take()
@@ -315,26 +393,55 @@ impl ServiceLoop {
                 self.changes = Some(changes);
             }
             let gone = (!change.is_whole).then_some(change.gone);
-            let lineage = if change.is_whole { Lineage::Broken } else { self.lineage };
-            return Ok(Rows { meta: change.meta, lineage, endpoints: change.put, gone, body: change.body });
+            let lineage = if change.is_whole {
+                Lineage::Broken
+            } else {
+                self.lineage
+            };
+            return Ok(Rows {
+                meta: change.meta,
+                lineage,
+                endpoints: change.put,
+                gone,
+                body: change.body,
+            });
         }
         // Open a stream: at the start, and after the server has ended one or lost its leader.
-        match self.registry.api().follow(&self.path(), &self.options(query)).await? {
+        match self
+            .registry
+            .api()
+            .follow(&self.path(), &self.options(query))
+            .await?
+        {
             Followed::Whole(response) => self.rows(response),
             Followed::Lines(lines) => {
                 let meta = read_meta(&doing, |name| lines.header(name))?;
                 let lineage = Lineage::read(|name| lines.header(name));
                 let mut changes = ChangeStream::new(lines, meta, self.writer.is_some());
-                let ended = || Error::Answer { doing: doing.clone(), source: "the stream ended without a line".into() };
+                let ended = || Error::Answer {
+                    doing: doing.clone(),
+                    source: "the stream ended without a line".into(),
+                };
                 let first = changes.next(&doing).await?.ok_or_else(ended)?;
                 self.changes = Some(changes);
-                Ok(Rows { meta: first.meta, lineage, endpoints: first.put, gone: None, body: first.body })
+                Ok(Rows {
+                    meta: first.meta,
+                    lineage,
+                    endpoints: first.put,
+                    gone: None,
+                    body: first.body,
+                })
             }
         }
     }
 
     async fn send(&self, query: &BlockingQuery) -> Result<Rows, Error> {
-        self.rows(self.registry.api().read_raw(&self.path(), &self.options(query)).await?)
+        self.rows(
+            self.registry
+                .api()
+                .read_raw(&self.path(), &self.options(query))
+                .await?,
+        )
     }
 
     /// Returns the datacenter that the name of the service contains.
@@ -353,7 +460,11 @@ impl ServiceLoop {
 
     fn path(&self) -> String {
         let service = escape(spill::split(self.service.as_str()).0);
-        let listing = if self.is_connect { "connect" } else { "service" };
+        let listing = if self.is_connect {
+            "connect"
+        } else {
+            "service"
+        };
         format!("/v1/health/{listing}/{service}?{SLOTS_PARAM}")
     }
 
@@ -365,12 +476,22 @@ impl ServiceLoop {
         let doing = self.doing();
         let response = response.success(&doing)?;
         let meta = response_meta(&doing, &response)?;
-        let endpoints = endpoints(&response.body).map_err(|error| Error::Answer { doing, source: error.into() })?;
+        let endpoints = endpoints(&response.body).map_err(|error| Error::Answer {
+            doing,
+            source: error.into(),
+        })?;
         let lineage = Lineage::read(|name| response.headers.get(name)?.to_str().ok());
-        Ok(Rows { meta, lineage, endpoints, gone: None, body: Some(response.body) })
+        Ok(Rows {
+            meta,
+            lineage,
+            endpoints,
+            gone: None,
+            body: Some(response.body),
+        })
     }
 
-    /// Sends a query, and publishes endpoints of the fallback source when the response is late or an error.
+    /// Sends a query, and publishes endpoints of the fallback source when the response is late or
+    /// an error.
     async fn send_with_fallback(
         &self,
         sent: impl Future<Output = Result<Rows, Error>>,
@@ -401,17 +522,33 @@ impl ServiceLoop {
     }
 
     async fn publish_fallback(&self, fallback: &mut FallbackSource) {
-        let Some(found) = fallback.find().await else { return };
+        let Some(found) = fallback.find().await else {
+            return;
+        };
         if let Some(saved) = found.saved {
             self.shared.confirmed_at(saved, Instant::now());
         }
         let old = self.shared.newest();
-        publish(&self.shared, self.registry.tasks(), &old, old.next(found.endpoints, found.index), found.origin).await;
+        publish(
+            &self.shared,
+            self.registry.tasks(),
+            &old,
+            old.next(found.endpoints, found.index),
+            found.origin,
+        )
+        .await;
     }
 }
 
-/// Publishes endpoints. Subscribers are notified when the new pickers are built, or after [`PICKERS_WAIT`].
-pub(super) async fn publish(state: &Arc<ServiceState>, tasks: &Tasks, old: &Snapshot, new: Snapshot, origin: Origin) {
+/// Publishes endpoints. Subscribers are notified when the new pickers are built, or after
+/// [`PICKERS_WAIT`].
+pub(super) async fn publish(
+    state: &Arc<ServiceState>,
+    tasks: &Tasks,
+    old: &Snapshot,
+    new: Snapshot,
+    origin: Origin,
+) {
     let (index, change) = (new.index(), Change::between(old, &new));
     // The index may advance without a change to the endpoints, which must not wake subscribers.
     if old.index() != 0 && change.is_empty() && state.origin() == origin {

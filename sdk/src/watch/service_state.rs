@@ -1,4 +1,5 @@
-//! The published state of one watched service: the snapshot, how fresh it is, and the balancers that use it.
+//! The published state of one watched service: the snapshot, how fresh it is, and the balancers
+//! that use it.
 //!
 //! Written by `service_loop`, read by [`super::Watch`] and by the registration of this process.
 
@@ -28,7 +29,8 @@ pub enum Origin {
     Registry,
     /// The cache file; no server has responded since the start.
     File,
-    /// DNS, through [`crate::ClientBuilder`]'s `dns_fallback`; no server has responded, and there was no cache file.
+    /// DNS, through [`crate::ClientBuilder`]'s `dns_fallback`; no server has responded, and there
+    /// was no cache file.
     Dns,
     /// [`crate::ClientBuilder::static_endpoints`]; neither a server nor DNS has responded.
     Static,
@@ -49,8 +51,8 @@ pub(crate) struct ServiceState {
     patience: Duration,
 }
 
-/// The balancers of the service by their settings, and the snapshot that they have. Subscribers receive it when the
-/// pickers are built.
+/// The balancers of the service by their settings, and the snapshot that they have. Subscribers
+/// receive it when the pickers are built.
 struct Balancers {
     newest: Arc<Snapshot>,
     all: Vec<(String, Balancer)>,
@@ -73,7 +75,10 @@ impl Freshness {
     }
 
     fn withheld(&self) -> Option<WithheldUpdate> {
-        self.withheld.map(|(since, missing)| WithheldUpdate { missing, age: since.elapsed() })
+        self.withheld.map(|(since, missing)| WithheldUpdate {
+            missing,
+            age: since.elapsed(),
+        })
     }
 }
 
@@ -107,11 +112,15 @@ pub struct WatchView {
     pub error: Option<Arc<Error>>,
 }
 
-/// Updates a balancer, which may have to build a picker of the application. If that panics, the old picker stays.
+/// Updates a balancer, which may have to build a picker of the application. If that panics, the old
+/// picker stays.
 fn update(balancer: &Balancer, change: impl FnOnce(&Balancer)) {
     if catch_unwind(AssertUnwindSafe(|| change(balancer))).is_err() {
         let (snapshot, policy) = (balancer.snapshot(), balancer.policy().name());
-        warn!(service = &**snapshot.service(), policy, "building a picker panicked; keeping the previous one");
+        warn!(
+            service = &**snapshot.service(),
+            policy, "building a picker panicked; keeping the previous one"
+        );
     }
 }
 
@@ -124,7 +133,10 @@ impl ServiceState {
             in_group: AtomicBool::new(false),
             began: Instant::now(),
             patience: Duration::ZERO,
-            balancers: Mutex::new(Balancers { newest: Arc::clone(&snapshot), all: Vec::new() }),
+            balancers: Mutex::new(Balancers {
+                newest: Arc::clone(&snapshot),
+                all: Vec::new(),
+            }),
             snapshot: watch::Sender::new(snapshot),
             freshness: Mutex::default(),
         }
@@ -135,8 +147,9 @@ impl ServiceState {
         Self { patience, ..self }
     }
 
-    /// Publishes a snapshot to the balancers: from here on no pick returns a removed endpoint. Returns whether there
-    /// are balancers, for which the caller runs [`Self::build_pickers`]; [`Self::notify`] notifies the subscribers.
+    /// Publishes a snapshot to the balancers: from here on no pick returns a removed endpoint.
+    /// Returns whether there are balancers, for which the caller runs [`Self::build_pickers`];
+    /// [`Self::notify`] notifies the subscribers.
     pub(crate) fn publish(&self, snapshot: Snapshot, origin: Origin) -> bool {
         let mut balancers = self.balancers.lock();
         balancers.newest = Arc::new(snapshot);
@@ -148,9 +161,12 @@ impl ServiceState {
         !balancers.all.is_empty()
     }
 
-    /// Builds the pickers of the newest snapshot. May take long, so it belongs on a blocking thread.
+    /// Builds the pickers of the newest snapshot. May take long, so it belongs on a blocking
+    /// thread.
     pub(crate) fn build_pickers(&self) {
-        self.balancers().iter().for_each(|balancer| update(balancer, Balancer::build_picker));
+        self.balancers()
+            .iter()
+            .for_each(|balancer| update(balancer, Balancer::build_picker));
     }
 
     /// Publishes the newest snapshot to the subscribers.
@@ -168,10 +184,15 @@ impl ServiceState {
         for (_, balancer) in &self.balancers.lock().all {
             balancer.confirm();
         }
-        *self.freshness.lock() = Freshness { origin: Origin::Registry, confirmed: Some(now), ..Freshness::default() };
+        *self.freshness.lock() = Freshness {
+            origin: Origin::Registry,
+            confirmed: Some(now),
+            ..Freshness::default()
+        };
     }
 
-    /// Records that the snapshot is a copy from a datacenter that the registry last heard of some time ago.
+    /// Records that the snapshot is a copy from a datacenter that the registry last heard of some
+    /// time ago.
     pub(crate) fn cut_off(&self, age_before: Duration, now: Instant) {
         *self.freshness.lock() = Freshness {
             origin: Origin::Registry,
@@ -193,12 +214,16 @@ impl ServiceState {
         freshness.age_before = saved.elapsed().unwrap_or_default();
     }
 
-    /// Takes the age of the watch that this state is derived from, and the problems of that and a second one.
+    /// Takes the age of the watch that this state is derived from, and the problems of that and a
+    /// second one.
     pub(crate) fn copy_freshness(&self, first: &Self, second: &Self) {
         let mut new = first.freshness.lock().clone();
         let second = second.freshness.lock().clone();
-        (new.origin, new.error, new.withheld) =
-            (self.origin(), new.error.or(second.error), new.withheld.or(second.withheld));
+        (new.origin, new.error, new.withheld) = (
+            self.origin(),
+            new.error.or(second.error),
+            new.withheld.or(second.withheld),
+        );
         let confirmed = new.confirmed.filter(|_| new.origin == Origin::Registry);
         let old = std::mem::replace(&mut *self.freshness.lock(), new);
         if confirmed > old.confirmed {
@@ -218,7 +243,12 @@ impl ServiceState {
 
     /// Returns every balancer of the service.
     pub(crate) fn balancers(&self) -> Vec<Balancer> {
-        self.balancers.lock().all.iter().map(|(_, balancer)| balancer.clone()).collect()
+        self.balancers
+            .lock()
+            .all
+            .iter()
+            .map(|(_, balancer)| balancer.clone())
+            .collect()
     }
 
     pub(crate) fn origin(&self) -> Origin {
@@ -248,8 +278,13 @@ impl ServiceState {
     /// Returns whether the snapshot is the registry's latest, confirmed within this time.
     pub(crate) fn is_live(&self, within: Duration) -> bool {
         let freshness = self.freshness.lock();
-        let recent = freshness.confirmed.is_some_and(|then| then.elapsed() <= within);
-        freshness.origin == Origin::Registry && freshness.withheld.is_none() && freshness.error.is_none() && recent
+        let recent = freshness
+            .confirmed
+            .is_some_and(|then| then.elapsed() <= within);
+        freshness.origin == Origin::Registry
+            && freshness.withheld.is_none()
+            && freshness.error.is_none()
+            && recent
     }
 
     /// Returns the balancer with these settings. The first call builds it.
@@ -276,18 +311,26 @@ impl ServiceState {
         self.balancers().iter().for_each(Balancer::tick);
     }
 
-    /// Gives every balancer, and those built later, the number of this client among the service's clients.
+    /// Gives every balancer, and those built later, the number of this client among the service's
+    /// clients.
     pub(crate) fn set_ordinal(&self, ordinal: Ordinal) {
         let balancers: Vec<Balancer> = {
             let balancers = self.balancers.lock();
             *self.ordinal.lock() = Some(ordinal);
-            balancers.all.iter().map(|(_, balancer)| balancer.clone()).collect()
+            balancers
+                .all
+                .iter()
+                .map(|(_, balancer)| balancer.clone())
+                .collect()
         };
         // Outside the lock, because a balancer may have to build a picker.
-        balancers.iter().for_each(|balancer| update(balancer, |balancer| balancer.set_ordinal(ordinal)));
+        balancers
+            .iter()
+            .for_each(|balancer| update(balancer, |balancer| balancer.set_ordinal(ordinal)));
     }
 
-    /// Returns true for the first caller, which starts the task that joins the group of the service's clients.
+    /// Returns true for the first caller, which starts the task that joins the group of the
+    /// service's clients.
     pub(crate) fn join_group(&self) -> bool {
         !self.in_group.swap(true, Ordering::Relaxed)
     }
@@ -306,8 +349,13 @@ impl SnapshotSource for ServiceState {
     fn missing(&self) -> Cause {
         let asked = self.began.elapsed();
         match &self.freshness.lock().error {
-            Some(error) => format!("no response from the registry for {asked:.1?}: {}", chain(&**error)).into(),
-            None => format!("no response from the registry, which was first asked {asked:.1?} ago").into(),
+            Some(error) => format!(
+                "no response from the registry for {asked:.1?}: {}",
+                chain(&**error)
+            )
+            .into(),
+            None => format!("no response from the registry, which was first asked {asked:.1?} ago")
+                .into(),
         }
     }
 }

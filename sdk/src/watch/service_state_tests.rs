@@ -11,28 +11,49 @@ fn rows(ports: std::ops::Range<u16>) -> impl Iterator<Item = Endpoint> {
 #[test]
 fn removed_endpoints_are_not_picked_before_new_pickers_are_built() {
     let state = ServiceState::new(Snapshot::empty("web").next(rows(1000..1100), 1), None);
-    let balancers = [Policy::Maglev, Policy::RoundRobin, Policy::RING_HASH].map(|policy| state.balancer(policy.into()));
+    let balancers = [Policy::Maglev, Policy::RoundRobin, Policy::RING_HASH]
+        .map(|policy| state.balancer(policy.into()));
     let mut subscriber = state.snapshot.subscribe();
     assert!(state.publish(state.newest().next(rows(1001..1101), 2), Origin::Registry));
     let ports = |balancer: &Balancer| -> std::collections::BTreeSet<u16> {
-        let pick = |n: u16| balancer.choose(&PickRequest::key(&n.to_le_bytes()), |m| m.endpoint().port()).unwrap();
+        let pick = |n: u16| {
+            balancer
+                .choose(&PickRequest::key(&n.to_le_bytes()), |m| m.endpoint().port())
+                .unwrap()
+        };
         (0..3000).map(pick).collect()
     };
-    assert!(balancers.iter().all(|balancer| !ports(balancer).contains(&1000)));
+    assert!(
+        balancers
+            .iter()
+            .all(|balancer| !ports(balancer).contains(&1000))
+    );
     assert!(!subscriber.has_changed().unwrap());
     state.build_pickers();
     state.notify();
-    assert!(balancers.iter().all(|balancer| ports(balancer).contains(&1100)));
+    assert!(
+        balancers
+            .iter()
+            .all(|balancer| ports(balancer).contains(&1100))
+    );
     assert_eq!(subscriber.borrow_and_update().index(), 2);
     state.notify();
-    assert!(!subscriber.has_changed().unwrap(), "the same snapshot again");
+    assert!(
+        !subscriber.has_changed().unwrap(),
+        "the same snapshot again"
+    );
 }
 
 #[test]
 fn a_picker_that_cannot_be_built_does_not_affect_other_balancers() {
     struct First;
     impl Picker for First {
-        fn pick(&self, set: &EndpointSet, _: &PickRequest<'_>, _: &mut PickContext<'_>) -> Option<usize> {
+        fn pick(
+            &self,
+            set: &EndpointSet,
+            _: &PickRequest<'_>,
+            _: &mut PickContext<'_>,
+        ) -> Option<usize> {
             Some(set.at(0))
         }
     }
@@ -41,7 +62,10 @@ fn a_picker_that_cannot_be_built_does_not_affect_other_balancers() {
         assert_eq!(set.len(), 9, "only the first one can be built");
         First
     });
-    let (bad, good) = (state.balancer(policy.into()), state.balancer(Policy::Maglev.into()));
+    let (bad, good) = (
+        state.balancer(policy.into()),
+        state.balancer(Policy::Maglev.into()),
+    );
     state.publish(state.newest().next(rows(1001..1010), 2), Origin::Registry);
     state.build_pickers();
     assert_eq!(good.snapshot().index(), 2);
@@ -49,5 +73,9 @@ fn a_picker_that_cannot_be_built_does_not_affect_other_balancers() {
     state.publish(state.newest().next(rows(1001..1012), 3), Origin::Registry);
     state.build_pickers();
     assert_eq!((good.snapshot().index(), bad.snapshot().index()), (3, 3));
-    assert_eq!(bad.pick(&PickRequest::any()).unwrap().endpoint().id(), "1001", "the previous picker stays");
+    assert_eq!(
+        bad.pick(&PickRequest::any()).unwrap().endpoint().id(),
+        "1001",
+        "the previous picker stays"
+    );
 }

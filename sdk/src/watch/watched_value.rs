@@ -1,7 +1,7 @@
 //! A value of the registry that is kept live by one task.
 //!
-//! The caller decides what the value is and how a response changes it: a key, a prefix, a config entry, the leader of
-//! an election. The task ends with the last handle or with the client.
+//! The caller decides what the value is and how a response changes it: a key, a prefix, a config
+//! entry, the leader of an election. The task ends with the last handle or with the client.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use super::query_loop::{QueryLoop, Update};
 use crate::error::Error;
 use crate::registry::RegistryHandle;
 
-/// A live value of the registry. Clones watch the same value; the watch ends when the last one is dropped.
+/// A live value of the registry. Clones watch the same value; the watch ends when the last one is
+/// dropped.
 pub struct WatchedValue<S> {
     receiver: watch::Receiver<Arc<S>>,
     ended: CancellationToken,
@@ -23,7 +24,8 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
     /// Starts the task. `fold` returns the new value, if an update changes it.
     ///
     /// # Errors
-    /// [`Error::Closed`] after a shutdown, [`Error::Bound`] when too many keys, entries and sessions are followed.
+    /// [`Error::Closed`] after a shutdown, [`Error::Bound`] when too many keys, entries and
+    /// sessions are followed.
     pub(crate) fn start<T: Send + 'static>(
         registry: &RegistryHandle,
         mut query: QueryLoop<T>,
@@ -46,7 +48,11 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
             end.run_until_cancelled(following).await;
             drop(permit);
         });
-        Ok(Self { receiver, ended: ended.clone(), _end: Arc::new(ended.drop_guard()) })
+        Ok(Self {
+            receiver,
+            ended: ended.clone(),
+            _end: Arc::new(ended.drop_guard()),
+        })
     }
 
     /// Returns the latest value.
@@ -55,12 +61,17 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
         Arc::clone(&self.receiver.borrow())
     }
 
-    /// Waits for a value that this handle has not returned yet, and returns the latest. Values in between are skipped.
+    /// Waits for a value that this handle has not returned yet, and returns the latest. Values in
+    /// between are skipped.
     ///
     /// # Errors
     /// [`Error::Closed`] when the client was shut down.
     pub async fn changed(&mut self) -> Result<Arc<S>, Error> {
-        match self.ended.run_until_cancelled(self.receiver.changed()).await {
+        match self
+            .ended
+            .run_until_cancelled(self.receiver.changed())
+            .await
+        {
             Some(Ok(())) => Ok(Arc::clone(&self.receiver.borrow_and_update())),
             Some(Err(_)) | None => Err(Error::Closed),
         }
@@ -71,7 +82,12 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
     /// # Errors
     /// [`Error::Closed`] when the client was shut down.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&S) -> bool) -> Result<Arc<S>, Error> {
-        let waiting = async { self.receiver.wait_for(|value| wanted(value)).await.map(|value| Arc::clone(&value)) };
+        let waiting = async {
+            self.receiver
+                .wait_for(|value| wanted(value))
+                .await
+                .map(|value| Arc::clone(&value))
+        };
         match self.ended.run_until_cancelled(waiting).await {
             Some(Ok(value)) => Ok(value),
             Some(Err(_)) | None => Err(Error::Closed),
@@ -81,12 +97,18 @@ impl<S: Send + Sync + 'static> WatchedValue<S> {
 
 impl<S> Clone for WatchedValue<S> {
     fn clone(&self) -> Self {
-        Self { receiver: self.receiver.clone(), ended: self.ended.clone(), _end: Arc::clone(&self._end) }
+        Self {
+            receiver: self.receiver.clone(),
+            ended: self.ended.clone(),
+            _end: Arc::clone(&self._end),
+        }
     }
 }
 
 impl<S: std::fmt::Debug> std::fmt::Debug for WatchedValue<S> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("WatchedValue").field(&**self.receiver.borrow()).finish()
+        f.debug_tuple("WatchedValue")
+            .field(&**self.receiver.borrow())
+            .finish()
     }
 }

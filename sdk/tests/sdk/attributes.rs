@@ -12,12 +12,26 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 async fn start(service: Service) -> (Registry, Registered) {
     let registry = Registry::start();
-    let me = registry.client().unwrap().register(service.port(80).tags(["replica"])).await.unwrap();
+    let me = registry
+        .client()
+        .unwrap()
+        .register(service.port(80).tags(["replica"]))
+        .await
+        .unwrap();
     (registry, me)
 }
 
 fn tag(registry: &Registry) -> String {
-    registry.look(|state| state.instance("db").unwrap().instance.tags.iter().map(ToString::to_string).collect())
+    registry.look(|state| {
+        state
+            .instance("db")
+            .unwrap()
+            .instance
+            .tags
+            .iter()
+            .map(ToString::to_string)
+            .collect()
+    })
 }
 
 #[tokio::test(start_paused = true)]
@@ -33,12 +47,21 @@ async fn changes_are_sent_once_and_survive_a_loss_of_data() {
         assert_eq!(tag(&registry), "primary");
         me.set_weight(7).unwrap();
         sleep(MINUTE).await;
-        assert_eq!((registry.count("service/register"), me.standing().registrations), (2, 1));
+        assert_eq!(
+            (
+                registry.count("service/register"),
+                me.standing().registrations
+            ),
+            (2, 1)
+        );
 
         registry.lose_data();
         registry.until(|state| state.instance("db").is_some()).await;
         let row = registry.look(|state| state.instance("db").unwrap().instance.clone());
-        assert_eq!((&*tag(&registry), row.weights.passing, row.weights.warning), ("primary", 7, 3));
+        assert_eq!(
+            (&*tag(&registry), row.weights.passing, row.weights.warning),
+            ("primary", 7, 3)
+        );
         assert!(row.meta.get("new").is_some() && row.meta.get("old").is_none());
     }
 }
@@ -57,12 +80,19 @@ async fn a_change_during_an_outage_arrives_after_it() {
 #[tokio::test(start_paused = true)]
 async fn heartbeats_continue_while_a_change_is_refused() {
     let (registry, me) = start(Service::new("db")).await;
-    registry.fault("", "/v1/agent/service/register", Fault::Status(500, "disk full"));
+    registry.fault(
+        "",
+        "/v1/agent/service/register",
+        Fault::Status(500, "disk full"),
+    );
     me.set_tags(["primary"]).unwrap();
     me.wait_for(|standing| standing.error.is_some()).await;
     sleep(MINUTE).await;
     assert_eq!(me.standing().phase, Phase::Registered);
-    assert_eq!(registry.look(|state| state.instance("db").unwrap().status()), CheckStatus::Passing);
+    assert_eq!(
+        registry.look(|state| state.instance("db").unwrap().status()),
+        CheckStatus::Passing
+    );
     registry.heal();
     timeout(MINUTE, me.synced()).await.unwrap().unwrap();
     assert_eq!(tag(&registry), "primary");
@@ -70,9 +100,18 @@ async fn heartbeats_continue_while_a_change_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn invalid_changes_are_refused_and_not_sent() {
-    let request = ServiceRequest { name: "db".into(), enable_tag_override: true, ..ServiceRequest::default() };
+    let request = ServiceRequest {
+        name: "db".into(),
+        enable_tag_override: true,
+        ..ServiceRequest::default()
+    };
     let (registry, me) = start(Service::from_request(request)).await;
-    for result in [me.set_weight(0), me.set_meta("a b", ""), me.remove_meta("callboard-owner"), me.set_tags(["a"])] {
+    for result in [
+        me.set_weight(0),
+        me.set_meta("a b", ""),
+        me.remove_meta("callboard-owner"),
+        me.set_tags(["a"]),
+    ] {
         assert!(matches!(result, Err(Error::Config { .. })), "{result:?}");
     }
     sleep(MINUTE).await;

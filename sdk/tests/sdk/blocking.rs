@@ -1,4 +1,5 @@
-//! The blocking client, on plain threads and inside a runtime. Each handle is used without its client.
+//! The blocking client, on plain threads and inside a runtime. Each handle is used without its
+//! client.
 
 use std::time::Duration;
 
@@ -19,7 +20,14 @@ fn with_servers(case: impl FnOnce(&Registry, &dyn Fn() -> Client)) {
     let registry = runtime.block_on(async { Registry::start() });
     let address = runtime.block_on(registry.listen()).unwrap().to_string();
     let _serving = runtime.block_on(serve_users(&registry.client().unwrap()));
-    case(&registry, &|| Client::new(callboard::Client::builder().server(&address).discover_timeout(LIMIT)).unwrap());
+    case(&registry, &|| {
+        Client::new(
+            callboard::Client::builder()
+                .server(&address)
+                .discover_timeout(LIMIT),
+        )
+        .unwrap()
+    });
 }
 
 fn use_everything(registry: &Registry, client: &dyn Fn() -> Client) {
@@ -27,36 +35,85 @@ fn use_everything(registry: &Registry, client: &dyn Fn() -> Client) {
     let balancer = client().balancer("db", Policy::default()).unwrap();
     let me = client().register(Service::new("db").port(5432)).unwrap();
     watch.ready(1, LIMIT).unwrap();
-    wait::until_true("the balancer to follow", LIMIT, || balancer.pick(&PickRequest::any()).is_ok());
+    wait::until_true("the balancer to follow", LIMIT, || {
+        balancer.pick(&PickRequest::any()).is_ok()
+    });
     me.set_tags(["primary"]).unwrap();
     me.synced().unwrap();
-    while watch.changed_within(LIMIT).unwrap().unwrap().members().get(0).unwrap().endpoint().tags() != ["primary"] {}
-    assert!(me.drain(Drain { settle: Duration::ZERO, ..Drain::default() }).deregistered);
+    while watch
+        .changed_within(LIMIT)
+        .unwrap()
+        .unwrap()
+        .members()
+        .get(0)
+        .unwrap()
+        .endpoint()
+        .tags()
+        != ["primary"]
+    {}
+    assert!(
+        me.drain(Drain {
+            settle: Duration::ZERO,
+            ..Drain::default()
+        })
+        .deregistered
+    );
 
     let users = client().service("users").unwrap();
     // More calls than the budget of a task allows.
     for count in 0..150 {
-        assert_eq!(users.post("/echo").json(&count).timeout(LIMIT).send().unwrap().json::<u32>().unwrap(), count);
+        assert_eq!(
+            users
+                .post("/echo")
+                .json(&count)
+                .timeout(LIMIT)
+                .send()
+                .unwrap()
+                .json::<u32>()
+                .unwrap(),
+            count
+        );
     }
     let long = "x".repeat(1 << 20);
     drop(users.post("/echo").body(long.clone()).send().unwrap());
-    let reader = users.post("/echo").body(long.clone()).send().unwrap().into_reader();
+    let reader = users
+        .post("/echo")
+        .body(long.clone())
+        .send()
+        .unwrap()
+        .into_reader();
     drop(users);
     assert!(std::io::read_to_string(reader).unwrap() == long);
 
     let mut key = client().watch_key::<u32>("count").unwrap();
     client().kv_put_as("count", &1).unwrap();
-    assert_eq!(client().kv_update("count", |count: Option<u32>| count.unwrap() + 1).unwrap(), 2);
-    key.wait_for(|key| key.value.as_deref() == Some(&2)).unwrap();
-    assert!(key.changed_within(Duration::from_millis(10)).unwrap().is_none());
+    assert_eq!(
+        client()
+            .kv_update("count", |count: Option<u32>| count.unwrap() + 1)
+            .unwrap(),
+        2
+    );
+    key.wait_for(|key| key.value.as_deref() == Some(&2))
+        .unwrap();
+    assert!(
+        key.changed_within(Duration::from_millis(10))
+            .unwrap()
+            .is_none()
+    );
 
     let locking = client();
-    let lock = || locking.run(|client| async { client.lock("lock").acquire_within(LIMIT).await }).unwrap();
+    let lock = || {
+        locking
+            .run(|client| async { client.lock("lock").acquire_within(LIMIT).await })
+            .unwrap()
+    };
     drop(lock());
     assert!(lock().is_held());
 
     drop(client().register(Service::new("job").port(1)).unwrap());
-    wait::until_true("the dropped instance to leave", LIMIT, || !registry.has("job"));
+    wait::until_true("the dropped instance to leave", LIMIT, || {
+        !registry.has("job")
+    });
 }
 
 #[test]

@@ -55,7 +55,10 @@ async fn echo() -> (SocketAddr, Received) {
     (address, received)
 }
 
-async fn answer(mut request: Request<Incoming>, received: Received) -> Result<Response<Full<Bytes>>, hyper::Error> {
+async fn answer(
+    mut request: Request<Incoming>,
+    received: Received,
+) -> Result<Response<Full<Bytes>>, hyper::Error> {
     received.requests.fetch_add(1, SeqCst);
     if request.headers().contains_key("upgrade") {
         let upgrade = hyper::upgrade::on(&mut request);
@@ -67,12 +70,21 @@ async fn answer(mut request: Request<Incoming>, received: Received) -> Result<Re
         });
         let mut response = Response::new(Full::default());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        response.headers_mut().insert("upgrade", "echo".parse().unwrap());
-        response.headers_mut().insert("connection", "upgrade".parse().unwrap());
+        response
+            .headers_mut()
+            .insert("upgrade", "echo".parse().unwrap());
+        response
+            .headers_mut()
+            .insert("connection", "upgrade".parse().unwrap());
         return Ok(response);
     }
-    let host = request.headers().get("host").map(|host| host.to_str().unwrap().to_owned());
-    let host = host.or_else(|| request.uri().authority().map(ToString::to_string)).unwrap_or_default();
+    let host = request
+        .headers()
+        .get("host")
+        .map(|host| host.to_str().unwrap().to_owned());
+    let host = host
+        .or_else(|| request.uri().authority().map(ToString::to_string))
+        .unwrap_or_default();
     let head = format!("{} {} {host} ", request.method(), request.uri().path());
     let mut text = head.into_bytes();
     text.extend_from_slice(&request.into_body().collect().await?.to_bytes());
@@ -96,8 +108,8 @@ async fn closing_server() -> (SocketAddr, Received) {
     (address, received)
 }
 
-/// Starts a server that responds to one request per connection with keep-alive, and closes the connection when the next
-/// request arrives. Every client with a pool meets this race.
+/// Starts a server that responds to one request per connection with keep-alive, and closes the
+/// connection when the next request arrives. Every client with a pool meets this race.
 async fn race_server() -> (SocketAddr, Received) {
     let received = Received::default();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -110,7 +122,10 @@ async fn race_server() -> (SocketAddr, Received) {
             tokio::spawn(async move {
                 if read_head(&mut stream).await {
                     counts.requests.fetch_add(1, SeqCst);
-                    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
+                    stream
+                        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
+                        .await
+                        .unwrap();
                     // Closes only when the next request is on its way.
                     let _ = stream.read_u8().await;
                 }
@@ -133,14 +148,24 @@ async fn read_head(stream: &mut TcpStream) -> bool {
 
 /// Returns an address on which nothing listens.
 async fn closed_port() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+    TcpListener::bind("127.0.0.1:0")
+        .await
+        .unwrap()
+        .local_addr()
+        .unwrap()
 }
 
 fn balancer(addresses: &[SocketAddr]) -> Balancer {
     let endpoints: Vec<Endpoint> = addresses
         .iter()
         .enumerate()
-        .map(|(at, address)| Endpoint::new(&format!("web-{at}"), &address.ip().to_string(), address.port()))
+        .map(|(at, address)| {
+            Endpoint::new(
+                &format!("web-{at}"),
+                &address.ip().to_string(),
+                address.port(),
+            )
+        })
         .collect();
     Catalog::fixed([("web", endpoints)]).balancer("web", Policy::RoundRobin)
 }
@@ -150,11 +175,26 @@ fn calls(addresses: &[SocketAddr]) -> Calls {
 }
 
 fn request(method: Method, body: &'static str) -> Request<Full<Bytes>> {
-    Request::builder().method(method).uri("/path").body(Full::from(body)).unwrap()
+    Request::builder()
+        .method(method)
+        .uri("/path")
+        .body(Full::from(body))
+        .unwrap()
 }
 
-async fn text(response: Response<impl http_body::Body<Data = Bytes, Error = hyper::Error>>) -> String {
-    String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+async fn text(
+    response: Response<impl http_body::Body<Data = Bytes, Error = hyper::Error>>,
+) -> String {
+    String::from_utf8(
+        response
+            .into_body()
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes()
+            .to_vec(),
+    )
+    .unwrap()
 }
 
 #[tokio::test]
@@ -169,14 +209,31 @@ async fn sequential_requests_share_one_connection() {
     assert_eq!(calls.pool().connections(), 1);
     let stats = calls.balancer().snapshot();
     let stats = stats.members().first().unwrap().stats();
-    assert_eq!((stats.in_flight(), stats.calls(), stats.failures(), stats.abandoned()), (0, 20, 0, 0));
+    assert_eq!(
+        (
+            stats.in_flight(),
+            stats.calls(),
+            stats.failures(),
+            stats.abandoned()
+        ),
+        (0, 20, 0, 0)
+    );
 }
 
 #[tokio::test]
 async fn a_call_is_in_flight_until_its_response_body_ends() {
     let (address, _) = echo().await;
     let calls = calls(&[address]);
-    let in_flight = || calls.balancer().snapshot().members().first().unwrap().stats().in_flight();
+    let in_flight = || {
+        calls
+            .balancer()
+            .snapshot()
+            .members()
+            .first()
+            .unwrap()
+            .stats()
+            .in_flight()
+    };
     let mut response = calls.send(request(Method::POST, "body")).await.unwrap();
     assert_eq!(in_flight(), 1);
     while response.body_mut().frame().await.is_some() {}
@@ -190,9 +247,17 @@ async fn a_call_is_in_flight_until_its_response_body_ends() {
 async fn the_host_header_is_the_callers_or_that_of_the_endpoint() {
     let (address, _) = echo().await;
     let calls = calls(&[address]);
-    let absolute = Request::get("http://web.service.consul/a?b=c").body(Full::default()).unwrap();
-    assert_eq!(text(calls.send(absolute).await.unwrap()).await, "GET /a web.service.consul ");
-    let named = Request::get("/a").header("host", "h").body(Full::default()).unwrap();
+    let absolute = Request::get("http://web.service.consul/a?b=c")
+        .body(Full::default())
+        .unwrap();
+    assert_eq!(
+        text(calls.send(absolute).await.unwrap()).await,
+        "GET /a web.service.consul "
+    );
+    let named = Request::get("/a")
+        .header("host", "h")
+        .body(Full::default())
+        .unwrap();
     assert_eq!(text(calls.send(named).await.unwrap()).await, "GET /a h ");
 }
 
@@ -206,7 +271,11 @@ async fn an_endpoint_that_refuses_connections_is_skipped_for_all_methods() {
     }
     assert_eq!(received.counts().1, 10);
     let snapshot = calls.balancer().snapshot();
-    let failures: u64 = snapshot.members().iter().map(|member| member.stats().failures()).sum();
+    let failures: u64 = snapshot
+        .members()
+        .iter()
+        .map(|member| member.stats().failures())
+        .sum();
     assert_eq!(failures, 1, "one failure, then the endpoint is ejected");
 }
 
@@ -220,22 +289,40 @@ async fn connection_failures_do_not_use_up_attempts_while_endpoints_remain() {
     for _ in 0..10 {
         // A new balancer knows nothing of earlier failures, so up to five connections fail.
         let calls = calls(&addresses);
-        assert!(text(calls.send(request(Method::POST, "once")).await.unwrap()).await.ends_with(" once"));
+        assert!(
+            text(calls.send(request(Method::POST, "once")).await.unwrap())
+                .await
+                .ends_with(" once")
+        );
         let snapshot = calls.balancer().snapshot();
-        let failures: u64 = snapshot.members().iter().map(|member| member.stats().failures()).sum();
-        assert_eq!(calls.stats().counts().retries, failures, "each costs retry budget");
+        let failures: u64 = snapshot
+            .members()
+            .iter()
+            .map(|member| member.stats().failures())
+            .sum();
+        assert_eq!(
+            calls.stats().counts().retries,
+            failures,
+            "each costs retry budget"
+        );
     }
     assert_eq!(received.counts().1, 10);
     for _ in 0..6 {
         addresses.push(closed_port().await);
     }
-    let error = calls(&addresses[1..]).send(request(Method::POST, "")).await.unwrap_err();
+    let error = calls(&addresses[1..])
+        .send(request(Method::POST, ""))
+        .await
+        .unwrap_err();
     assert_eq!(
         (error.reason, error.attempts.len()),
         (Reason::Connect, 8),
         "the limit is eight of the eleven endpoints"
     );
-    let error = calls(&addresses[1..6]).send(request(Method::POST, "")).await.unwrap_err();
+    let error = calls(&addresses[1..6])
+        .send(request(Method::POST, ""))
+        .await
+        .unwrap_err();
     assert_eq!(error.attempts.len(), 5, "no endpoint twice");
 }
 
@@ -248,7 +335,17 @@ async fn an_idle_connection_that_was_closed_is_not_a_failure() {
         assert_eq!(text(response).await, "ok");
     }
     assert_eq!(received.counts(), (5, 5));
-    assert_eq!(calls.balancer().snapshot().members().first().unwrap().stats().failures(), 0);
+    assert_eq!(
+        calls
+            .balancer()
+            .snapshot()
+            .members()
+            .first()
+            .unwrap()
+            .stats()
+            .failures(),
+        0
+    );
 }
 
 #[tokio::test]
@@ -261,23 +358,36 @@ async fn a_request_that_may_have_been_processed_is_not_repeated() {
         match calls.send(request(Method::POST, "pay")).await {
             Ok(response) => drop(text(response).await),
             Err(error) => {
-                assert_eq!((error.reason, error.attempts.len(), error.is_unsent()), (Reason::Broken, 1, false));
+                assert_eq!(
+                    (error.reason, error.attempts.len(), error.is_unsent()),
+                    (Reason::Broken, 1, false)
+                );
                 broken += 1;
             }
         }
     }
-    assert_eq!((broken, closed.counts().1 + served.counts().1), (2, 4), "each request reached one server only");
+    assert_eq!(
+        (broken, closed.counts().1 + served.counts().1),
+        (2, 4),
+        "each request reached one server only"
+    );
     for _ in 0..4 {
         let response = calls.send(request(Method::GET, "")).await.unwrap();
         assert!(text(response).await.starts_with("GET"));
     }
-    assert!(closed.counts().1 > 2, "idempotent requests were retried on the other server");
+    assert!(
+        closed.counts().1 > 2,
+        "idempotent requests were retried on the other server"
+    );
 }
 
 #[tokio::test]
 async fn an_error_names_the_service_the_endpoints_and_the_cause() {
     let (first, second) = (closed_port().await, closed_port().await);
-    let error = calls(&[first, second]).send(request(Method::GET, "")).await.unwrap_err();
+    let error = calls(&[first, second])
+        .send(request(Method::GET, ""))
+        .await
+        .unwrap_err();
     let text = error.to_string();
     for part in [
         "calling web",
@@ -301,7 +411,10 @@ async fn a_late_response_is_a_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let held = tokio::spawn(async move { listener.accept().await.unwrap() });
-    let settings = HttpSettings { response_timeout: Some(Duration::from_millis(50)), ..HttpSettings::default() };
+    let settings = HttpSettings {
+        response_timeout: Some(Duration::from_millis(50)),
+        ..HttpSettings::default()
+    };
     let calls = Calls::with(balancer(&[address]), settings, Arc::default());
     let error = calls.send(request(Method::GET, "")).await.unwrap_err();
     assert_eq!(error.reason, Reason::Timeout);
@@ -311,7 +424,11 @@ async fn a_late_response_is_a_timeout() {
 #[tokio::test]
 async fn retries_need_budget() {
     let budget = Arc::new(RetryBudget::new(0.0, 0));
-    let calls = Calls::with(balancer(&[closed_port().await, closed_port().await]), HttpSettings::default(), budget);
+    let calls = Calls::with(
+        balancer(&[closed_port().await, closed_port().await]),
+        HttpSettings::default(),
+        budget,
+    );
     let error = calls.send(request(Method::GET, "")).await.unwrap_err();
     assert!(error.budget_spent && error.attempts.len() == 1);
 }
@@ -320,15 +437,29 @@ async fn retries_need_budget() {
 async fn an_upgraded_connection_is_passed_to_the_caller() {
     let (address, _) = echo().await;
     let calls = calls(&[address]);
-    let upgrade = Request::get("/").header("connection", "upgrade").header("upgrade", "echo");
-    let mut response = calls.send(upgrade.body(Full::default()).unwrap()).await.unwrap();
+    let upgrade = Request::get("/")
+        .header("connection", "upgrade")
+        .header("upgrade", "echo");
+    let mut response = calls
+        .send(upgrade.body(Full::default()).unwrap())
+        .await
+        .unwrap();
     assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);
     let mut io = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
     io.write_all(b"ping").await.unwrap();
     let mut word = [0; 4];
     io.read_exact(&mut word).await.unwrap();
     assert_eq!(&word, b"ping");
-    let in_flight = || calls.balancer().snapshot().members().first().unwrap().stats().in_flight();
+    let in_flight = || {
+        calls
+            .balancer()
+            .snapshot()
+            .members()
+            .first()
+            .unwrap()
+            .stats()
+            .in_flight()
+    };
     assert_eq!(in_flight(), 1, "as long as the response exists");
     drop(response);
     assert_eq!(in_flight(), 0);
@@ -337,11 +468,23 @@ async fn an_upgraded_connection_is_passed_to_the_caller() {
 #[tokio::test]
 async fn http2_shares_one_connection() {
     let (address, received) = echo().await;
-    let pool = PoolSettings { protocol: Protocol::Http2, ..PoolSettings::default() };
-    let calls = Calls::with(balancer(&[address]), HttpSettings { pool, ..HttpSettings::default() }, Arc::default());
+    let pool = PoolSettings {
+        protocol: Protocol::Http2,
+        ..PoolSettings::default()
+    };
+    let calls = Calls::with(
+        balancer(&[address]),
+        HttpSettings {
+            pool,
+            ..HttpSettings::default()
+        },
+        Arc::default(),
+    );
     let many = (0..20).map(|_| {
         let calls = calls.clone();
-        tokio::spawn(async move { text(calls.send(request(Method::POST, "x")).await.unwrap()).await })
+        tokio::spawn(
+            async move { text(calls.send(request(Method::POST, "x")).await.unwrap()).await },
+        )
     });
     for one in many.collect::<Vec<_>>() {
         assert_eq!(one.await.unwrap(), format!("POST /path {address} x"));
@@ -355,8 +498,9 @@ async fn the_same_hash_key_selects_the_same_endpoint() {
     for _ in 0..4 {
         addresses.push(echo().await.0);
     }
-    let endpoints =
-        addresses.iter().map(|address| Endpoint::new(&address.port().to_string(), "127.0.0.1", address.port()));
+    let endpoints = addresses
+        .iter()
+        .map(|address| Endpoint::new(&address.port().to_string(), "127.0.0.1", address.port()));
     let catalog = Catalog::fixed([("web", endpoints.collect::<Vec<_>>())]);
     let calls = Calls::new(catalog.balancer("web", Policy::RING_HASH));
     let mut found = Vec::new();
@@ -372,7 +516,11 @@ async fn the_same_hash_key_selects_the_same_endpoint() {
 async fn http_service_is_a_tower_service() {
     let (address, _) = echo().await;
     let mut service = calls(&[address]);
-    std::future::poll_fn(|cx| tower_service::Service::poll_ready(&mut service, cx)).await.unwrap();
-    let response = tower_service::Service::call(&mut service, request(Method::PUT, "y")).await.unwrap();
+    std::future::poll_fn(|cx| tower_service::Service::poll_ready(&mut service, cx))
+        .await
+        .unwrap();
+    let response = tower_service::Service::call(&mut service, request(Method::PUT, "y"))
+        .await
+        .unwrap();
     assert!(text(response).await.ends_with(" y"));
 }

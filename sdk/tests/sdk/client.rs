@@ -1,4 +1,5 @@
-//! The methods of `Client` that wrap one route or report its own state, against the in-memory registry.
+//! The methods of `Client` that wrap one route or report its own state, against the in-memory
+//! registry.
 
 use std::time::Duration;
 
@@ -22,7 +23,10 @@ fn start() -> (Registry, Client) {
 #[tokio::test(start_paused = true)]
 async fn the_node_reports_its_name_leader_and_peers() {
     let (_registry, client) = start();
-    assert_eq!(client.agent_self().await.unwrap()["Config"]["NodeName"], NODE);
+    assert_eq!(
+        client.agent_self().await.unwrap()["Config"]["NodeName"],
+        NODE
+    );
     assert_eq!(client.status_leader().await.unwrap(), "127.0.0.1:8300");
     assert_eq!(client.status_peers().await.unwrap(), ["127.0.0.1:8300"]);
 }
@@ -31,13 +35,22 @@ async fn the_node_reports_its_name_leader_and_peers() {
 async fn the_agent_lists_its_services_and_checks_by_id() {
     let (_registry, client) = start();
     assert!(client.agent_services().await.unwrap().is_empty());
-    let _registered = client.register(Service::new("web").id("web-1").port(80)).await.unwrap();
+    let _registered = client
+        .register(Service::new("web").id("web-1").port(80))
+        .await
+        .unwrap();
     let services = json!(client.agent_services().await.unwrap());
-    assert_eq!((&services["web-1"]["Service"], &services["web-1"]["Port"]), (&json!("web"), &json!(80)));
+    assert_eq!(
+        (&services["web-1"]["Service"], &services["web-1"]["Port"]),
+        (&json!("web"), &json!(80))
+    );
     let checks = client.agent_checks().await.unwrap();
     assert_eq!(checks.len(), 1);
     let (id, check) = checks.first_key_value().unwrap();
-    assert_eq!((check.id.as_str(), check.instance.as_str()), (id.as_str(), "web-1"));
+    assert_eq!(
+        (check.id.as_str(), check.instance.as_str()),
+        (id.as_str(), "web-1")
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,11 +59,31 @@ async fn an_instance_in_maintenance_is_not_passing() {
     let id = "web 1?";
     registry.add("web", id, 80);
     for (on, passing) in [(true, 0), (false, 1)] {
-        client.agent_service_maintenance(id, on, "disk & fan").await.unwrap();
-        assert_eq!(client.health_service("web", true, &ReadOptions::default()).await.unwrap().value.len(), passing);
+        client
+            .agent_service_maintenance(id, on, "disk & fan")
+            .await
+            .unwrap();
+        assert_eq!(
+            client
+                .health_service("web", true, &ReadOptions::default())
+                .await
+                .unwrap()
+                .value
+                .len(),
+            passing
+        );
     }
     let unknown = client.agent_service_maintenance("unknown", true, "").await;
-    assert!(matches!(unknown, Err(Error::Status { status: StatusCode::NOT_FOUND, .. })), "{unknown:?}");
+    assert!(
+        matches!(
+            unknown,
+            Err(Error::Status {
+                status: StatusCode::NOT_FOUND,
+                ..
+            })
+        ),
+        "{unknown:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,10 +94,28 @@ async fn the_catalog_lists_nodes_and_instances_of_any_health() {
     registry.add("db", "db-1", 5432);
     assert!(registry.set_status("web-1", CheckStatus::Critical, "down"));
     let rows = client.catalog_service("web", &read).await.unwrap().value;
-    assert_eq!(rows.iter().map(|row| row.service_id.to_string()).collect::<Vec<_>>(), ["web-1"]);
-    assert!(client.catalog_service("unknown", &read).await.unwrap().value.is_empty());
+    assert_eq!(
+        rows.iter()
+            .map(|row| row.service_id.to_string())
+            .collect::<Vec<_>>(),
+        ["web-1"]
+    );
+    assert!(
+        client
+            .catalog_service("unknown", &read)
+            .await
+            .unwrap()
+            .value
+            .is_empty()
+    );
     let nodes = client.catalog_nodes(&read).await.unwrap().value;
-    assert_eq!(nodes.iter().map(|row| row.node.to_string()).collect::<Vec<_>>(), [NODE]);
+    assert_eq!(
+        nodes
+            .iter()
+            .map(|row| row.node.to_string())
+            .collect::<Vec<_>>(),
+        [NODE]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,12 +128,25 @@ async fn a_session_lives_until_its_renewals_stop() {
         sleep(8 * SECOND).await;
         assert_eq!(json!(client.session_renew(&id).await.unwrap())["ID"], id);
     }
-    assert_eq!(json!(client.session_info(&id, &read).await.unwrap().value)["Name"], "job");
-    assert_eq!(json!(client.session_list(&read).await.unwrap().value)[0]["ID"], id);
+    assert_eq!(
+        json!(client.session_info(&id, &read).await.unwrap().value)["Name"],
+        "job"
+    );
+    assert_eq!(
+        json!(client.session_list(&read).await.unwrap().value)[0]["ID"],
+        id
+    );
 
     sleep(11 * SECOND).await;
     assert!(client.session_renew(&id).await.unwrap().is_none());
-    assert!(client.session_info(&id, &read).await.unwrap().value.is_none());
+    assert!(
+        client
+            .session_info(&id, &read)
+            .await
+            .unwrap()
+            .value
+            .is_none()
+    );
     assert!(client.session_list(&read).await.unwrap().value.is_empty());
 }
 
@@ -92,11 +156,21 @@ async fn a_value_that_a_custom_decoder_rejects_keeps_the_last_good_one() {
     registry.change(|state| state.put("mask", b"ff"));
     let hex = |bytes: &[u8]| Ok(u8::from_str_radix(std::str::from_utf8(bytes)?, 16)?);
     let mut mask = client.watch_key_with("mask", hex).unwrap();
-    assert_eq!(mask.wait_for(|now| now.is_known).await.unwrap().value.as_deref(), Some(&255));
+    assert_eq!(
+        mask.wait_for(|now| now.is_known)
+            .await
+            .unwrap()
+            .value
+            .as_deref(),
+        Some(&255)
+    );
     registry.change(|state| state.put("mask", b"zz"));
     let rejected = mask.changed().await.unwrap();
     assert_eq!(rejected.value.as_deref(), Some(&255));
-    assert!(matches!(rejected.error.as_deref(), Some(Error::Decode { .. })));
+    assert!(matches!(
+        rejected.error.as_deref(),
+        Some(Error::Decode { .. })
+    ));
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,24 +181,40 @@ async fn a_streamed_request_returns_any_status_and_times_out() {
     while let Some(piece) = response.piece().await.unwrap() {
         body.extend(piece);
     }
-    assert_eq!(serde_json::from_slice::<String>(&body).unwrap(), "127.0.0.1:8300");
+    assert_eq!(
+        serde_json::from_slice::<String>(&body).unwrap(),
+        "127.0.0.1:8300"
+    );
 
     registry.fault("", "/", Fault::Status(403, "Permission denied"));
     let denied = open().await.unwrap().whole().await.unwrap();
-    assert_eq!((denied.status, &*denied.body), (StatusCode::FORBIDDEN, &b"Permission denied"[..]));
+    assert_eq!(
+        (denied.status, &*denied.body),
+        (StatusCode::FORBIDDEN, &b"Permission denied"[..])
+    );
 
     registry.heal();
     registry.fault("", "/", Fault::Hang);
-    assert!(tokio::time::timeout(2 * SECOND, open()).await.unwrap().is_err());
+    assert!(
+        tokio::time::timeout(2 * SECOND, open())
+            .await
+            .unwrap()
+            .is_err()
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn balancers_are_listed_until_their_service_is_forgotten() {
     let (_registry, client) = start();
-    let _balancers = ["web", "db"].map(|service| client.balancer(service, Policy::default()).unwrap());
+    let _balancers =
+        ["web", "db"].map(|service| client.balancer(service, Policy::default()).unwrap());
     assert_eq!(client.balancers().len(), 2);
     client.forget("web");
-    let services: Vec<_> = client.balancers().iter().map(|each| each.snapshot().service().to_string()).collect();
+    let services: Vec<_> = client
+        .balancers()
+        .iter()
+        .map(|each| each.snapshot().service().to_string())
+        .collect();
     assert_eq!(services, ["db"]);
 }
 
@@ -135,16 +225,37 @@ async fn a_call_without_an_endpoint_is_counted_for_its_service() {
     let web: callboard::call::HttpService<http_body_util::Full<bytes::Bytes>> =
         client.http("web", Policy::default()).unwrap();
     assert!(web.get("/").await.is_err());
-    let [calls] = &client.calls()[..] else { panic!("one service was called") };
+    let [calls] = &client.calls()[..] else {
+        panic!("one service was called")
+    };
     let counts = calls.stats.counts();
-    assert_eq!((&*calls.service, counts.calls, counts.failed(Reason::NoEndpoint)), ("web", 1, 1));
+    assert_eq!(
+        (
+            &*calls.service,
+            counts.calls,
+            counts.failed(Reason::NoEndpoint)
+        ),
+        ("web", 1, 1)
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn servers_are_listed_as_configured() {
     let registry = Registry::start();
-    let client = Client::builder().server("one:1").server("two:2").dialer(registry.dialer()).build().unwrap();
-    assert_eq!(client.servers().iter().map(|server| server.authority()).collect::<Vec<_>>(), ["one:1", "two:2"]);
+    let client = Client::builder()
+        .server("one:1")
+        .server("two:2")
+        .dialer(registry.dialer())
+        .build()
+        .unwrap();
+    assert_eq!(
+        client
+            .servers()
+            .iter()
+            .map(|server| server.authority())
+            .collect::<Vec<_>>(),
+        ["one:1", "two:2"]
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -41,7 +41,10 @@ impl Dns {
             loop {
                 let (len, from) = socket.recv_from(&mut bytes).await.unwrap();
                 let answer = answer(&Message::from_vec(&bytes[..len]).unwrap(), &answers.lock());
-                socket.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
+                socket
+                    .send_to(&answer.to_vec().unwrap(), from)
+                    .await
+                    .unwrap();
             }
         });
         Dns { address, records }
@@ -54,12 +57,21 @@ fn answer(question: &Message, records: &Records) -> Message {
     answer.add_queries(question.queries.clone());
     let query = &question.queries[0];
     if query.name().to_string() == "control.test." {
-        for address in records.control.iter().filter(|_| query.query_type() == RecordType::A) {
-            answer.add_answer(Record::from_rdata(query.name().clone(), 0, RData::A(A(*address))));
+        for address in records
+            .control
+            .iter()
+            .filter(|_| query.query_type() == RecordType::A)
+        {
+            answer.add_answer(Record::from_rdata(
+                query.name().clone(),
+                0,
+                RData::A(A(*address)),
+            ));
         }
         return answer;
     }
-    let known = query.name().to_string() == "web.service.consul." && query.query_type() == RecordType::SRV;
+    let known =
+        query.name().to_string() == "web.service.consul." && query.query_type() == RecordType::SRV;
     if !known || records.ports.is_empty() {
         answer.metadata.response_code = ResponseCode::NXDomain;
         return answer;
@@ -71,14 +83,26 @@ fn answer(question: &Message, records: &Records) -> Message {
     }
     // Of a lower priority: not used while there is a higher one.
     let worse = SRV::new(9, 1, 9, target.clone());
-    answer.add_answer(Record::from_rdata(query.name().clone(), 0, RData::SRV(worse)));
-    answer.add_additionals([Record::from_rdata(target, 0, RData::A(A::new(127, 0, 0, 1)))]);
+    answer.add_answer(Record::from_rdata(
+        query.name().clone(),
+        0,
+        RData::SRV(worse),
+    ));
+    answer.add_additionals([Record::from_rdata(
+        target,
+        0,
+        RData::A(A::new(127, 0, 0, 1)),
+    )]);
     answer
 }
 
 #[tokio::test]
 async fn dns_supplies_endpoints_until_the_registry_responds() {
-    let dns = Dns::start(Records { ports: vec![1000, 2000], ..Records::default() }).await;
+    let dns = Dns::start(Records {
+        ports: vec![1000, 2000],
+        ..Records::default()
+    })
+    .await;
     let registry = Registry::start();
     registry.fault("", "/", Fault::Close);
     registry.add("web", "web-1", 1);
@@ -87,20 +111,41 @@ async fn dns_supplies_endpoints_until_the_registry_responds() {
         .builder()
         .dns_fallback("service.consul", Some(dns.address))
         .static_endpoints("web", listed)
-        .backoff(callboard::backoff::Backoff { base: Duration::from_millis(10), max: Duration::from_millis(50) })
+        .backoff(callboard::backoff::Backoff {
+            base: Duration::from_millis(10),
+            max: Duration::from_millis(50),
+        })
         .build()
         .unwrap();
     let mut watch = client.watch("web").unwrap();
     let snapshot = watch.ready(2, LONG).await.unwrap();
-    let authorities: Vec<&str> = snapshot.members().iter().map(|member| member.endpoint().authority()).collect();
-    assert_eq!((authorities, watch.origin()), (vec!["127.0.0.1:1000", "127.0.0.1:2000"], Origin::Dns));
-    assert_eq!(snapshot.members().first().unwrap().endpoint().weight_effective(), 3);
+    let authorities: Vec<&str> = snapshot
+        .members()
+        .iter()
+        .map(|member| member.endpoint().authority())
+        .collect();
+    assert_eq!(
+        (authorities, watch.origin()),
+        (vec!["127.0.0.1:1000", "127.0.0.1:2000"], Origin::Dns)
+    );
+    assert_eq!(
+        snapshot
+            .members()
+            .first()
+            .unwrap()
+            .endpoint()
+            .weight_effective(),
+        3
+    );
     assert!(watch.age().is_some() && watch.error().is_some());
     registry.heal();
     while watch.origin() != Origin::Registry {
         watch.changed().await.unwrap();
     }
-    assert_eq!(watch.snapshot().members().first().unwrap().endpoint().id(), "web-1");
+    assert_eq!(
+        watch.snapshot().members().first().unwrap().endpoint().id(),
+        "web-1"
+    );
     client.shutdown().await;
 }
 
@@ -114,11 +159,25 @@ async fn static_endpoints_are_used_without_dns_and_cache_file() {
         .builder()
         .dns_fallback("service.consul", Some(dns.address))
         .static_endpoints("Web", listed)
-        .backoff(callboard::backoff::Backoff { base: Duration::from_millis(10), max: Duration::from_millis(50) })
+        .backoff(callboard::backoff::Backoff {
+            base: Duration::from_millis(10),
+            max: Duration::from_millis(50),
+        })
         .build()
         .unwrap();
     let mut watch = client.watch("web").unwrap();
-    assert_eq!(watch.ready(1, LONG).await.unwrap().members().first().unwrap().endpoint().id(), "static");
+    assert_eq!(
+        watch
+            .ready(1, LONG)
+            .await
+            .unwrap()
+            .members()
+            .first()
+            .unwrap()
+            .endpoint()
+            .id(),
+        "static"
+    );
     assert_eq!((watch.origin(), watch.age()), (Origin::Static, None));
     // DNS replaces the static endpoints as soon as it lists any.
     dns.records.lock().ports.push(7);
@@ -131,8 +190,13 @@ async fn static_endpoints_are_used_without_dns_and_cache_file() {
 #[test]
 fn a_client_can_be_built_outside_of_a_runtime() {
     let closed = SocketAddr::from((Ipv4Addr::LOCALHOST, 9));
-    let builder = callboard::Client::builder().server("control.test:1").name_server(closed);
-    builder.dns_fallback("service.consul", Some(closed)).build().unwrap();
+    let builder = callboard::Client::builder()
+        .server("control.test:1")
+        .name_server(closed);
+    builder
+        .dns_fallback("service.consul", Some(closed))
+        .build()
+        .unwrap();
 }
 
 /// Starts a server that responds to everything with its own address.
@@ -144,10 +208,19 @@ async fn control(ip: Ipv4Addr, port: u16) -> (u16, tokio::task::JoinHandle<()>) 
             let (stream, _) = listener.accept().await.unwrap();
             let service = hyper::service::service_fn(move |_| async move {
                 let body = http_body_util::Full::new(bytes::Bytes::from(format!("[\"{ip}\"]")));
-                Ok::<_, std::io::Error>(http::Response::builder().header("connection", "close").body(body).unwrap())
+                Ok::<_, std::io::Error>(
+                    http::Response::builder()
+                        .header("connection", "close")
+                        .body(body)
+                        .unwrap(),
+                )
             });
             let stream = hyper_util::rt::TokioIo::new(stream);
-            drop(hyper::server::conn::http1::Builder::new().serve_connection(stream, service).await);
+            drop(
+                hyper::server::conn::http1::Builder::new()
+                    .serve_connection(stream, service)
+                    .await,
+            );
         }
     });
     (port, serving)
@@ -158,8 +231,14 @@ async fn all_addresses_of_a_name_are_used_and_resolved_again_after_a_failure() {
     let [first, second, third] = [1, 2, 3].map(|last| Ipv4Addr::new(127, 0, 0, last));
     let (port, serving) = control(first, 0).await;
     let (_, other) = control(third, port).await;
-    let dns = Dns::start(Records { control: vec![second, first], ..Records::default() }).await;
-    let builder = callboard::Client::builder().server(format!("control.test:{port}")).name_server(dns.address);
+    let dns = Dns::start(Records {
+        control: vec![second, first],
+        ..Records::default()
+    })
+    .await;
+    let builder = callboard::Client::builder()
+        .server(format!("control.test:{port}"))
+        .name_server(dns.address);
     let client = builder.build().unwrap();
     // Nothing listens on the second address; the first is another server of the same name.
     assert_eq!(client.catalog_datacenters().await.unwrap(), ["127.0.0.1"]);
@@ -174,7 +253,10 @@ async fn all_addresses_of_a_name_are_used_and_resolved_again_after_a_failure() {
             Ok(names) => panic!("{names:?} no longer listens"),
             Err(error) => assert!(error.to_string().contains("control.test"), "{error}"),
         }
-        assert!(std::time::Instant::now() < limit, "the new address is never found");
+        assert!(
+            std::time::Instant::now() < limit,
+            "the new address is never found"
+        );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     other.abort();

@@ -17,14 +17,35 @@ async fn all_clients_see_the_leader() {
     let (one, two) = (client(&registry), client(&registry));
     let mut seen = one.election("app/leader").observe().unwrap();
     assert!(!seen.current().is_known);
-    assert!(seen.wait_for(|seen| seen.is_known).await.unwrap().leader.is_none());
-    let first = one.election("app/leader").campaign("10.0.0.1:80").await.unwrap();
-    let leader = seen.wait_for(|seen| seen.leader.is_some()).await.unwrap().leader.clone().unwrap();
+    assert!(
+        seen.wait_for(|seen| seen.is_known)
+            .await
+            .unwrap()
+            .leader
+            .is_none()
+    );
+    let first = one
+        .election("app/leader")
+        .campaign("10.0.0.1:80")
+        .await
+        .unwrap();
+    let leader = seen
+        .wait_for(|seen| seen.leader.is_some())
+        .await
+        .unwrap()
+        .leader
+        .clone()
+        .unwrap();
     assert_eq!(
         (&leader.value[..], &*leader.session, leader.token),
         (&b"10.0.0.1:80"[..], first.session_id(), first.token())
     );
-    let next = tokio::spawn(async move { two.election("app/leader").campaign("10.0.0.2:80").await.unwrap() });
+    let next = tokio::spawn(async move {
+        two.election("app/leader")
+            .campaign("10.0.0.2:80")
+            .await
+            .unwrap()
+    });
     // An outage shorter than the TTL does not change the leader, but is visible.
     registry.fault("", "/", Fault::Close);
     seen.wait_for(|seen| seen.error.is_some()).await.unwrap();
@@ -35,8 +56,18 @@ async fn all_clients_see_the_leader() {
     assert!(first.is_held());
     drop(first);
     let second = next.await.unwrap();
-    let new = seen.wait_for(|seen| seen.leader.as_ref().is_some_and(|now| now.token > leader.token)).await.unwrap();
-    assert_eq!(new.leader.as_ref().map(|new| new.token), Some(second.token()));
+    let new = seen
+        .wait_for(|seen| {
+            seen.leader
+                .as_ref()
+                .is_some_and(|now| now.token > leader.token)
+        })
+        .await
+        .unwrap();
+    assert_eq!(
+        new.leader.as_ref().map(|new| new.token),
+        Some(second.token())
+    );
     one.shutdown().await;
     assert!(matches!(seen.changed().await, Err(Error::Closed)));
 }
@@ -54,9 +85,18 @@ async fn a_semaphore_has_a_limited_number_of_slots() {
         let row = state.key("pool/.lock").unwrap();
         assert_eq!(row.flags, SEMAPHORE_FLAGS);
         let document: serde_json::Value = serde_json::from_slice(&row.value).unwrap();
-        assert_eq!((document["Limit"].as_u64(), document["Holders"].as_object().unwrap().len()), (Some(2), 2));
+        assert_eq!(
+            (
+                document["Limit"].as_u64(),
+                document["Holders"].as_object().unwrap().len()
+            ),
+            (Some(2), 2)
+        );
     });
-    assert!(matches!(client.semaphore("pool", 3).acquire().await, Err(Error::LockConflict { .. })));
+    assert!(matches!(
+        client.semaphore("pool", 3).acquire().await,
+        Err(Error::LockConflict { .. })
+    ));
     let waiting = tokio::spawn({
         let slots = slots.clone();
         async move { slots.acquire().await.unwrap() }
@@ -77,7 +117,10 @@ async fn a_semaphore_has_a_limited_number_of_slots() {
     let fourth = slots.acquire().await.unwrap();
     assert!(fourth.is_held() && fourth.token() > third.token());
     client.shutdown().await;
-    assert!(registry.look(|state| state.sessions().next().is_none()), "no session remains");
+    assert!(
+        registry.look(|state| state.sessions().next().is_none()),
+        "no session remains"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -31,7 +31,10 @@ async fn watches_and_balancers_outlive_their_client() {
     sleep(Duration::from_secs(10)).await;
     assert_eq!(watch.snapshot().members().len(), 1);
     for balancer in [direct, of_watch] {
-        assert_eq!(balancer.pick(&PickRequest::any()).unwrap().endpoint().id(), "web-1");
+        assert_eq!(
+            balancer.pick(&PickRequest::any()).unwrap().endpoint().id(),
+            "web-1"
+        );
     }
     drop((watch, service));
     assert_silent(&registry).await;
@@ -41,13 +44,18 @@ async fn watches_and_balancers_outlive_their_client() {
 async fn registrations_locks_and_keys_outlive_their_client() {
     let registry = Registry::start();
     let client = || registry.client().unwrap();
-    let me = client().register(Service::new("web").port(80)).await.unwrap();
+    let me = client()
+        .register(Service::new("web").port(80))
+        .await
+        .unwrap();
     let held = client().lock("lock").acquire().await.unwrap();
     let mut key = client().watch_key::<u32>("key").unwrap();
     registry.remove("web");
     sleep(Duration::from_secs(100)).await;
     client().kv_put_as("key", &7).await.unwrap();
-    key.wait_for(|key| key.value.as_deref() == Some(&7)).await.unwrap();
+    key.wait_for(|key| key.value.as_deref() == Some(&7))
+        .await
+        .unwrap();
     assert!(held.is_held() && held.release().await.unwrap());
     assert!(registry.has("web") && me.drain(Drain::default()).await.deregistered);
     drop(key);
@@ -56,24 +64,40 @@ async fn registrations_locks_and_keys_outlive_their_client() {
 
 #[test]
 fn a_watch_depends_on_no_runtime_of_the_application() {
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+    };
     let server = tokio::runtime::Runtime::new().unwrap();
     let registry = server.block_on(async { Registry::start() });
     let address = server.block_on(registry.listen()).unwrap();
-    let client =
-        callboard::Client::builder().server(format!("http://{address}")).request_timeout(LONG).build().unwrap();
+    let client = callboard::Client::builder()
+        .server(format!("http://{address}"))
+        .request_timeout(LONG)
+        .build()
+        .unwrap();
     // This runtime opens the first connection, and is never driven again.
     let idle = runtime();
     idle.block_on(client.kv_put_as("key", &1)).unwrap();
-    let (of_ended, mut key) =
-        runtime().block_on(async { (client.watch("web").unwrap(), client.watch_key::<u32>("key").unwrap()) });
+    let (of_ended, mut key) = runtime().block_on(async {
+        (
+            client.watch("web").unwrap(),
+            client.watch_key::<u32>("key").unwrap(),
+        )
+    });
     client.service("db").unwrap();
     for mut watch in [of_ended, client.watch("db").unwrap()] {
         let service = watch.snapshot().service().to_string();
         registry.add(&service, &service, 80);
-        runtime().block_on(watch.ready(1, Duration::from_secs(60))).unwrap();
+        runtime()
+            .block_on(watch.ready(1, Duration::from_secs(60)))
+            .unwrap();
     }
     runtime().block_on(client.kv_put_as("key", &2)).unwrap();
-    runtime().block_on(key.wait_for(|key| key.value.as_deref() == Some(&2))).unwrap();
+    runtime()
+        .block_on(key.wait_for(|key| key.value.as_deref() == Some(&2)))
+        .unwrap();
     runtime().block_on(client.shutdown());
 }

@@ -1,4 +1,5 @@
-//! Several processes of one service on one node: each has its own row, and none replaces or removes that of another.
+//! Several processes of one service on one node: each has its own row, and none replaces or removes
+//! that of another.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +9,12 @@ use callboard::testing::{Fault, Registry, State};
 use callboard::{Client, Registered, Service};
 
 fn ids(registry: &Registry) -> BTreeSet<String> {
-    registry.look(|state| state.instances().map(|row| row.instance.id.to_string()).collect())
+    registry.look(|state| {
+        state
+            .instances()
+            .map(|row| row.instance.id.to_string())
+            .collect()
+    })
 }
 
 fn ports(state: &State) -> BTreeSet<u16> {
@@ -30,9 +36,17 @@ async fn each_process_has_its_own_row_until_it_leaves() {
     assert_eq!((me.id(), other.id()), ("web", "web-81"));
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(registry.look(ports), [80, 81].into());
-    assert_eq!(registry.count("PUT /v1/agent/service/register"), 2, "neither replaces the other");
+    assert_eq!(
+        registry.count("PUT /v1/agent/service/register"),
+        2,
+        "neither replaces the other"
+    );
     first.shutdown().await;
-    assert_eq!(ids(&registry), ["web-81".to_owned()].into(), "the other one stays");
+    assert_eq!(
+        ids(&registry),
+        ["web-81".to_owned()].into(),
+        "the other one stays"
+    );
     let (third, again) = start(&registry, Service::new("web").port(82)).await;
     assert_eq!(again.id(), "web", "the name is free again");
     for client in [second, third] {
@@ -45,12 +59,19 @@ async fn each_process_has_its_own_row_until_it_leaves() {
 async fn processes_that_start_together_are_both_listed() {
     let registry = Registry::start();
     // Both look the ID up before one of them is registered.
-    registry.fault_times("", "GET /v1/agent/service/web", Fault::Slow(Duration::from_millis(50)), 2);
+    registry.fault_times(
+        "",
+        "GET /v1/agent/service/web",
+        Fault::Slow(Duration::from_millis(50)),
+        2,
+    );
     let processes = [80, 81].map(|port| {
         let registry = registry.clone();
         tokio::spawn(async move { start(&registry, Service::new("web").port(port)).await })
     });
-    registry.until(|state| ports(state) == [80, 81].into()).await;
+    registry
+        .until(|state| ports(state) == [80, 81].into())
+        .await;
     for process in processes {
         let (client, registered) = process.await.unwrap();
         assert_eq!(registered.standing().phase, Phase::Registered);
@@ -66,7 +87,9 @@ async fn an_id_that_two_processes_were_given_is_used_by_one() {
     let (first, me) = start(&registry, service(80)).await;
     let (second, _other) = start(&registry, service(81)).await;
     // The first one notices when it compares its row.
-    registry.until(|state| ports(state) == [80, 81].into()).await;
+    registry
+        .until(|state| ports(state) == [80, 81].into())
+        .await;
     assert_eq!(me.id(), "web-1-80");
     first.shutdown().await;
     assert_eq!(ids(&registry), ["web-1".to_owned()].into());
@@ -91,6 +114,9 @@ async fn the_id_of_a_dead_process_is_taken_over() {
     // One at another port has to wait until the heartbeats are missing.
     tokio::time::sleep(Duration::from_secs(11)).await;
     let (third, me) = start(&registry, Service::new("web").port(81)).await;
-    assert_eq!((me.id(), ids(&registry)), ("web", ["web".to_owned()].into()));
+    assert_eq!(
+        (me.id(), ids(&registry)),
+        ("web", ["web".to_owned()].into())
+    );
     third.shutdown().await;
 }

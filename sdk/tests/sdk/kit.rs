@@ -1,5 +1,5 @@
-//! The registry in memory itself: it blocks, wakes and fails like the real API, so that tests that use it are
-//! meaningful.
+//! The registry in memory itself: it blocks, wakes and fails like the real API, so that tests that
+//! use it are meaningful.
 
 use std::time::Duration;
 
@@ -12,7 +12,11 @@ use http::Method;
 use tokio::time::Instant;
 
 fn waiting(index: Index) -> ReadOptions {
-    ReadOptions { index: Some(index), wait: Some(Duration::from_secs(60)), ..ReadOptions::default() }
+    ReadOptions {
+        index: Some(index),
+        wait: Some(Duration::from_secs(60)),
+        ..ReadOptions::default()
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -20,7 +24,12 @@ async fn a_blocking_read_returns_when_its_key_changes() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     registry.change(|state| state.put("a", b"1"));
-    let index = client.kv_get("a", &ReadOptions::default()).await.unwrap().meta.index;
+    let index = client
+        .kv_get("a", &ReadOptions::default())
+        .await
+        .unwrap()
+        .meta
+        .index;
     let before = Instant::now();
     let later = registry.clone();
     tokio::spawn(async move {
@@ -31,9 +40,17 @@ async fn a_blocking_read_returns_when_its_key_changes() {
     });
     let read = client.kv_get("a", &waiting(index)).await.unwrap();
     assert_eq!(read.value.unwrap().bytes().unwrap(), b"2");
-    assert_eq!(before.elapsed().as_secs(), 10, "another key does not wake it");
+    assert_eq!(
+        before.elapsed().as_secs(),
+        10,
+        "another key does not wake it"
+    );
     let unchanged = client.kv_get("a", &waiting(read.meta.index)).await.unwrap();
-    assert_eq!((before.elapsed().as_secs(), unchanged.meta.index), (70, read.meta.index), "the wait is limited");
+    assert_eq!(
+        (before.elapsed().as_secs(), unchanged.meta.index),
+        (70, read.meta.index),
+        "the wait is limited"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -41,7 +58,12 @@ async fn a_blocking_read_of_an_absent_key_returns_when_it_is_created() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     registry.change(|state| state.put("other", b"1"));
-    let index = client.kv_get("a", &ReadOptions::default()).await.unwrap().meta.index;
+    let index = client
+        .kv_get("a", &ReadOptions::default())
+        .await
+        .unwrap()
+        .meta
+        .index;
     let later = registry.clone();
     tokio::spawn(async move {
         for value in [b"2", b"3"] {
@@ -68,7 +90,10 @@ async fn a_write_without_a_change_does_not_advance_the_index() {
     let index = registry.look(|state| state.index());
     registry.add("web", "web-1", 1);
     client.kv_put("k", "v", &KvPut::default()).await.unwrap();
-    client.agent_check_update("service:web-1", CheckStatus::Passing, "again", None).await.unwrap();
+    client
+        .agent_check_update("service:web-1", CheckStatus::Passing, "again", None)
+        .await
+        .unwrap();
     assert_eq!(registry.look(|state| state.index()), index);
     registry.set_status("web-1", CheckStatus::Critical, "");
     assert_eq!(registry.look(|state| state.index()), index + 1);
@@ -79,10 +104,34 @@ async fn a_cut_request_is_processed_and_a_closed_one_is_not() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     registry.fault_times("", "/v1/kv", Fault::Close, 2);
-    assert!(client.kv_put("closed", "v", &KvPut { cas: Some(Index::ZERO), ..KvPut::default() }).await.is_err());
+    assert!(
+        client
+            .kv_put(
+                "closed",
+                "v",
+                &KvPut {
+                    cas: Some(Index::ZERO),
+                    ..KvPut::default()
+                }
+            )
+            .await
+            .is_err()
+    );
     registry.heal();
     registry.fault_times("", "/v1/kv", Fault::Cut, 2);
-    assert!(client.kv_put("cut", "v", &KvPut { cas: Some(Index::ZERO), ..KvPut::default() }).await.is_err());
+    assert!(
+        client
+            .kv_put(
+                "cut",
+                "v",
+                &KvPut {
+                    cas: Some(Index::ZERO),
+                    ..KvPut::default()
+                }
+            )
+            .await
+            .is_err()
+    );
     registry.heal();
     assert!(registry.look(|state| state.key("closed").is_none() && state.key("cut").is_some()));
 }
@@ -91,15 +140,35 @@ async fn a_cut_request_is_processed_and_a_closed_one_is_not() {
 async fn faults_apply_to_servers_paths_and_consistency_modes() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let stale = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+    let stale = ReadOptions {
+        consistency: Consistency::Stale,
+        ..ReadOptions::default()
+    };
     registry.fault("one", "/v1/kv", Fault::Lag);
     registry.change(|state| state.put("a", b"1"));
-    assert!(client.kv_get("a", &stale).await.unwrap().value.is_none(), "a stale read lags");
-    assert!(client.kv_get("a", &ReadOptions::default()).await.unwrap().value.is_some(), "the leader has the key");
+    assert!(
+        client.kv_get("a", &stale).await.unwrap().value.is_none(),
+        "a stale read lags"
+    );
+    assert!(
+        client
+            .kv_get("a", &ReadOptions::default())
+            .await
+            .unwrap()
+            .value
+            .is_some(),
+        "the leader has the key"
+    );
     registry.heal();
     registry.fault("one", "", Fault::Leaderless);
     assert!(!client.kv_get("a", &stale).await.unwrap().meta.known_leader);
-    assert!(client.kv_get("a", &ReadOptions::default()).await.unwrap_err().is_retryable());
+    assert!(
+        client
+            .kv_get("a", &ReadOptions::default())
+            .await
+            .unwrap_err()
+            .is_retryable()
+    );
     registry.heal_server("one");
     registry.fault("", "/v1/kv", Fault::Slow(Duration::from_secs(3)));
     let before = Instant::now();
@@ -112,27 +181,71 @@ async fn a_missed_heartbeat_makes_the_check_critical_after_the_ttl() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     let body = r#"{"Name":"web","Check":{"TTL":"10s","Status":"passing"}}"#;
-    client.request(Method::PUT, "/v1/agent/service/register", body).await.unwrap();
+    client
+        .request(Method::PUT, "/v1/agent/service/register", body)
+        .await
+        .unwrap();
     let before = Instant::now();
-    registry.until(|state| state.instance("web").is_some_and(|row| row.status() == CheckStatus::Critical)).await;
-    assert!((9..=10).contains(&before.elapsed().as_secs()), "{:?}", before.elapsed());
-    assert!(client.health_service("web", true, &ReadOptions::default()).await.unwrap().value.is_empty());
+    registry
+        .until(|state| {
+            state
+                .instance("web")
+                .is_some_and(|row| row.status() == CheckStatus::Critical)
+        })
+        .await;
+    assert!(
+        (9..=10).contains(&before.elapsed().as_secs()),
+        "{:?}",
+        before.elapsed()
+    );
+    assert!(
+        client
+            .health_service("web", true, &ReadOptions::default())
+            .await
+            .unwrap()
+            .value
+            .is_empty()
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_session_ends_when_its_check_becomes_critical() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let settings = SessionSettings { service_checks: vec!["service:web-1".into()], ..SessionSettings::default() };
-    assert!(client.session(&settings).await.unwrap_err().to_string().contains("Missing check"));
+    let settings = SessionSettings {
+        service_checks: vec!["service:web-1".into()],
+        ..SessionSettings::default()
+    };
+    assert!(
+        client
+            .session(&settings)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("Missing check")
+    );
     registry.add("web", "web-1", 1);
-    let held = client.lock("k").session(settings.clone()).acquire().await.unwrap();
+    let held = client
+        .lock("k")
+        .session(settings.clone())
+        .acquire()
+        .await
+        .unwrap();
     registry.set_status("web-1", CheckStatus::Critical, "");
     let before = Instant::now();
     held.lost().await;
     assert!(before.elapsed() < Duration::from_millis(300));
-    assert!(registry.look(|state| state.key("k").unwrap().session.is_empty() && state.sessions().next().is_none()));
-    assert!(client.session(&settings).await.unwrap_err().to_string().contains("critical"));
+    assert!(registry.look(
+        |state| state.key("k").unwrap().session.is_empty() && state.sessions().next().is_none()
+    ));
+    assert!(
+        client
+            .session(&settings)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("critical")
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -143,13 +256,34 @@ async fn a_reset_of_the_index_keeps_the_data() {
         registry.add("web", id, 1);
     }
     registry.change(|state| state.put("k", b"1"));
-    let before = client.health_service("web", false, &ReadOptions::default()).await.unwrap();
+    let before = client
+        .health_service("web", false, &ReadOptions::default())
+        .await
+        .unwrap();
     registry.reset_index();
-    let after = client.health_service("web", false, &ReadOptions::default()).await.unwrap();
+    let after = client
+        .health_service("web", false, &ReadOptions::default())
+        .await
+        .unwrap();
     assert!(after.meta.index < before.meta.index && after.value.len() == 3);
-    assert_eq!(client.kv_get("k", &ReadOptions::default()).await.unwrap().meta.index, Index(1));
+    assert_eq!(
+        client
+            .kv_get("k", &ReadOptions::default())
+            .await
+            .unwrap()
+            .meta
+            .index,
+        Index(1)
+    );
     registry.lose_data();
-    assert!(client.kv_get("k", &ReadOptions::default()).await.unwrap().value.is_none());
+    assert!(
+        client
+            .kv_get("k", &ReadOptions::default())
+            .await
+            .unwrap()
+            .value
+            .is_none()
+    );
 }
 
 #[tokio::test]
@@ -157,9 +291,23 @@ async fn the_registry_can_listen_on_a_port() {
     let registry = Registry::start();
     registry.add("web", "web-1", 80);
     let address = registry.listen().await.unwrap();
-    let client = callboard::Client::builder().server(address.to_string()).build().unwrap();
-    assert_eq!(client.health_service("web", true, &ReadOptions::default()).await.unwrap().value.len(), 1);
-    let response = client.request(Method::GET, "/v1/operator/raft/configuration", "").await.unwrap();
+    let client = callboard::Client::builder()
+        .server(address.to_string())
+        .build()
+        .unwrap();
+    assert_eq!(
+        client
+            .health_service("web", true, &ReadOptions::default())
+            .await
+            .unwrap()
+            .value
+            .len(),
+        1
+    );
+    let response = client
+        .request(Method::GET, "/v1/operator/raft/configuration", "")
+        .await
+        .unwrap();
     assert_eq!(response.status.as_u16(), 404);
     drop(registry);
 }
@@ -171,10 +319,16 @@ async fn a_restored_registry_closes_connections_and_serves_its_old_data() {
     let copy = registry.look(State::clone);
     registry.add("web", "web-2", 2);
     let client = registry.client().unwrap();
-    let read = client.health_service("web", false, &ReadOptions::default()).await.unwrap();
+    let read = client
+        .health_service("web", false, &ReadOptions::default())
+        .await
+        .unwrap();
     assert_eq!((read.value.len(), registry.traffic().connections), (2, 1));
     registry.set_back(copy);
-    let old = client.health_service("web", false, &ReadOptions::default()).await.unwrap();
+    let old = client
+        .health_service("web", false, &ReadOptions::default())
+        .await
+        .unwrap();
     assert_eq!((old.value.len(), registry.traffic().connections), (1, 2));
     assert!(old.meta.index < read.meta.index);
     client.shutdown().await;

@@ -1,8 +1,8 @@
-//! Contenders for one lock under faults that a seed selects. Checks the guarantees of the guide whenever a contender
-//! holds the lock.
+//! Contenders for one lock under faults that a seed selects. Checks the guarantees of the guide
+//! whenever a contender holds the lock.
 //!
-//! Each contender uses its own server name, so that a fault can cut off one contender and not the others. Time is
-//! paused, so a seed reproduces a run. `CALLBOARD_SEED` sets the seed.
+//! Each contender uses its own server name, so that a fault can cut off one contender and not the
+//! others. Time is paused, so a seed reproduces a run. `CALLBOARD_SEED` sets the seed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ const TTL: Duration = Duration::from_secs(15);
 struct Observer {
     holders: BTreeMap<usize, Arc<Locked>>,
     tokens: Vec<u64>,
-    /// The state of the resource that the lock protects. It refuses tokens lower than the highest it has received.
+    /// The state of the resource that the lock protects. It refuses tokens lower than the highest
+    /// it has received.
     highest: u64,
     refused: usize,
     holds: usize,
@@ -33,7 +34,11 @@ struct Observer {
 impl Observer {
     fn enter(&mut self, contender: usize, held: &Arc<Locked>) {
         let token = held.token().as_u64();
-        assert!(self.tokens.last().is_none_or(|last| token > *last), "token {token} after {:?}", self.tokens);
+        assert!(
+            self.tokens.last().is_none_or(|last| token > *last),
+            "token {token} after {:?}",
+            self.tokens
+        );
         self.tokens.push(token);
         self.holds += 1;
         self.holders.insert(contender, Arc::clone(held));
@@ -42,9 +47,16 @@ impl Observer {
 
     /// At most one contender believes that it holds the lock.
     fn check_exclusion(&self) {
-        let holding: Vec<&usize> =
-            self.holders.iter().filter(|(_, held)| held.is_held()).map(|(contender, _)| contender).collect();
-        assert!(holding.len() <= 1, "{holding:?} hold the lock at the same time");
+        let holding: Vec<&usize> = self
+            .holders
+            .iter()
+            .filter(|(_, held)| held.is_held())
+            .map(|(contender, _)| contender)
+            .collect();
+        assert!(
+            holding.len() <= 1,
+            "{holding:?} hold the lock at the same time"
+        );
     }
 
     fn write(&mut self, token: u64) {
@@ -63,8 +75,15 @@ async fn contend(
     observer: Arc<Mutex<Observer>>,
     mut random: fastrand::Rng,
 ) {
-    let settings = SessionSettings { ttl: TTL, lock_delay: delay, ..SessionSettings::default() };
-    let lock = client.lock(KEY).value(contender.to_string()).session(settings);
+    let settings = SessionSettings {
+        ttl: TTL,
+        lock_delay: delay,
+        ..SessionSettings::default()
+    };
+    let lock = client
+        .lock(KEY)
+        .value(contender.to_string())
+        .session(settings);
     loop {
         let held = match lock.acquire_within(Duration::from_secs(300)).await {
             Ok(held) => Arc::new(held),
@@ -99,10 +118,19 @@ async fn contend(
     }
 }
 
-/// Breaks the connection of one contender for a while. With a lock delay, the session of the holder may also be ended:
-/// the delay excludes others until an unreachable holder notices by its own clock.
-async fn disturb(registry: &Registry, observer: &Mutex<Observer>, delay: Duration, random: &mut fastrand::Rng) {
-    let (contender, time) = (random.usize(..CONTENDERS), Duration::from_millis(random.u64(0..40_000)));
+/// Breaks the connection of one contender for a while. With a lock delay, the session of the holder
+/// may also be ended: the delay excludes others until an unreachable holder notices by its own
+/// clock.
+async fn disturb(
+    registry: &Registry,
+    observer: &Mutex<Observer>,
+    delay: Duration,
+    random: &mut fastrand::Rng,
+) {
+    let (contender, time) = (
+        random.usize(..CONTENDERS),
+        Duration::from_millis(random.u64(0..40_000)),
+    );
     let server = format!("s{contender}");
     let path = ["/", "/v1/session", "/v1/kv", "PUT /", "GET /"][random.usize(..5)];
     let fault = match random.u8(0..8) {
@@ -123,8 +151,14 @@ async fn disturb(registry: &Registry, observer: &Mutex<Observer>, delay: Duratio
     registry.fault(&server, path, fault);
     tokio::time::sleep(time).await;
     let cut_off = path == "/" && matches!(fault, Fault::Close | Fault::Hang | Fault::Status(..));
-    if let (true, Some(held)) = (cut_off && time >= TTL, observer.lock().holders.get(&contender)) {
-        assert!(!held.is_held(), "cut off for {time:?}, but still holds: {fault:?}");
+    if let (true, Some(held)) = (
+        cut_off && time >= TTL,
+        observer.lock().holders.get(&contender),
+    ) {
+        assert!(
+            !held.is_held(),
+            "cut off for {time:?}, but still holds: {fault:?}"
+        );
     }
     registry.heal_server(&server);
     tokio::time::sleep(Duration::from_millis(random.u64(0..20_000))).await;
@@ -147,7 +181,13 @@ async fn run(seed: u64) -> (usize, usize, usize) {
         .collect();
     let mut contenders = tokio::task::JoinSet::new();
     for (contender, client) in clients.iter().enumerate() {
-        contenders.spawn(contend(client.clone(), contender, delay, observer.clone(), random.fork()));
+        contenders.spawn(contend(
+            client.clone(),
+            contender,
+            delay,
+            observer.clone(),
+            random.fork(),
+        ));
     }
     let end = Instant::now() + Duration::from_secs(1800);
     while Instant::now() < end {
@@ -164,8 +204,14 @@ async fn run(seed: u64) -> (usize, usize, usize) {
     }
     contenders.shutdown().await;
     let observer = observer.lock();
-    assert!(observer.holds > before, "seed {seed}: no contender gets the lock although there is no fault");
-    assert_eq!(observer.refused, 0, "seed {seed}: a holder wrote after a later one");
+    assert!(
+        observer.holds > before,
+        "seed {seed}: no contender gets the lock although there is no fault"
+    );
+    assert_eq!(
+        observer.refused, 0,
+        "seed {seed}: a holder wrote after a later one"
+    );
     (observer.holds, observer.losses, registry.count("acquire="))
 }
 
@@ -178,10 +224,17 @@ fn tokens_increase_and_only_one_contender_holds_the_lock() {
         println!("seed: {seed}");
         // The jitter of pauses uses the random numbers of the thread.
         fastrand::seed(seed);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .start_paused(true)
+            .build()
+            .unwrap();
         let seen = runtime.block_on(run(seed));
         (holds, losses) = (holds + seen.0, losses + seen.1);
     }
     println!("figure: {holds} holds, {losses} of them lost under faults");
-    assert!(holds > 20 && losses > 0, "{holds} holds, {losses} losses: too few to be meaningful");
+    assert!(
+        holds > 20 && losses > 0,
+        "{holds} holds, {losses} losses: too few to be meaningful"
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests of the SDK through its public interface, against the testing kit and servers in this process.
+//! Tests of the SDK through its public interface, against the testing kit and servers in this
+//! process.
 //!
 //! Tests with a real control node are in `tests/data_plane` of the workspace.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

@@ -1,4 +1,5 @@
-//! Certificates that have expired or lost their root: each side refuses them, also from the cache, and says why.
+//! Certificates that have expired or lost their root: each side refuses them, also from the cache,
+//! and says why.
 #![cfg(feature = "tls")]
 
 use std::collections::HashMap;
@@ -16,7 +17,9 @@ use callboard::{Client, Error};
 use http::{Request, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType, date_time_ymd,
+};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -41,11 +44,16 @@ async fn registry(answers: watch::Receiver<Answers>) -> SocketAddr {
                     let (index, answers) = answers.wait_for(is_new).await.unwrap().clone();
                     let answer = answers.get(request.uri().path()).map(Value::to_string);
                     let status = if answer.is_some() { 200 } else { 404 };
-                    let response = Response::builder().status(status).header("X-Consul-Index", index);
+                    let response = Response::builder()
+                        .status(status)
+                        .header("X-Consul-Index", index);
                     response.body(answer.unwrap_or_default())
                 }
             });
-            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+            tokio::spawn(
+                hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), service),
+            );
         }
     });
     address
@@ -76,7 +84,8 @@ fn leaf(authority: &CertifiedIssuer<'_, KeyPair>, service: &str, year: i32) -> (
     (format!("/v1/agent/connect/ca/leaf/{service}"), leaf)
 }
 
-/// Calls a service. Returns the error of the caller, which gets no response, and the result of the server.
+/// Calls a service. Returns the error of the caller, which gets no response, and the result of the
+/// server.
 async fn call(caller: &Tls, server: &Mesh, service: &str) -> (Error, Result<(), Error>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Endpoint::new("one", "127.0.0.1", listener.local_addr().unwrap().port());
@@ -100,13 +109,25 @@ async fn an_expired_certificate_is_refused_with_the_reason_until_it_is_renewed()
     let answers = watch::Sender::new((1, answers.collect()));
     let registry = registry(answers.subscribe()).await;
 
-    let client = Client::builder().server(registry.to_string()).build().unwrap();
-    let (web, old) = (client.mesh("web").await.unwrap(), client.mesh("old").await.unwrap());
+    let client = Client::builder()
+        .server(registry.to_string())
+        .build()
+        .unwrap();
+    let (web, old) = (
+        client.mesh("web").await.unwrap(),
+        client.mesh("old").await.unwrap(),
+    );
     let from_old = old.calls_to("web").unwrap();
     let server = call(&from_old, &web, "web").await.1.unwrap_err();
-    assert!(server.to_string().contains("certificate expired"), "{server}");
+    assert!(
+        server.to_string().contains("certificate expired"),
+        "{server}"
+    );
     let (caller, _) = call(&web.calls_to("old").unwrap(), &old, "old").await;
-    assert!(caller.to_string().contains("certificate expired"), "{caller}");
+    assert!(
+        caller.to_string().contains("certificate expired"),
+        "{caller}"
+    );
 
     // The TLS settings alone keep their certificate renewed.
     drop((client, old));
@@ -119,14 +140,19 @@ async fn an_expired_certificate_is_refused_with_the_reason_until_it_is_renewed()
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), renewed).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(30), renewed)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn no_session_outlives_its_root() {
     let (first, roots) = authority();
     let answers = watch::Sender::new((1, [leaf(&first, "web", 4000), roots].into()));
-    let client = Client::builder().server(registry(answers.subscribe()).await.to_string()).build().unwrap();
+    let client = Client::builder()
+        .server(registry(answers.subscribe()).await.to_string())
+        .build()
+        .unwrap();
     let web = client.mesh("web").await.unwrap();
     let tls = web.calls_to("web").unwrap();
     call(&tls, &web, "web").await.1.unwrap();
@@ -141,7 +167,9 @@ async fn no_session_outlives_its_root() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), replaced).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(30), replaced)
+        .await
+        .unwrap();
     call(&tls, &web, "web").await.1.unwrap_err();
 }
 
@@ -149,26 +177,58 @@ async fn no_session_outlives_its_root() {
 async fn a_start_from_the_cache_needs_a_valid_certificate_in_a_private_file() {
     use std::os::unix::fs::PermissionsExt;
     let (authority, roots) = authority();
-    let answers = watch::Sender::new((1, [leaf(&authority, "web", 4000), leaf(&authority, "old", 2001), roots].into()));
+    let answers = watch::Sender::new((
+        1,
+        [
+            leaf(&authority, "web", 4000),
+            leaf(&authority, "old", 2001),
+            roots,
+        ]
+        .into(),
+    ));
     let folder = tempfile::tempdir().unwrap();
     let cache = folder.path().join("cache");
-    let builder = |address: SocketAddr| Client::builder().server(address.to_string()).cache_dir(&cache);
-    let client = builder(registry(answers.subscribe()).await).build().unwrap();
-    let (web, _old) = (client.mesh("web").await.unwrap(), client.mesh("old").await.unwrap());
+    let builder = |address: SocketAddr| {
+        Client::builder()
+            .server(address.to_string())
+            .cache_dir(&cache)
+    };
+    let client = builder(registry(answers.subscribe()).await)
+        .build()
+        .unwrap();
+    let (web, _old) = (
+        client.mesh("web").await.unwrap(),
+        client.mesh("old").await.unwrap(),
+    );
     client.shutdown().await;
-    assert_eq!(cache.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    assert_eq!(
+        cache.metadata().unwrap().permissions().mode() & 0o777,
+        0o700
+    );
 
     let away = builder(([127, 0, 0, 1], callboard_tests::port::free_port()).into());
     let cached = away.clone().build().unwrap().mesh("web").await.unwrap();
-    call(&cached.calls_to("web").unwrap(), &web, "web").await.1.unwrap();
+    call(&cached.calls_to("web").unwrap(), &web, "web")
+        .await
+        .1
+        .unwrap();
 
-    for file in cache.read_dir().unwrap().flatten().filter(|file| file.file_name().to_string_lossy().contains("web")) {
+    for file in cache
+        .read_dir()
+        .unwrap()
+        .flatten()
+        .filter(|file| file.file_name().to_string_lossy().contains("web"))
+    {
         std::fs::set_permissions(file.path(), PermissionsExt::from_mode(0o620)).unwrap();
     }
     // The paused clock skips the wait for the registry, but not the reading of files.
     tokio::time::pause();
     let client = away.watch_thread(false).build().unwrap();
-    for (service, reason) in [("old", "certificate expired"), ("web", "must be private"), ("new", "does not exist")] {
+    for (service, reason) in [
+        ("old", "certificate expired"),
+        ("web", "must be private"),
+        ("new", "does not exist"),
+    ] {
         let error = format!("{:?}", client.mesh(service).await.unwrap_err());
         assert!(error.contains(reason), "{error}");
     }

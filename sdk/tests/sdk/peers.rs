@@ -1,4 +1,5 @@
-//! Clients of one service that coordinate: numbers in the group and subsets, at the registry in memory.
+//! Clients of one service that coordinate: numbers in the group and subsets, at the registry in
+//! memory.
 //!
 //! Time is paused; every wait is for a state.
 
@@ -16,14 +17,20 @@ fn add(registry: &Registry, count: u16) {
 }
 
 fn keys(state: &callboard::testing::State, prefix: &str) -> Vec<String> {
-    state.keys().filter(|key| key.starts_with(prefix)).map(ToOwned::to_owned).collect()
+    state
+        .keys()
+        .filter(|key| key.starts_with(prefix))
+        .map(ToOwned::to_owned)
+        .collect()
 }
 
 fn chosen(balancer: &Balancer, picks: usize) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for _ in 0..picks {
         let id = balancer
-            .choose(&PickRequest::any(), |member| member.endpoint().id().to_owned())
+            .choose(&PickRequest::any(), |member| {
+                member.endpoint().id().to_owned()
+            })
             .expect("an endpoint is available");
         *counts.entry(id).or_default() += 1;
     }
@@ -37,7 +44,12 @@ async fn until(mut wanted: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    assert!(tokio::time::timeout(Duration::from_secs(120), reached).await.is_ok(), "the state was not reached");
+    assert!(
+        tokio::time::timeout(Duration::from_secs(120), reached)
+            .await
+            .is_ok(),
+        "the state was not reached"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -49,9 +61,16 @@ async fn clients_number_themselves_and_spread_connections_evenly() {
     for client in &clients {
         let settings = BalancerSettings::new(Policy::RoundRobin).subset(3);
         balancers.push(client.balancer("web", settings).unwrap());
-        client.watch("web").unwrap().ready(10, Duration::from_secs(10)).await.unwrap();
+        client
+            .watch("web")
+            .unwrap()
+            .ready(10, Duration::from_secs(10))
+            .await
+            .unwrap();
     }
-    registry.until(|state| keys(state, CLIENTS).len() == 20).await;
+    registry
+        .until(|state| keys(state, CLIENTS).len() == 20)
+        .await;
     // 20 · 3 connections over 10 servers.
     let even = || {
         let mut connections: BTreeMap<String, usize> = BTreeMap::new();
@@ -65,7 +84,10 @@ async fn clients_number_themselves_and_spread_connections_evenly() {
     for client in clients {
         client.shutdown().await;
     }
-    assert!(registry.look(|state| keys(state, CLIENTS)).is_empty(), "the numbers are freed with their sessions");
+    assert!(
+        registry.look(|state| keys(state, CLIENTS)).is_empty(),
+        "the numbers are freed with their sessions"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,11 +97,17 @@ async fn the_number_of_a_dropped_client_is_used_again() {
     let settings = || BalancerSettings::new(Policy::RoundRobin).subset(2);
     let (first, second) = (registry.client().unwrap(), registry.client().unwrap());
     let balancer = first.balancer("web", settings()).unwrap();
-    registry.until(|state| keys(state, CLIENTS).len() == 1).await;
+    registry
+        .until(|state| keys(state, CLIENTS).len() == 1)
+        .await;
     let _other = second.balancer("web", settings()).unwrap();
-    registry.until(|state| keys(state, CLIENTS).len() == 2).await;
+    registry
+        .until(|state| keys(state, CLIENTS).len() == 2)
+        .await;
     drop((first, balancer));
-    registry.until(|state| keys(state, CLIENTS) == [format!("{CLIENTS}0")]).await;
+    registry
+        .until(|state| keys(state, CLIENTS) == [format!("{CLIENTS}0")])
+        .await;
     second.shutdown().await;
 }
 
@@ -88,16 +116,27 @@ async fn a_deleted_number_is_taken_again_and_a_lost_registry_changes_no_subset()
     let registry = Registry::start();
     add(&registry, 8);
     let client = registry.client().unwrap();
-    let balancer = client.balancer("web", BalancerSettings::new(Policy::RoundRobin).subset(3)).unwrap();
-    registry.until(|state| keys(state, CLIENTS).len() == 1).await;
+    let balancer = client
+        .balancer("web", BalancerSettings::new(Policy::RoundRobin).subset(3))
+        .unwrap();
+    registry
+        .until(|state| keys(state, CLIENTS).len() == 1)
+        .await;
     let other = registry.client().unwrap();
-    other.kv_delete(&format!("{CLIENTS}0"), callboard::client::KvRemove::One).await.unwrap();
-    registry.until(|state| keys(state, CLIENTS).len() == 1).await;
+    other
+        .kv_delete(&format!("{CLIENTS}0"), callboard::client::KvRemove::One)
+        .await
+        .unwrap();
+    registry
+        .until(|state| keys(state, CLIENTS).len() == 1)
+        .await;
     let before = chosen(&balancer, 60);
     assert_eq!(before.len(), 3);
     registry.lose_data();
     add(&registry, 8);
-    registry.until(|state| keys(state, CLIENTS).len() == 1).await;
+    registry
+        .until(|state| keys(state, CLIENTS).len() == 1)
+        .await;
     assert_eq!(chosen(&balancer, 60), before);
     client.shutdown().await;
 }

@@ -22,7 +22,11 @@ fn scripted(action: Action) -> (Registry, World, ServiceClient) {
     for port in 1..=4 {
         registry.add("users", &format!("users-{port}"), port);
     }
-    let users = registry.client().unwrap().service_with("users", Policy::default(), world.settings()).unwrap();
+    let users = registry
+        .client()
+        .unwrap()
+        .service_with("users", Policy::default(), world.settings())
+        .unwrap();
     (registry, world, users)
 }
 
@@ -30,24 +34,51 @@ fn scripted(action: Action) -> (Registry, World, ServiceClient) {
 pub(crate) async fn serve_users(client: &Client) -> Serving {
     let router = Router::new()
         .route("/echo", post(|body: String| async { body }))
-        .route("/caller", get(|ConnectInfo(caller): ConnectInfo<SocketAddr>| async move { caller.to_string() }));
+        .route(
+            "/caller",
+            get(|ConnectInfo(caller): ConnectInfo<SocketAddr>| async move { caller.to_string() }),
+        );
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    serve(listener, router).register(client, Service::new("users")).start().await.unwrap()
+    serve(listener, router)
+        .register(client, Service::new("users"))
+        .start()
+        .await
+        .unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_part_reaches_the_server() {
     let (_registry, world, users) = scripted(status(200));
-    let request = users.post("/orders?a=1").query(&[("b", "x &y")]).query(&[("c", None::<u8>)]).header("x-count", 3);
-    tokio::spawn(request.bearer_auth("secret").json(&[1, 2]).send()).await.unwrap().unwrap();
-    let request = users.put("/form").query(&[("a", 1)]).basic_auth("u", Some("p")).form(&[("k", "ü")]);
+    let request = users
+        .post("/orders?a=1")
+        .query(&[("b", "x &y")])
+        .query(&[("c", None::<u8>)])
+        .header("x-count", 3);
+    tokio::spawn(request.bearer_auth("secret").json(&[1, 2]).send())
+        .await
+        .unwrap()
+        .unwrap();
+    let request = users
+        .put("/form")
+        .query(&[("a", 1)])
+        .basic_auth("u", Some("p"))
+        .form(&[("k", "ü")]);
     assert!(!format!("{request:?}").contains("dTpw"));
     request.send().await.unwrap();
-    let [json, form] = &world.sent()[..] else { panic!("{:?}", world.sent()) };
-    assert_eq!((&*json.target, &*json.body), ("/orders?a=1&b=x+%26y", &b"[1,2]"[..]));
-    let headers = ["content-type", "content-length", "authorization", "x-count"].map(|name| json.header(name).unwrap());
+    let [json, form] = &world.sent()[..] else {
+        panic!("{:?}", world.sent())
+    };
+    assert_eq!(
+        (&*json.target, &*json.body),
+        ("/orders?a=1&b=x+%26y", &b"[1,2]"[..])
+    );
+    let headers = ["content-type", "content-length", "authorization", "x-count"]
+        .map(|name| json.header(name).unwrap());
     assert_eq!(headers, ["application/json", "5", "Bearer secret", "3"]);
-    assert_eq!((&*form.target, &*form.body), ("/form?a=1", &b"k=%C3%BC"[..]));
+    assert_eq!(
+        (&*form.target, &*form.body),
+        ("/form?a=1", &b"k=%C3%BC"[..])
+    );
     assert_eq!(form.header("authorization"), Some("Basic dTpw"));
 }
 
@@ -62,7 +93,10 @@ async fn an_invalid_part_is_named_and_nothing_is_sent() {
         (users.post("/").form(&7), "body"),
     ] {
         let error = request.send().await.unwrap_err();
-        assert!(matches!(error, Error::InvalidRequest { part, .. } if part == name), "{error}");
+        assert!(
+            matches!(error, Error::InvalidRequest { part, .. } if part == name),
+            "{error}"
+        );
     }
     assert!(world.sent().is_empty());
 }
@@ -74,14 +108,26 @@ async fn the_timeout_starts_when_the_request_is_sent() {
     tokio::time::sleep(Duration::from_secs(60)).await;
     let error = request.send().await.unwrap_err();
     assert!(error.is_timeout());
-    assert!(matches!(&error, Error::Call(call) if call.reason == Reason::Deadline), "{error}");
+    assert!(
+        matches!(&error, Error::Call(call) if call.reason == Reason::Deadline),
+        "{error}"
+    );
     assert_eq!(world.sent()[0].header("callboard-timeout-ms"), Some("5000"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_hash_key_works_with_the_default_policy() {
     let (_registry, _world, users) = scripted(status(200));
-    let endpoint = async |key: u8| users.get("/").hash_key([key]).send().await.unwrap().endpoint().port();
+    let endpoint = async |key: u8| {
+        users
+            .get("/")
+            .hash_key([key])
+            .send()
+            .await
+            .unwrap()
+            .endpoint()
+            .port()
+    };
     let mut used = BTreeSet::new();
     for key in 0..30 {
         used.insert(endpoint(key).await);
@@ -98,14 +144,38 @@ async fn responses_are_decoded_and_connections_are_shared() {
     let users = || client.service("users").unwrap();
     let mut connections = BTreeSet::new();
     for _ in 0..10 {
-        connections.insert(users().get("/caller").send().await.unwrap().text().await.unwrap());
+        connections.insert(
+            users()
+                .get("/caller")
+                .send()
+                .await
+                .unwrap()
+                .text()
+                .await
+                .unwrap(),
+        );
     }
     assert!(connections.len() < 5, "{connections:?}");
-    let echo = async || users().post("/echo").json(&[1, 2]).send().await.unwrap().error_for_status().unwrap();
+    let echo = async || {
+        users()
+            .post("/echo")
+            .json(&[1, 2])
+            .send()
+            .await
+            .unwrap()
+            .error_for_status()
+            .unwrap()
+    };
     assert_eq!(echo().await.json::<Vec<u8>>().await.unwrap(), [1, 2]);
     let error = echo().await.json::<String>().await.unwrap_err();
     assert!(error.to_string().contains("POST /echo (200 OK)"), "{error}");
-    let error = users().delete("/echo").send().await.unwrap().error_for_status().unwrap_err();
+    let error = users()
+        .delete("/echo")
+        .send()
+        .await
+        .unwrap()
+        .error_for_status()
+        .unwrap_err();
     assert_eq!(error.status(), Some(StatusCode::METHOD_NOT_ALLOWED));
     client.shutdown().await;
     assert!(matches!(client.service("users"), Err(Error::Closed)));
@@ -117,10 +187,20 @@ async fn a_body_has_a_length_and_is_a_stream_that_can_time_out() {
 
     use crate::adapters::backend::{Frames, catalog, server};
 
-    let half = |_| http::Response::builder().header("content-length", 8).body(Frames::endless(b"half")).unwrap();
+    let half = |_| {
+        http::Response::builder()
+            .header("content-length", 8)
+            .body(Frames::endless(b"half"))
+            .unwrap()
+    };
     let balancer = catalog(&[server(half).await.0]).balancer("users", Policy::default());
     let users = ServiceClient::from(callboard::call::HttpService::new(balancer));
-    let response = users.get("/").timeout(Duration::from_secs(600)).send().await.unwrap();
+    let response = users
+        .get("/")
+        .timeout(Duration::from_secs(600))
+        .send()
+        .await
+        .unwrap();
     assert_eq!(response.content_length(), Some(8));
     let mut parts = response.bytes_stream();
     assert_eq!(parts.next().await.unwrap().unwrap(), "half");

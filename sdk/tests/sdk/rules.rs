@@ -1,4 +1,5 @@
-//! Routing rules end to end: a registry with config entries and instances, and calls that follow the rules.
+//! Routing rules end to end: a registry with config entries and instances, and calls that follow
+//! the rules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ struct State {
     config_reads: usize,
 }
 
-/// A registry at `registry:1`, and an instance at every other address that responds with its ID and the request.
+/// A registry at `registry:1`, and an instance at every other address that responds with its ID and
+/// the request.
 #[derive(Clone)]
 struct World {
     memory: Memory,
@@ -38,7 +40,11 @@ struct World {
 impl World {
     fn start() -> World {
         let (memory, listener) = memory();
-        let world = World { memory, state: Arc::default(), index: Arc::new(watch::Sender::new(1)) };
+        let world = World {
+            memory,
+            state: Arc::default(),
+            index: Arc::new(watch::Sender::new(1)),
+        };
         tokio::spawn(world.clone().serve(listener));
         world
     }
@@ -62,11 +68,23 @@ impl World {
     fn add(&self, service: &str, id: &str, version: &str) {
         let row = json!({"Node": {"Node": "n1", "Address": id}, "Service": {"ID": id, "Service": service, "Address": id,
             "Port": 80, "Meta": {"version": version}}, "Checks": []});
-        self.change(|state| state.services.entry(service.to_owned()).or_default().push(row));
+        self.change(|state| {
+            state
+                .services
+                .entry(service.to_owned())
+                .or_default()
+                .push(row)
+        });
     }
 
     fn remove_instance(&self, service: &str, id: &str) {
-        self.change(|state| state.services.get_mut(service).unwrap().retain(|row| row["Service"]["ID"] != id));
+        self.change(|state| {
+            state
+                .services
+                .get_mut(service)
+                .unwrap()
+                .retain(|row| row["Service"]["ID"] != id)
+        });
     }
 
     async fn serve(self, mut listener: MemoryListener) {
@@ -79,14 +97,17 @@ impl World {
                 let service = service_fn(move |request: Request<Incoming>| {
                     let (world, authority) = (world.clone(), authority.clone());
                     async move {
-                        Ok::<_, std::convert::Infallible>(match authority.split_once(':').unwrap().0 {
-                            "registry" => world.respond(&request).await,
-                            host => instance(host, &request),
-                        })
+                        Ok::<_, std::convert::Infallible>(
+                            match authority.split_once(':').unwrap().0 {
+                                "registry" => world.respond(&request).await,
+                                host => instance(host, &request),
+                            },
+                        )
                     }
                 });
-                let _ =
-                    hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
+                let _ = hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), service)
+                    .await;
             });
         }
     }
@@ -96,14 +117,25 @@ impl World {
         if path.starts_with("/v1/config/") {
             self.state.lock().config_reads += 1;
         }
-        let seen = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("index="));
+        let seen = request
+            .uri()
+            .query()
+            .unwrap_or_default()
+            .split('&')
+            .find_map(|pair| pair.strip_prefix("index="));
         if let Some(seen) = seen.map(|seen| seen.parse::<u64>().unwrap()) {
             let mut index = self.index.subscribe();
-            let _ = tokio::time::timeout(Duration::from_secs(60), index.wait_for(|index| *index > seen)).await;
+            let _ = tokio::time::timeout(
+                Duration::from_secs(60),
+                index.wait_for(|index| *index > seen),
+            )
+            .await;
         }
         let state = self.state.lock();
         let index = *self.index.borrow();
-        let response = Response::builder().header("x-consul-index", index).header("x-consul-knownleader", "true");
+        let response = Response::builder()
+            .header("x-consul-index", index)
+            .header("x-consul-knownleader", "true");
         let body = if let Some(kind) = path.strip_prefix("/v1/config/") {
             if let Some(status) = state.refuse_config {
                 return response.status(status).body(Full::from("no")).unwrap();
@@ -124,31 +156,53 @@ impl World {
     }
 
     fn builder(&self) -> ClientBuilder {
-        Client::builder().server("registry:1").dialer(Dialer::Memory(self.memory.clone()))
+        Client::builder()
+            .server("registry:1")
+            .dialer(Dialer::Memory(self.memory.clone()))
     }
 
     /// Returns a client, and a service for `web` that has loaded its rules.
     async fn web(&self) -> (Client, Web) {
         let client = self.builder().build().unwrap();
         let web = self.caller(&client, "web");
-        client.watch("web").unwrap().ready(1, Duration::from_secs(5)).await.unwrap();
+        client
+            .watch("web")
+            .unwrap()
+            .ready(1, Duration::from_secs(5))
+            .await
+            .unwrap();
         assert!(web.rules_known(Duration::from_secs(5)).await);
         (client, web)
     }
 
     fn caller(&self, client: &Client, service: &str) -> Web {
-        let pool = PoolSettings { dialer: Dialer::Memory(self.memory.clone()), ..PoolSettings::default() };
-        let http = HttpSettings { pool, ..HttpSettings::default() };
-        client.http_with(service, Policy::RoundRobin, http, Arc::default()).unwrap()
+        let pool = PoolSettings {
+            dialer: Dialer::Memory(self.memory.clone()),
+            ..PoolSettings::default()
+        };
+        let http = HttpSettings {
+            pool,
+            ..HttpSettings::default()
+        };
+        client
+            .http_with(service, Policy::RoundRobin, http, Arc::default())
+            .unwrap()
     }
 }
 
 type Web = HttpService<Full<Bytes>>;
 
 fn instance(host: &str, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-    let via = request.headers().get("x-via").map_or("", |via| via.to_str().unwrap());
-    let response = Response::builder().header("x-instance", host).header("server", "secret");
-    response.body(Full::from(format!("{host} {} {via}", request.uri()))).unwrap()
+    let via = request
+        .headers()
+        .get("x-via")
+        .map_or("", |via| via.to_str().unwrap());
+    let response = Response::builder()
+        .header("x-instance", host)
+        .header("server", "secret");
+    response
+        .body(Full::from(format!("{host} {} {via}", request.uri())))
+        .unwrap()
 }
 
 fn get(path: &str) -> Request<Full<Bytes>> {
@@ -157,14 +211,28 @@ fn get(path: &str) -> Request<Full<Bytes>> {
 
 async fn text(web: &Web, request: Request<Full<Bytes>>) -> String {
     let response = web.send(request).await.unwrap();
-    String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+    String::from_utf8(
+        response
+            .into_body()
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes()
+            .to_vec(),
+    )
+    .unwrap()
 }
 
 /// Returns how many of these calls each instance received.
 async fn tally(web: &Web, calls: usize) -> BTreeMap<String, usize> {
     let mut tally = BTreeMap::new();
     for _ in 0..calls {
-        let id = text(web, get("/")).await.split(' ').next().unwrap().to_owned();
+        let id = text(web, get("/"))
+            .await
+            .split(' ')
+            .next()
+            .unwrap()
+            .to_owned();
         *tally.entry(id).or_default() += 1;
     }
     tally
@@ -196,13 +264,28 @@ async fn an_early_call_waits_for_the_first_snapshot() {
     let world = World::start();
     world.add("web", "one", "v1");
     let client = world.builder().build().unwrap();
-    assert_eq!(text(&world.caller(&client, "web"), get("/")).await, "one / ");
+    assert_eq!(
+        text(&world.caller(&client, "web"), get("/")).await,
+        "one / "
+    );
     // A call does not wait forever for a registry that does not respond.
-    let client = Client::builder().server("absent:1").dialer(Dialer::Memory(memory().0)).build().unwrap();
+    let client = Client::builder()
+        .server("absent:1")
+        .dialer(Dialer::Memory(memory().0))
+        .build()
+        .unwrap();
     let began = tokio::time::Instant::now();
-    let error = world.caller(&client, "web").send(get("/")).await.unwrap_err();
+    let error = world
+        .caller(&client, "web")
+        .send(get("/"))
+        .await
+        .unwrap_err();
     assert_eq!(error.reason, Reason::NoEndpoint);
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert!(
+        began.elapsed() < Duration::from_secs(3),
+        "{:?}",
+        began.elapsed()
+    );
     client.shutdown().await;
 }
 
@@ -227,13 +310,19 @@ async fn a_split_sends_five_percent_to_the_canary() {
     assert!(matches!(web.rules(), Some(RulesState::None)));
     assert_eq!(
         tally(&web, 300).await,
-        [("new", 100), ("old-1", 100), ("old-2", 100)].map(|(id, n)| (id.to_owned(), n)).into()
+        [("new", 100), ("old-1", 100), ("old-2", 100)]
+            .map(|(id, n)| (id.to_owned(), n))
+            .into()
     );
     world.put(subsets());
     world.put(split(100.0, 0.0));
     let mut others = 0;
     until(&web, |answer| {
-        others = if answer.starts_with("new") { 0 } else { others + 1 };
+        others = if answer.starts_with("new") {
+            0
+        } else {
+            others + 1
+        };
         others == 20
     })
     .await;
@@ -259,10 +348,16 @@ async fn routes_select_services_and_change_headers_and_paths() {
         "Destination": {"Service": "api", "PrefixRewrite": "/", "RequestHeaders": {"Set": {"x-via": "rule"}},
             "ResponseHeaders": {"Remove": ["server"], "Add": {"x-by": "rule"}}}}]}));
     let (client, web) = world.web().await;
-    assert_eq!(text(&web, get("/api/users?x=1")).await, "api-1 /users?x=1 rule");
+    assert_eq!(
+        text(&web, get("/api/users?x=1")).await,
+        "api-1 /users?x=1 rule"
+    );
     assert_eq!(text(&web, get("/other")).await, "web-1 /other ");
     let answer = web.send(get("/api/")).await.unwrap();
-    assert_eq!((answer.headers().get("server"), &answer.headers()["x-by"]), (None, &"rule".parse().unwrap()));
+    assert_eq!(
+        (answer.headers().get("server"), &answer.headers()["x-by"]),
+        (None, &"rule".parse().unwrap())
+    );
     drop(answer);
     client.shutdown().await;
 }
@@ -275,7 +370,8 @@ async fn calls_fail_over_while_a_target_has_no_healthy_instance() {
     world.add("spare", "third", "v1");
     let mut resolver = subsets();
     resolver["DefaultSubset"] = json!("v1");
-    resolver["Failover"] = json!({"*": {"Targets": [{"ServiceSubset": "v2"}, {"Service": "spare"}]}});
+    resolver["Failover"] =
+        json!({"*": {"Targets": [{"ServiceSubset": "v2"}, {"Service": "spare"}]}});
     world.put(resolver);
     let (client, web) = world.web().await;
     assert_eq!(tally(&web, 10).await, [("one".to_owned(), 10)].into());
@@ -301,13 +397,21 @@ async fn an_outage_of_config_entries_keeps_the_last_rules() {
     let more = world.caller(&client, "other");
     assert!(more.rules_known(Duration::from_secs(1)).await);
     tokio::time::sleep(Duration::from_secs(40)).await;
-    assert_eq!(world.state.lock().config_reads, 4, "four per client, not per service, and then a pause");
+    assert_eq!(
+        world.state.lock().config_reads,
+        4,
+        "four per client, not per service, and then a pause"
+    );
     world.state.lock().refuse_config = None;
     world.put(subsets());
     world.put(split(0.0, 100.0));
     tokio::time::sleep(Duration::from_secs(15)).await;
-    until(&web, |_| matches!(web.rules(), Some(RulesState::Followed(_)))).await;
-    // The paused clock runs ahead of responses on sockets: wait for what the rules do, not for a time.
+    until(&web, |_| {
+        matches!(web.rules(), Some(RulesState::Followed(_)))
+    })
+    .await;
+    // The paused clock runs ahead of responses on sockets: wait for what the rules do, not for a
+    // time.
     let all_new: BTreeMap<String, usize> = [("new".to_owned(), 20)].into();
     for _ in 0..1000 {
         if tally(&web, 20).await == all_new {
@@ -332,9 +436,17 @@ async fn invalid_rules_are_refused_and_the_previous_ones_stay() {
     assert_eq!(tally(&web, 10).await, [("new".to_owned(), 10)].into());
     world.put(json!({"Kind": "service-resolver", "Name": "web", "Redirect": {"Service": "b"}}));
     world.put(json!({"Kind": "service-resolver", "Name": "b", "Redirect": {"Service": "web"}}));
-    until(&web, |_| matches!(web.rules(), Some(RulesState::Refused(_)))).await;
-    let Some(RulesState::Refused(why)) = web.rules() else { panic!("the rules are not refused") };
-    assert!(why.to_string().contains("subset") || why.to_string().contains("cycle"), "{why}");
+    until(&web, |_| {
+        matches!(web.rules(), Some(RulesState::Refused(_)))
+    })
+    .await;
+    let Some(RulesState::Refused(why)) = web.rules() else {
+        panic!("the rules are not refused")
+    };
+    assert!(
+        why.to_string().contains("subset") || why.to_string().contains("cycle"),
+        "{why}"
+    );
     assert_eq!(tally(&web, 10).await, [("new".to_owned(), 10)].into());
     client.shutdown().await;
 }
@@ -343,15 +455,24 @@ async fn invalid_rules_are_refused_and_the_previous_ones_stay() {
 async fn a_client_can_disable_rules() {
     let world = World::start();
     world.add("web", "old", "v1");
-    world.put(json!({"Kind": "service-resolver", "Name": "web", "Redirect": {"Service": "absent"}}));
+    world
+        .put(json!({"Kind": "service-resolver", "Name": "web", "Redirect": {"Service": "absent"}}));
     let client = world.builder().follow_rules(false).build().unwrap();
     let web = world.caller(&client, "web");
-    client.watch("web").unwrap().ready(1, Duration::from_secs(5)).await.unwrap();
+    client
+        .watch("web")
+        .unwrap()
+        .ready(1, Duration::from_secs(5))
+        .await
+        .unwrap();
     assert_eq!(tally(&web, 3).await, [("old".to_owned(), 3)].into());
     assert!(web.rules().is_none() && world.state.lock().config_reads == 0);
     let (other, followed) = world.web().await;
     let error = followed.send(get("/")).await.unwrap_err();
-    assert_eq!((error.reason, &*error.service), (Reason::NoEndpoint, "absent"));
+    assert_eq!(
+        (error.reason, &*error.service),
+        (Reason::NoEndpoint, "absent")
+    );
     other.shutdown().await;
     client.shutdown().await;
 }

@@ -1,4 +1,5 @@
-//! Several control nodes: which one is queried, when a second one is queried too, and over how many connections.
+//! Several control nodes: which one is queried, when a second one is queried too, and over how many
+//! connections.
 
 use std::time::Duration;
 
@@ -15,11 +16,21 @@ async fn a_slow_read_is_hedged_on_another_server() {
     registry.fault("one", "/", Fault::Hang);
     let client = registry.builder().server("two:2").build().unwrap();
     let before = Instant::now();
-    client.health_service("web", false, &ReadOptions::default()).await.unwrap();
-    assert!(before.elapsed() <= Duration::from_millis(150), "{:?}", before.elapsed());
+    client
+        .health_service("web", false, &ReadOptions::default())
+        .await
+        .unwrap();
+    assert!(
+        before.elapsed() <= Duration::from_millis(150),
+        "{:?}",
+        before.elapsed()
+    );
     assert_eq!((registry.count("one:1"), registry.count("two:2")), (1, 1));
     // The slow server is now avoided.
-    client.health_service("web", false, &ReadOptions::default()).await.unwrap();
+    client
+        .health_service("web", false, &ReadOptions::default())
+        .await
+        .unwrap();
     assert_eq!(registry.count("one:1"), 1);
     registry.heal();
     client.shutdown().await;
@@ -32,11 +43,22 @@ async fn writes_and_blocking_queries_are_not_hedged() {
     let client = registry.builder().server("two:2").build().unwrap();
     let mut watch = client.watch("web").unwrap();
     watch.ready(1, LONG).await.unwrap();
-    registry.until_heard(|registry| registry.count("wait=") > 0).await;
+    registry
+        .until_heard(|registry| registry.count("wait=") > 0)
+        .await;
     tokio::time::sleep(Duration::from_secs(50)).await;
-    assert_eq!(registry.count("wait="), 1, "a blocking query of fifty seconds is not repeated");
+    assert_eq!(
+        registry.count("wait="),
+        1,
+        "a blocking query of fifty seconds is not repeated"
+    );
     registry.fault("", "/v1/agent/service/deregister", Fault::Hang);
-    let slow = client.request_within(http::Method::PUT, "/v1/agent/service/deregister/x", "", Duration::from_secs(5));
+    let slow = client.request_within(
+        http::Method::PUT,
+        "/v1/agent/service/deregister/x",
+        "",
+        Duration::from_secs(5),
+    );
     assert!(slow.await.is_err());
     assert_eq!(registry.count("deregister"), 1);
     registry.heal();
@@ -52,12 +74,19 @@ async fn hedged_reads_have_a_budget() {
     let reads: Vec<_> = (0..100)
         .map(|_| {
             let client = client.clone();
-            tokio::spawn(async move { client.health_service("web", false, &ReadOptions::default()).await })
+            tokio::spawn(async move {
+                client
+                    .health_service("web", false, &ReadOptions::default())
+                    .await
+            })
         })
         .collect();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let asked = registry.count("/v1/health/service/web");
-    assert!((101..=110).contains(&asked), "{asked} requests for a hundred slow reads");
+    assert!(
+        (101..=110).contains(&asked),
+        "{asked} requests for a hundred slow reads"
+    );
     registry.heal();
     for read in reads {
         read.await.unwrap().unwrap();
@@ -70,16 +99,26 @@ async fn blocking_queries_share_one_http2_connection() {
     let registry = Registry::start();
     registry.speak_http2(Some(200));
     let client = registry.client().unwrap();
-    let mut watches: Vec<_> = (0..40).map(|n| client.watch(&format!("s{n}")).unwrap()).collect();
+    let mut watches: Vec<_> = (0..40)
+        .map(|n| client.watch(&format!("s{n}")).unwrap())
+        .collect();
     for watch in &mut watches {
         watch.changed().await.unwrap();
     }
-    registry.until_heard(|registry| registry.traffic().over_http2 == 40).await;
+    registry
+        .until_heard(|registry| registry.traffic().over_http2 == 40)
+        .await;
     let connections = registry.traffic().connections;
     registry.change(|_| {});
     // All queries return, and are sent again.
-    registry.until_heard(|registry| registry.traffic().over_http2 == 80).await;
-    assert_eq!(registry.traffic().connections, connections, "no further connection was opened");
+    registry
+        .until_heard(|registry| registry.traffic().over_http2 == 80)
+        .await;
+    assert_eq!(
+        registry.traffic().connections,
+        connections,
+        "no further connection was opened"
+    );
     assert_eq!(registry.count("wait="), 80);
     client.shutdown().await;
 }
@@ -89,14 +128,22 @@ async fn a_limit_of_streams_per_connection_blocks_no_query() {
     let registry = Registry::start();
     registry.speak_http2(Some(2));
     let client = registry.client().unwrap();
-    let mut watches: Vec<_> = (0..7).map(|n| client.watch(&format!("s{n}")).unwrap()).collect();
+    let mut watches: Vec<_> = (0..7)
+        .map(|n| client.watch(&format!("s{n}")).unwrap())
+        .collect();
     for watch in &mut watches {
         watch.changed().await.unwrap();
     }
     // All seven queries arrive, although each blocks for a minute.
     let before = Instant::now();
-    registry.until_heard(|registry| registry.traffic().over_http2 == 7).await;
-    assert!(before.elapsed() < Duration::from_secs(1), "{:?}", before.elapsed());
+    registry
+        .until_heard(|registry| registry.traffic().over_http2 == 7)
+        .await;
+    assert!(
+        before.elapsed() < Duration::from_secs(1),
+        "{:?}",
+        before.elapsed()
+    );
     client.shutdown().await;
 }
 
@@ -113,7 +160,10 @@ async fn the_protocol_of_an_http1_server_is_detected_once() {
     }
     assert_eq!(
         registry.traffic(),
-        Traffic { over_http2: 0, connections: 2 },
+        Traffic {
+            over_http2: 0,
+            connections: 2
+        },
         "one to detect the protocol, and one for requests"
     );
     client.shutdown().await;
@@ -126,12 +176,16 @@ async fn http2_is_detected_after_an_upgrade_of_the_server() {
     let client = registry.client().unwrap();
     let mut watch = client.watch("web").unwrap();
     watch.ready(1, LONG).await.unwrap();
-    registry.until_heard(|registry| registry.count("wait=") > 0).await;
+    registry
+        .until_heard(|registry| registry.count("wait=") > 0)
+        .await;
     registry.speak_http2(Some(100));
     registry.fault("", "/v1/health", Fault::Close);
     tokio::time::sleep(Duration::from_secs(1)).await;
     registry.heal();
-    registry.until_heard(|registry| registry.traffic().over_http2 == 1).await;
+    registry
+        .until_heard(|registry| registry.traffic().over_http2 == 1)
+        .await;
     client.shutdown().await;
 }
 
@@ -143,37 +197,64 @@ async fn http1_is_detected_after_a_downgrade_of_the_server() {
     let client = registry.client().unwrap();
     let mut watch = client.watch("web").unwrap();
     watch.ready(1, LONG).await.unwrap();
-    registry.until_heard(|registry| registry.traffic().over_http2 == 1).await;
+    registry
+        .until_heard(|registry| registry.traffic().over_http2 == 1)
+        .await;
     registry.speak_http2(None);
     registry.fault("", "/v1/health", Fault::Close);
     tokio::time::sleep(Duration::from_secs(1)).await;
     registry.heal();
     registry.add("web", "web-2", 2);
     watch.ready(2, LONG).await.unwrap();
-    registry.until_heard(|registry| registry.count("wait=") >= 2).await;
+    registry
+        .until_heard(|registry| registry.count("wait=") >= 2)
+        .await;
     assert_eq!(registry.traffic().over_http2, 1);
     client.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn traffic_summaries_go_only_where_they_are_wanted() {
-    const STORED: (&str, Fault) = ("PUT /v1/traffic", Fault::Status(200, r#"{"Stored": true, "NextMs": 5000}"#));
+    const STORED: (&str, Fault) = (
+        "PUT /v1/traffic",
+        Fault::Status(200, r#"{"Stored": true, "NextMs": 5000}"#),
+    );
     // A minute of calls, then a minute without.
     for (case, on, (path, fault), expected) in [
         ("a control node", true, STORED, 13..=15),
         ("switched off", false, STORED, 0..=0),
-        ("Consul", true, ("OPTIONS /v1/openapi.json", Fault::Status(404, "")), 0..=0),
-        ("an older node", true, (STORED.0, Fault::Status(404, "")), 1..=1),
-        ("no permission", true, (STORED.0, Fault::Status(403, "")), 1..=1),
+        (
+            "Consul",
+            true,
+            ("OPTIONS /v1/openapi.json", Fault::Status(404, "")),
+            0..=0,
+        ),
+        (
+            "an older node",
+            true,
+            (STORED.0, Fault::Status(404, "")),
+            1..=1,
+        ),
+        (
+            "no permission",
+            true,
+            (STORED.0, Fault::Status(403, "")),
+            1..=1,
+        ),
     ] {
         let registry = Registry::start();
         registry.add("web", "web-1", 80);
         registry.fault("", path, fault);
         let client = registry.builder().report_traffic(on).build().unwrap();
-        let balancer = client.balancer("web", callboard::balance::Policy::default()).unwrap();
+        let balancer = client
+            .balancer("web", callboard::balance::Policy::default())
+            .unwrap();
         assert!(balancer.ready().await);
         for _ in 0..60 {
-            balancer.pick(&callboard::balance::PickRequest::any()).unwrap().release();
+            balancer
+                .pick(&callboard::balance::PickRequest::any())
+                .unwrap()
+                .release();
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         tokio::time::sleep(Duration::from_secs(60)).await;

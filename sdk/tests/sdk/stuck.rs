@@ -1,5 +1,5 @@
-//! A runtime that the application blocks: heartbeats continue and report it. In real time, because it concerns threads;
-//! every wait is for a state.
+//! A runtime that the application blocks: heartbeats continue and report it. In real time, because
+//! it concerns threads; every wait is for a state.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,10 @@ use callboard_proto::CheckStatus;
 fn registry() -> Registry {
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             sender.send(Registry::start()).unwrap();
             std::future::pending::<()>().await;
@@ -32,19 +35,37 @@ fn block_until(registry: &Registry, wanted: impl Fn(&State) -> bool) {
 #[tokio::test]
 async fn a_stuck_runtime_is_critical_but_stays_registered() {
     let registry = registry();
-    let client =
-        callboard::Client::builder().server("one:1").dialer(registry.dialer()).beat_thread(true).build().unwrap();
-    let service = Service::new("web").id("web-1").address("127.0.0.1").port(80).ttl(Duration::from_millis(300));
+    let client = callboard::Client::builder()
+        .server("one:1")
+        .dialer(registry.dialer())
+        .beat_thread(true)
+        .build()
+        .unwrap();
+    let service = Service::new("web")
+        .id("web-1")
+        .address("127.0.0.1")
+        .port(80)
+        .ttl(Duration::from_millis(300));
     let me = client.register(service).await.unwrap();
     let status = |state: &State| state.instance("web-1").unwrap().status();
     // From here on this runtime runs no task.
     block_until(&registry, |state| status(state) == CheckStatus::Critical);
-    assert!(registry.look(|state| state.instance("web-1").unwrap().output().contains("runtime has been stuck for")));
+    assert!(registry.look(|state| {
+        state
+            .instance("web-1")
+            .unwrap()
+            .output()
+            .contains("runtime has been stuck for")
+    }));
     let beats = registry.look(|state| state.beats().len());
     block_until(&registry, |state| state.beats().len() >= beats + 5);
-    assert!(registry.has("web-1") && registry.count("deregister") == 0, "the instance stays registered");
+    assert!(
+        registry.has("web-1") && registry.count("deregister") == 0,
+        "the instance stays registered"
+    );
     // The runtime runs again.
-    me.wait_for(|standing| standing.status == Some(CheckStatus::Passing)).await;
+    me.wait_for(|standing| standing.status == Some(CheckStatus::Passing))
+        .await;
     assert!(registry.look(|state| state.instance("web-1").unwrap().output().is_empty()));
     while me.lag().is_none() {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -56,12 +77,28 @@ async fn a_stuck_runtime_is_critical_but_stays_registered() {
 #[tokio::test]
 async fn heartbeats_continue_while_the_runtime_is_blocked() {
     let registry = registry();
-    let client =
-        callboard::Client::builder().server("one:1").dialer(registry.dialer()).beat_thread(true).build().unwrap();
-    let service = Service::new("web").id("web-1").address("127.0.0.1").port(80).ttl(Duration::from_millis(300));
-    let _me = client.register(service.stuck_after(Duration::MAX)).await.unwrap();
+    let client = callboard::Client::builder()
+        .server("one:1")
+        .dialer(registry.dialer())
+        .beat_thread(true)
+        .build()
+        .unwrap();
+    let service = Service::new("web")
+        .id("web-1")
+        .address("127.0.0.1")
+        .port(80)
+        .ttl(Duration::from_millis(300));
+    let _me = client
+        .register(service.stuck_after(Duration::MAX))
+        .await
+        .unwrap();
     block_until(&registry, |state| state.beats().len() >= 6);
-    assert!(registry.look(|state| state.beats().iter().all(|update| update.status == "passing")));
+    assert!(registry.look(|state| {
+        state
+            .beats()
+            .iter()
+            .all(|update| update.status == "passing")
+    }));
     // The registration is lost and restored while the application's runtime is blocked.
     registry.lose_data();
     block_until(&registry, |state| state.instance("web-1").is_some());

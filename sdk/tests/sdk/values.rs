@@ -21,23 +21,42 @@ async fn a_value_that_cannot_be_decoded_keeps_the_last_good_one() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
     let mut limits = client.watch_key::<Limits>("app/limits").unwrap();
-    assert!(limits.wait_for(|now| now.is_known).await.unwrap().value.is_none());
-    client.kv_put_as("app/limits", &Limits { max: 1 }).await.unwrap();
+    assert!(
+        limits
+            .wait_for(|now| now.is_known)
+            .await
+            .unwrap()
+            .value
+            .is_none()
+    );
+    client
+        .kv_put_as("app/limits", &Limits { max: 1 })
+        .await
+        .unwrap();
     let first = limits.changed().await.unwrap();
     assert_eq!(first.value.as_deref(), Some(&Limits { max: 1 }));
     registry.change(|state| state.put("app/limits", b"{\"max\":"));
     let bad = limits.changed().await.unwrap();
-    assert_eq!((bad.value.as_deref(), bad.index), (Some(&Limits { max: 1 }), first.index));
+    assert_eq!(
+        (bad.value.as_deref(), bad.index),
+        (Some(&Limits { max: 1 }), first.index)
+    );
     assert!(matches!(bad.error.as_deref(), Some(Error::Decode { .. })));
     registry.fault("", "/", Fault::Close);
     tokio::time::sleep(Duration::from_secs(60)).await;
     registry.heal();
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(
-        matches!(limits.current().error.as_deref(), Some(Error::Decode { .. })),
+        matches!(
+            limits.current().error.as_deref(),
+            Some(Error::Decode { .. })
+        ),
         "the value is still invalid after an outage"
     );
-    client.kv_put_as("app/limits", &Limits { max: 2 }).await.unwrap();
+    client
+        .kv_put_as("app/limits", &Limits { max: 2 })
+        .await
+        .unwrap();
     let good = limits.wait_for(|now| now.error.is_none()).await.unwrap();
     assert_eq!(good.value.as_deref(), Some(&Limits { max: 2 }));
     registry.fault("", "/", Fault::Status(500, "No cluster leader"));
@@ -45,10 +64,19 @@ async fn a_value_that_cannot_be_decoded_keeps_the_last_good_one() {
     assert_eq!(away.value, good.value, "an outage changes nothing");
     registry.heal();
     registry.change(|state| state.remove_key("app/limits"));
-    assert!(limits.wait_for(|now| now.error.is_none() && now.value.is_none()).await.unwrap().is_known);
+    assert!(
+        limits
+            .wait_for(|now| now.error.is_none() && now.value.is_none())
+            .await
+            .unwrap()
+            .is_known
+    );
     client.shutdown().await;
     assert!(matches!(limits.changed().await, Err(Error::Closed)));
-    assert!(matches!(client.watch_key::<Limits>("x"), Err(Error::Closed)));
+    assert!(matches!(
+        client.watch_key::<Limits>("x"),
+        Err(Error::Closed)
+    ));
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,13 +89,19 @@ async fn a_watch_of_a_prefix_tracks_each_key() {
         registry.change(|state| state.put(key, value.as_bytes()));
     }
     let values = |now: &callboard::watch::Values<u32>| -> BTreeMap<String, u32> {
-        now.values.iter().map(|(key, value)| (key.clone(), **value)).collect()
+        now.values
+            .iter()
+            .map(|(key, value)| (key.clone(), **value))
+            .collect()
     };
     let two = BTreeMap::from([("n/a".to_owned(), 1), ("n/b".to_owned(), 2)]);
     all.wait_for(|now| values(now) == two).await.unwrap();
     registry.change(|state| state.put("n/a", b"x"));
     let bad = all.wait_for(|now| !now.bad.is_empty()).await.unwrap();
-    assert_eq!((values(&bad), bad.bad.keys().next().unwrap().as_str()), (two, "n/a"));
+    assert_eq!(
+        (values(&bad), bad.bad.keys().next().unwrap().as_str()),
+        (two, "n/a")
+    );
     registry.change(|state| state.remove_key("n/a"));
     let one = all.wait_for(|now| now.bad.is_empty()).await.unwrap();
     assert_eq!(values(&one), BTreeMap::from([("n/b".to_owned(), 2)]));
@@ -83,7 +117,12 @@ async fn concurrent_updates_are_not_lost() {
     let mut writers = tokio::task::JoinSet::new();
     for _ in 0..8 {
         let client = client.clone();
-        writers.spawn(async move { client.kv_update::<u32>("n", |old| old.unwrap_or(0) + 1).await.unwrap() });
+        writers.spawn(async move {
+            client
+                .kv_update::<u32>("n", |old| old.unwrap_or(0) + 1)
+                .await
+                .unwrap()
+        });
     }
     let mut written = writers.join_all().await;
     written.sort_unstable();
@@ -92,7 +131,10 @@ async fn concurrent_updates_are_not_lost() {
     assert_eq!(last.value, 8);
     assert!(client.kv_cas_as("n", &9u32, last.index).await.unwrap());
     registry.change(|state| state.put("n", b"x"));
-    assert!(matches!(client.kv_get_as::<u32>("n").await, Err(Error::Decode { .. })));
+    assert!(matches!(
+        client.kv_get_as::<u32>("n").await,
+        Err(Error::Decode { .. })
+    ));
     client.shutdown().await;
 }
 
@@ -100,8 +142,17 @@ async fn concurrent_updates_are_not_lost() {
 async fn a_watch_of_a_config_entry_returns_each_change() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let mut entry = client.watch_config::<ConfigShown>("service-resolver", "web").unwrap();
-    assert!(entry.wait_for(|now| now.is_known).await.unwrap().value.is_none());
+    let mut entry = client
+        .watch_config::<ConfigShown>("service-resolver", "web")
+        .unwrap();
+    assert!(
+        entry
+            .wait_for(|now| now.is_known)
+            .await
+            .unwrap()
+            .value
+            .is_none()
+    );
     let put = |timeout: &str| {
         let entry = serde_json::json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": timeout});
         assert!(registry.change(|state| state.put_config(entry)));
@@ -111,7 +162,10 @@ async fn a_watch_of_a_config_entry_returns_each_change() {
     put("6s");
     let second = entry.changed().await.unwrap().value.clone().unwrap();
     assert!(second.modify_index > first.modify_index && second.entry != first.entry);
-    let listed = client.config_list::<ConfigShown>("service-resolver", &ReadOptions::default()).await.unwrap();
+    let listed = client
+        .config_list::<ConfigShown>("service-resolver", &ReadOptions::default())
+        .await
+        .unwrap();
     assert_eq!(listed.value, [(*second).clone()]);
     registry.change(|state| state.delete_config("service-resolver", "web"));
     assert!(entry.changed().await.unwrap().value.is_none());
@@ -125,12 +179,25 @@ async fn events_are_received_once_and_in_order() {
     registry.change(|state| state.fire("deploy", b"old"));
     let mut events = client.watch_events("deploy").await.unwrap();
     for payload in ["1", "2"] {
-        client.event_fire("deploy", payload, &EventFilter::default()).await.unwrap();
-        client.event_fire("other", payload, &EventFilter::default()).await.unwrap();
+        client
+            .event_fire("deploy", payload, &EventFilter::default())
+            .await
+            .unwrap();
+        client
+            .event_fire("other", payload, &EventFilter::default())
+            .await
+            .unwrap();
     }
     let mut seen = Vec::new();
     while seen.len() < 2 {
-        seen.extend(events.next().await.unwrap().iter().map(|event| event.bytes().unwrap()));
+        seen.extend(
+            events
+                .next()
+                .await
+                .unwrap()
+                .iter()
+                .map(|event| event.bytes().unwrap()),
+        );
     }
     assert_eq!(seen, [b"1", b"2"]);
     registry.fault("", "/", Fault::Close);
@@ -142,7 +209,17 @@ async fn events_are_received_once_and_in_order() {
     registry.change(|state| state.fire("deploy", b"3"));
     registry.heal();
     let (next, mut events) = waiting.await.unwrap();
-    assert_eq!(next.iter().map(|event| event.bytes().unwrap()).collect::<Vec<_>>(), [b"3"]);
-    assert!(tokio::time::timeout(Duration::from_secs(600), events.next()).await.is_err(), "no event is received twice");
+    assert_eq!(
+        next.iter()
+            .map(|event| event.bytes().unwrap())
+            .collect::<Vec<_>>(),
+        [b"3"]
+    );
+    assert!(
+        tokio::time::timeout(Duration::from_secs(600), events.next())
+            .await
+            .is_err(),
+        "no event is received twice"
+    );
     client.shutdown().await;
 }

@@ -1,4 +1,5 @@
-//! Watches of a registry with faults: what is published, what never is, and how often the registry is queried.
+//! Watches of a registry with faults: what is published, what never is, and how often the registry
+//! is queried.
 
 use std::time::Duration;
 
@@ -23,13 +24,24 @@ async fn a_watch_publishes_changes_to_balancers() {
     let before = Instant::now();
     registry.add("web", "web-2", 2);
     assert_eq!(watch.changed().await.unwrap().members().len(), 2);
-    assert!(before.elapsed() < Duration::from_millis(200), "a blocking query returns the change, not the next poll");
+    assert!(
+        before.elapsed() < Duration::from_millis(200),
+        "a blocking query returns the change, not the next poll"
+    );
     assert_eq!(balancer.snapshot().members().len(), 2);
     assert!(balancer.pick(&PickRequest::any()).is_ok());
     registry.change(State::remove_all);
-    assert_eq!(watch.changed().await.unwrap().members().len(), 0, "the leader confirmed the removal");
+    assert_eq!(
+        watch.changed().await.unwrap().members().len(),
+        0,
+        "the leader confirmed the removal"
+    );
     let other = client.watch("web").unwrap();
-    assert_eq!(other.snapshot().index(), watch.snapshot().index(), "handles share one watch");
+    assert_eq!(
+        other.snapshot().index(),
+        watch.snapshot().index(),
+        "handles share one watch"
+    );
     assert_eq!(
         registry.count("/v1/health/service/web"),
         5,
@@ -60,7 +72,10 @@ async fn an_outage_keeps_the_last_snapshot() {
         assert_eq!(watch.snapshot().members().len(), 1, "{fault:?}");
         assert!(balancer.pick(&PickRequest::any()).is_ok(), "{fault:?}");
         assert!(watch.error().is_some(), "{fault:?} is visible");
-        assert!(watch.age().unwrap() >= LONG - Duration::from_secs(60), "the age is visible");
+        assert!(
+            watch.age().unwrap() >= LONG - Duration::from_secs(60),
+            "the age is visible"
+        );
         registry.add("web", "web-2", 2);
         registry.heal();
         watch.ready(2, Duration::from_secs(90)).await.unwrap();
@@ -77,7 +92,10 @@ async fn queries_are_rare_during_an_outage() {
     let _watch = client.watch("web").unwrap();
     tokio::time::sleep(LONG).await;
     let asked = registry.count("/v1/health");
-    assert!((20..=60).contains(&asked), "{asked} queries in five minutes");
+    assert!(
+        (20..=60).contains(&asked),
+        "{asked} queries in five minutes"
+    );
     client.shutdown().await;
 }
 
@@ -89,7 +107,10 @@ async fn queries_that_return_immediately_are_rate_limited() {
     let _watch = client.watch("web").unwrap();
     tokio::time::sleep(Duration::from_secs(10)).await;
     let asked = registry.count("/v1/health");
-    assert!((50..=111).contains(&asked), "{asked} queries in ten seconds");
+    assert!(
+        (50..=111).contains(&asked),
+        "{asked} queries in ten seconds"
+    );
     client.shutdown().await;
 }
 
@@ -99,7 +120,14 @@ async fn a_refused_query_is_visible_and_rarely_repeated() {
     registry.fault("", "/v1/health", Fault::Status(403, "Permission denied"));
     let client = registry.client().unwrap();
     let mut watch = client.watch("web").unwrap();
-    assert!(matches!(watch.ready(1, Duration::from_secs(100)).await, Err(Error::NotReady { known: 0, wanted: 1, .. })));
+    assert!(matches!(
+        watch.ready(1, Duration::from_secs(100)).await,
+        Err(Error::NotReady {
+            known: 0,
+            wanted: 1,
+            ..
+        })
+    ));
     assert_eq!(watch.error().unwrap().status().unwrap().as_u16(), 403);
     assert!(registry.count("/v1/health") <= 6);
     client.shutdown().await;
@@ -123,7 +151,10 @@ async fn a_snapshot_is_never_replaced_by_an_older_one() {
         let snapshot = watch.snapshot();
         assert_eq!((snapshot.index(), snapshot.members().len()), (index, 3));
     }
-    assert!(registry.count("two:2") > 1, "the lagging server was queried");
+    assert!(
+        registry.count("two:2") > 1,
+        "the lagging server was queried"
+    );
     registry.heal();
     registry.add("web", "d", 1);
     let newest = watch.ready(4, LONG).await.unwrap();
@@ -176,7 +207,11 @@ async fn a_watch_fails_over_to_another_server() {
     watch.ready(1, Duration::from_secs(1)).await.unwrap();
     registry.add("web", "web-2", 1);
     watch.ready(2, Duration::from_secs(1)).await.unwrap();
-    assert_eq!(registry.count("one:1"), 1, "the server that responds is preferred from then on");
+    assert_eq!(
+        registry.count("one:1"),
+        1,
+        "the server that responds is preferred from then on"
+    );
     client.shutdown().await;
 }
 
@@ -196,18 +231,43 @@ async fn a_start_without_servers_uses_the_cache_file() {
         let client = dead.builder().cache_dir(folder.path()).build().unwrap();
         let mut watch = client.watch("web").unwrap();
         let snapshot = watch.ready(1, LONG).await.unwrap();
-        assert!(before.elapsed() <= Duration::from_millis(50), "{:?}", before.elapsed());
-        assert_eq!((snapshot.members().first().unwrap().endpoint().id(), watch.origin()), ("web-1", Origin::File));
+        assert!(
+            before.elapsed() <= Duration::from_millis(50),
+            "{:?}",
+            before.elapsed()
+        );
+        assert_eq!(
+            (
+                snapshot.members().first().unwrap().endpoint().id(),
+                watch.origin()
+            ),
+            ("web-1", Origin::File)
+        );
         dead.add("web", "web-2", 2);
         dead.heal();
-        while watch.changed().await.unwrap().members().first().unwrap().endpoint().id() != "web-2" {}
+        while watch
+            .changed()
+            .await
+            .unwrap()
+            .members()
+            .first()
+            .unwrap()
+            .endpoint()
+            .id()
+            != "web-2"
+        {}
         assert_eq!(watch.origin(), Origin::Registry);
         client.shutdown().await;
         // The cache file now contains the snapshot of the second registry.
         registry.client().unwrap().shutdown().await;
         let client = registry.builder().cache_dir(folder.path()).build().unwrap();
         let mut watch = client.watch("web").unwrap();
-        while watch.snapshot().members().first().is_none_or(|member| member.endpoint().id() != "web-1") {
+        while watch
+            .snapshot()
+            .members()
+            .first()
+            .is_none_or(|member| member.endpoint().id() != "web-1")
+        {
             watch.changed().await.unwrap();
         }
         client.shutdown().await;
@@ -220,7 +280,10 @@ async fn the_number_of_watches_is_limited_and_a_watch_ends_with_its_last_handle(
     let client = registry.builder().watches_max(2).build().unwrap();
     let one = client.watch("a").unwrap();
     let _two = client.watch("b").unwrap();
-    assert!(matches!(client.watch("c"), Err(Error::Bound { max: 2, .. })));
+    assert!(matches!(
+        client.watch("c"),
+        Err(Error::Bound { max: 2, .. })
+    ));
     drop(one);
     client.watch("c").unwrap();
     assert!(matches!(client.watch(""), Err(Error::Name { .. })));
@@ -234,16 +297,31 @@ async fn a_mass_removal_is_withheld_while_the_endpoints_accept_connections() {
         registry.add("web", id, 1);
     }
     let (memory, _listener) = callboard::http::memory();
-    let client = registry.builder().mass_removal_dialer(callboard::http::Dialer::Memory(memory)).build().unwrap();
+    let client = registry
+        .builder()
+        .mass_removal_dialer(callboard::http::Dialer::Memory(memory))
+        .build()
+        .unwrap();
     let mut watch = client.watch("web").unwrap();
     watch.ready(3, LONG).await.unwrap();
     registry.lose_data();
     while watch.held().is_none() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert_eq!((watch.held().unwrap().missing, watch.snapshot().members().len()), (3, 3));
+    assert_eq!(
+        (
+            watch.held().unwrap().missing,
+            watch.snapshot().members().len()
+        ),
+        (3, 3)
+    );
     let text = watch.error().unwrap().to_string();
-    assert!(text.contains("no longer lists 3 endpoints (now 0), but 3 of 3 dialed still accept connections"), "{text}");
+    assert!(
+        text.contains(
+            "no longer lists 3 endpoints (now 0), but 3 of 3 dialed still accept connections"
+        ),
+        "{text}"
+    );
     assert!(registry.count("consistent") >= 1, "the leader was queried");
     // The instances return one after the other; no endpoint is removed in between.
     for id in ["a", "b", "c"] {
@@ -262,11 +340,20 @@ async fn a_mass_removal_is_withheld_while_the_endpoints_accept_connections() {
     let before = Instant::now();
     registry.change(State::remove_all);
     assert_eq!(watch.changed().await.unwrap().members().len(), 0);
-    assert!((29..=33).contains(&before.elapsed().as_secs()), "{:?}", before.elapsed());
+    assert!(
+        (29..=33).contains(&before.elapsed().as_secs()),
+        "{:?}",
+        before.elapsed()
+    );
     assert!(watch.held().is_none());
     let views = client.watches();
-    assert_eq!((views.len(), &*views[0].service, views[0].known), (1, "web", 0));
-    assert!(views[0].origin == Origin::Registry && views[0].error.is_none() && views[0].age.is_some());
+    assert_eq!(
+        (views.len(), &*views[0].service, views[0].known),
+        (1, "web", 0)
+    );
+    assert!(
+        views[0].origin == Origin::Registry && views[0].error.is_none() && views[0].age.is_some()
+    );
     client.shutdown().await;
 }
 
@@ -275,7 +362,11 @@ async fn an_only_instance_leaves_at_once_also_where_no_lineage_is_stated() {
     let registry = Registry::start();
     registry.add("web", "a", 1);
     let (memory, _listener) = callboard::http::memory();
-    let client = registry.builder().mass_removal_dialer(callboard::http::Dialer::Memory(memory)).build().unwrap();
+    let client = registry
+        .builder()
+        .mass_removal_dialer(callboard::http::Dialer::Memory(memory))
+        .build()
+        .unwrap();
     let mut watch = client.watch("web").unwrap();
     watch.ready(1, LONG).await.unwrap();
     registry.remove("a");
@@ -285,11 +376,19 @@ async fn an_only_instance_leaves_at_once_also_where_no_lineage_is_stated() {
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_that_an_outage_of_the_registry_lost_remove_no_endpoint() {
-    for (is_away, output, callable) in [(true, "TTL expired", 1), (true, "disk full", 0), (false, "TTL expired", 0)] {
+    for (is_away, output, callable) in [
+        (true, "TTL expired", 1),
+        (true, "disk full", 0),
+        (false, "TTL expired", 0),
+    ] {
         let registry = Registry::start();
         registry.add("web", "a", 1);
         let (memory, _listener) = callboard::http::memory();
-        let client = registry.builder().mass_removal_dialer(callboard::http::Dialer::Memory(memory)).build().unwrap();
+        let client = registry
+            .builder()
+            .mass_removal_dialer(callboard::http::Dialer::Memory(memory))
+            .build()
+            .unwrap();
         let mut watch = client.watch("web").unwrap();
         watch.ready(1, LONG).await.unwrap();
         if is_away {
@@ -300,9 +399,17 @@ async fn heartbeats_that_an_outage_of_the_registry_lost_remove_no_endpoint() {
         assert!(registry.set_status("a", CheckStatus::Critical, output));
         registry.heal();
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!((watch.snapshot().eligible_len(), watch.held().is_some()), (callable, callable > 0), "{output}");
+        assert_eq!(
+            (watch.snapshot().eligible_len(), watch.held().is_some()),
+            (callable, callable > 0),
+            "{output}"
+        );
         tokio::time::sleep(Duration::from_secs(30)).await;
-        assert_eq!(watch.snapshot().eligible_len(), 0, "without a heartbeat, the registry is believed in the end");
+        assert_eq!(
+            watch.snapshot().eligible_len(),
+            0,
+            "without a heartbeat, the registry is believed in the end"
+        );
     }
 }
 
@@ -314,7 +421,11 @@ async fn a_mass_removal_of_unreachable_endpoints_is_applied_immediately() {
     }
     let (memory, listener) = callboard::http::memory();
     drop(listener);
-    let client = registry.builder().mass_removal_dialer(callboard::http::Dialer::Memory(memory)).build().unwrap();
+    let client = registry
+        .builder()
+        .mass_removal_dialer(callboard::http::Dialer::Memory(memory))
+        .build()
+        .unwrap();
     let mut watch = client.watch("web").unwrap();
     watch.ready(4, LONG).await.unwrap();
     let before = Instant::now();
@@ -324,7 +435,11 @@ async fn a_mass_removal_of_unreachable_endpoints_is_applied_immediately() {
         }
     });
     assert_eq!(watch.changed().await.unwrap().members().len(), 1);
-    assert!(before.elapsed() < Duration::from_millis(500), "{:?}", before.elapsed());
+    assert!(
+        before.elapsed() < Duration::from_millis(500),
+        "{:?}",
+        before.elapsed()
+    );
     assert!(registry.count("consistent") == 1 && watch.held().is_none());
     // The removal of an endpoint that was already critical needs no confirmation.
     registry.set_status("a", CheckStatus::Critical, "");
@@ -344,14 +459,22 @@ async fn a_damaged_cache_file_is_ignored_and_replaced() {
     let client = start();
     client.watch("web").unwrap().ready(1, LONG).await.unwrap();
     client.shutdown().await;
-    let file = std::fs::read_dir(folder.path()).unwrap().next().unwrap().unwrap().path();
+    let file = std::fs::read_dir(folder.path())
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
     let whole = std::fs::read(&file).unwrap();
     std::fs::write(&file, &whole[..whole.len() / 2]).unwrap();
 
     registry.fault("", "/", Fault::Close);
     let client = start();
     let mut watch = client.watch("web").unwrap();
-    assert!(matches!(watch.ready(1, Duration::from_secs(5)).await, Err(Error::NotReady { known: 0, .. })));
+    assert!(matches!(
+        watch.ready(1, Duration::from_secs(5)).await,
+        Err(Error::NotReady { known: 0, .. })
+    ));
     assert_eq!((watch.origin(), watch.age()), (Origin::Nowhere, None));
     registry.heal();
     watch.ready(1, LONG).await.unwrap();

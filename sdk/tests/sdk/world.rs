@@ -1,6 +1,11 @@
-//! Scripted servers over pipes in memory that record what they receive, for tests of calls in paused time.
+//! Scripted servers over pipes in memory that record what they receive, for tests of calls in
+//! paused time.
 
-#![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
+#![allow(
+    dead_code,
+    unreachable_pub,
+    reason = "each test file uses a part of it"
+)]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +69,10 @@ impl World {
     /// `act` receives the host and the number of earlier requests to it.
     pub fn new(act: impl Fn(&str, usize) -> Action + Send + Sync + 'static) -> World {
         let (memory, listener) = memory();
-        let world = World { memory, log: Arc::default() };
+        let world = World {
+            memory,
+            log: Arc::default(),
+        };
         tokio::spawn(world.clone().serve(listener, Arc::new(act)));
         world
     }
@@ -78,10 +86,19 @@ impl World {
                     let (world, act, host) = (world.clone(), Arc::clone(&act), host.clone());
                     async move {
                         let (head, body) = request.into_parts();
-                        let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
+                        let body = body
+                            .collect()
+                            .await
+                            .map_err(std::io::Error::other)?
+                            .to_bytes();
                         let nth = world.count(&host);
                         let target = head.uri.to_string();
-                        world.log.lock().push(Sent { to: host.clone(), target, headers: head.headers, body });
+                        world.log.lock().push(Sent {
+                            to: host.clone(),
+                            target,
+                            headers: head.headers,
+                            body,
+                        });
                         let response = |status: u16| Response::builder().status(status);
                         match act(&host, nth) {
                             Action::Respond(status, headers) => {
@@ -100,7 +117,8 @@ impl World {
                         }
                     }
                 });
-                let served = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+                let served = hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), service);
                 let _: Result<(), hyper::Error> = served.await;
             });
         }
@@ -113,7 +131,11 @@ impl World {
 
     /// Returns how many requests a host received.
     pub fn count(&self, host: &str) -> usize {
-        self.log.lock().iter().filter(|sent| sent.to == host).count()
+        self.log
+            .lock()
+            .iter()
+            .filter(|sent| sent.to == host)
+            .count()
     }
 
     pub fn dialer(&self) -> Dialer {
@@ -122,7 +144,10 @@ impl World {
 
     pub fn settings(&self) -> HttpSettings {
         HttpSettings {
-            pool: PoolSettings { dialer: self.dialer(), ..PoolSettings::default() },
+            pool: PoolSettings {
+                dialer: self.dialer(),
+                ..PoolSettings::default()
+            },
             ..HttpSettings::default()
         }
     }
@@ -135,7 +160,10 @@ impl World {
 
 /// Returns a balancer that picks the alphabetically first host that was not tried.
 pub fn balancer(hosts: &[&str]) -> Balancer {
-    let endpoints: Vec<Endpoint> = hosts.iter().map(|host| Endpoint::new(host, host, 80)).collect();
+    let endpoints: Vec<Endpoint> = hosts
+        .iter()
+        .map(|host| Endpoint::new(host, host, 80))
+        .collect();
     Catalog::fixed([("web", endpoints)]).balancer("web", Policy::custom("first", |_| First))
 }
 
@@ -154,7 +182,11 @@ impl callboard::balance::Picker for First {
 }
 
 pub fn request(method: Method, body: &'static str) -> Request<Full<Bytes>> {
-    Request::builder().method(method).uri("/path").body(Full::from(body)).unwrap()
+    Request::builder()
+        .method(method)
+        .uri("/path")
+        .body(Full::from(body))
+        .unwrap()
 }
 
 pub fn get() -> Request<Full<Bytes>> {
@@ -162,7 +194,9 @@ pub fn get() -> Request<Full<Bytes>> {
 }
 
 /// Returns the status and the body, which is the host that responded.
-pub async fn read<B: http_body::Body<Error = hyper::Error>>(response: Response<B>) -> (u16, String) {
+pub async fn read<B: http_body::Body<Error = hyper::Error>>(
+    response: Response<B>,
+) -> (u16, String) {
     let status = response.status().as_u16();
     let text = response.into_body().collect().await.unwrap().to_bytes();
     (status, String::from_utf8(text.to_vec()).unwrap())

@@ -1,7 +1,7 @@
 //! The drain of a pod, whose sidecar gets SIGTERM only after the application has ended.
 //!
-//! The sidecar's `preStop` hook begins the drain from inside the pod. The application's hook comes from the kubelet, over
-//! the network, and only waits for it.
+//! The sidecar's `preStop` hook begins the drain from inside the pod. The application's hook comes
+//! from the kubelet, over the network, and only waits for it.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::response::{Body, text};
 
-/// How long `/drained` waits for a drain to begin. None does if only the application's container is restarted.
+/// How long `/drained` waits for a drain to begin. None does if only the application's container is
+/// restarted.
 const BEGINNING: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Default)]
@@ -40,7 +41,10 @@ impl DrainHooks {
     /// `POST /drain`.
     pub(super) async fn begin(&self, is_local: bool) -> Response<Body> {
         if !is_local {
-            return text(StatusCode::FORBIDDEN, "only a caller on a loopback address may begin a drain\n");
+            return text(
+                StatusCode::FORBIDDEN,
+                "only a caller on a loopback address may begin a drain\n",
+            );
         }
         tracing::info!("draining on request; upstreams stay open until SIGTERM");
         self.requested.cancel();
@@ -49,7 +53,10 @@ impl DrainHooks {
 
     /// `GET /drained`.
     pub(super) async fn wait(&self) -> Response<Body> {
-        if tokio::time::timeout(BEGINNING, self.requested()).await.is_err() {
+        if tokio::time::timeout(BEGINNING, self.requested())
+            .await
+            .is_err()
+        {
             return text(StatusCode::CONFLICT, "no drain has begun\n");
         }
         self.drained.cancelled().await;

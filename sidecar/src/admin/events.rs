@@ -1,8 +1,8 @@
-//! User events for the local application, as a stream of server-sent events on the admin port (WHATWG HTML, section
-//! 9.2). A stream starts with the events fired after the request.
+//! User events for the local application, as a stream of server-sent events on the admin port
+//! (WHATWG HTML, section 9.2). A stream starts with the events fired after the request.
 //!
-//! Each message has the event's id, its name as the type, and the event in Consul's JSON form with a base64 payload.
-//! The SDK watches for events; the number of streams is limited.
+//! Each message has the event's id, its name as the type, and the event in Consul's JSON form with
+//! a base64 payload. The SDK watches for events; the number of streams is limited.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -46,7 +46,11 @@ struct Reader {
 impl Events {
     /// `client` is absent without a registry. `end` ends all streams.
     pub(crate) fn new(client: Option<Client>, end: CancellationToken) -> Events {
-        Events { client, readers: Arc::new(Semaphore::new(READERS_MAX)), end }
+        Events {
+            client,
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            end,
+        }
     }
 
     /// Responds with a stream of all events, or of those named by `?name=`.
@@ -68,7 +72,10 @@ impl Events {
                 format!("{READERS_MAX} event streams are open, which is the limit\n"),
             );
         };
-        let watch = match client.watch_events(params.get("name").unwrap_or_default()).await {
+        let watch = match client
+            .watch_events(params.get("name").unwrap_or_default())
+            .await
+        {
             Ok(watch) => watch,
             Err(error) => {
                 return text(
@@ -80,14 +87,22 @@ impl Events {
                 );
             }
         };
-        let reader = Reader { watch, end: self.end.clone(), _place: place };
+        let reader = Reader {
+            watch,
+            end: self.end.clone(),
+            _place: place,
+        };
         let pieces = stream::unfold(reader, |mut reader| async move {
             let piece = reader.next().await?;
             Some((Ok::<_, Infallible>(Frame::data(piece)), reader))
         });
         let mut response = Response::new(StreamBody::new(pieces).boxed_unsync());
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        response
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+        response
+            .headers_mut()
+            .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }
 }
@@ -116,12 +131,13 @@ impl Reader {
 /// Formats an event as a message.
 fn message(event: &UserEvent) -> String {
     let mut message = format!("id: {}\n", one_line(&event.id));
-    // The name comes from the sender of the event. It becomes the type only if it is a single line; the data contains
-    // it in any case.
+    // The name comes from the sender of the event. It becomes the type only if it is a single line;
+    // the data contains it in any case.
     if !event.name.is_empty() && event.name == one_line(&event.name) {
         let _ = writeln!(message, "event: {}", event.name);
     }
-    // An event consists of texts and a number, so serialization cannot fail, and JSON escapes line breaks.
+    // An event consists of texts and a number, so serialization cannot fail, and JSON escapes line
+    // breaks.
     let data = serde_json::to_string(event).unwrap_or_default();
     let _ = write!(message, "data: {data}\n\n");
     message
@@ -137,9 +153,16 @@ mod tests {
 
     #[test]
     fn an_event_is_one_message_whatever_its_name() {
-        let event = |name: &str| UserEvent { id: "7d".into(), name: name.into(), ..UserEvent::default() };
+        let event = |name: &str| UserEvent {
+            id: "7d".into(),
+            name: name.into(),
+            ..UserEvent::default()
+        };
         let deploy = message(&event("deploy"));
-        assert!(deploy.starts_with("id: 7d\nevent: deploy\ndata: {\"ID\":\"7d\",\"Name\":\"deploy\""), "{deploy}");
+        assert!(
+            deploy.starts_with("id: 7d\nevent: deploy\ndata: {\"ID\":\"7d\",\"Name\":\"deploy\""),
+            "{deploy}"
+        );
         assert!(deploy.ends_with("}\n\n"));
         let forged = message(&event("a\n\nevent: b"));
         assert_eq!(forged.matches('\n').count(), 3, "{forged}");

@@ -1,4 +1,5 @@
-//! The admin port: readiness, liveness and metrics for operators, user events for the local application.
+//! The admin port: readiness, liveness and metrics for operators, user events for the local
+//! application.
 
 pub(crate) mod drain;
 mod events;

@@ -1,8 +1,8 @@
-//! Serves the admin port: `/`, `/ready`, `/live`, `/metrics`, `/upstreams`, `/config`, `/certificates`, `/events`.
-//! Read-only apart from `drain`, on the main thread.
+//! Serves the admin port: `/`, `/ready`, `/live`, `/metrics`, `/upstreams`, `/config`,
+//! `/certificates`, `/events`. Read-only apart from `drain`, on the main thread.
 //!
-//! Ready means: the application is registered, if configured, and every upstream has an instance to call, unless it may
-//! start empty. Run by `server`.
+//! Ready means: the application is registered, if configured, and every upstream has an instance to
+//! call, unless it may start empty. Run by `server`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -60,7 +60,9 @@ impl Admin {
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             // The semaphore is never closed.
-            let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
+            let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
+                return;
+            };
             let (socket, is_local) = match listener.accept().await {
                 Ok((socket, peer)) => (socket, peer.to_canonical().is_loopback()),
                 Err(error) => {
@@ -79,9 +81,13 @@ impl Admin {
                     async move { Ok::<_, Infallible>(admin.answer(&request, is_local).await) }
                 });
                 let mut builder = http1::Builder::new();
-                builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+                builder
+                    .timer(TokioTimer::new())
+                    .header_read_timeout(HEADER_TIMEOUT);
                 // A client that disconnects is not an error.
-                let _ = builder.serve_connection(TokioIo::new(socket), service).await;
+                let _ = builder
+                    .serve_connection(TokioIo::new(socket), service)
+                    .await;
                 drop(permit);
             });
         }
@@ -91,18 +97,27 @@ impl Admin {
         match (&self.hooks, request.method(), request.uri().path()) {
             (Some(hooks), &Method::POST, "/drain") => return hooks.begin(is_local).await,
             (Some(hooks), &Method::GET, "/drained") => return hooks.wait().await,
-            (None, _, "/drain" | "/drained") => return text(StatusCode::NOT_FOUND, "this path needs --drain-hooks\n"),
+            (None, _, "/drain" | "/drained") => {
+                return text(StatusCode::NOT_FOUND, "this path needs --drain-hooks\n");
+            }
             _ => {}
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET\n");
+            return text(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method not allowed; use GET\n",
+            );
         }
         match request.uri().path() {
             "/live" => text(StatusCode::OK, "live\n"),
             "/ready" => {
                 let mut reasons = self.unready();
-                // Not by default, because an application may wait for its sidecar before it listens.
-                let asks = request.uri().query().is_some_and(|query| query.starts_with("application"));
+                // Not by default, because an application may wait for its sidecar before it
+                // listens.
+                let asks = request
+                    .uri()
+                    .query()
+                    .is_some_and(|query| query.starts_with("application"));
                 if asks && self.registration.is_critical() {
                     reasons.push("the application does not pass its checks".to_owned());
                 }
@@ -113,22 +128,36 @@ impl Admin {
                 }
             }
             "/" => {
-                let page = state::page(&self.upstreams(), &self.unready(), &self.certificates(), &self.settings.read());
+                let page = state::page(
+                    &self.upstreams(),
+                    &self.unready(),
+                    &self.certificates(),
+                    &self.settings.read(),
+                );
                 let mut response = text(StatusCode::OK, page);
-                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+                response.headers_mut().insert(
+                    CONTENT_TYPE,
+                    HeaderValue::from_static("text/html; charset=utf-8"),
+                );
                 response
             }
             "/upstreams" => json(&self.upstreams()),
             "/config" => json(&*self.settings.read()),
             "/certificates" => json(&self.certificates()),
             "/metrics" => self.metrics(),
-            "/events" if request.method() == Method::HEAD => {
-                text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET\n")
+            "/events" if request.method() == Method::HEAD => text(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method not allowed; use GET\n",
+            ),
+            "/events" => {
+                self.events
+                    .answer(request.uri().query().unwrap_or_default())
+                    .await
             }
-            "/events" => self.events.answer(request.uri().query().unwrap_or_default()).await,
             _ => text(
                 StatusCode::NOT_FOUND,
-                "not found; available: /, /ready, /live, /metrics, /upstreams, /config, /certificates, /events\n",
+                "not found; available: /, /ready, /live, /metrics, /upstreams, /config, \
+                 /certificates, /events\n",
             ),
         }
     }
@@ -139,31 +168,60 @@ impl Admin {
         let stopping = stopping.then(|| "the sidecar is shutting down".to_owned());
         let upstreams = self.directory.upstreams();
         let upstreams = upstreams.iter().filter_map(|upstream| upstream.unready());
-        stopping.into_iter().chain(self.registration.unready()).chain(upstreams).collect()
+        stopping
+            .into_iter()
+            .chain(self.registration.unready())
+            .chain(upstreams)
+            .collect()
     }
 
     fn upstreams(&self) -> Vec<state::UpstreamState> {
-        self.directory.upstreams().iter().map(|upstream| state::describe(upstream)).collect()
+        self.directory
+            .upstreams()
+            .iter()
+            .map(|upstream| state::describe(upstream))
+            .collect()
     }
 
     fn certificates(&self) -> Vec<state::CertificateState> {
-        self.mesh.iter().flat_map(Mesh::certificates).map(state::CertificateState::from).collect()
+        self.mesh
+            .iter()
+            .flat_map(Mesh::certificates)
+            .map(state::CertificateState::from)
+            .collect()
     }
 
     fn metrics(&self) -> Response<Body> {
         let scrape = Scrape {
-            upstreams: self.directory.upstreams().iter().map(|upstream| upstream.view()).collect(),
-            workers: self.workers.iter().map(|worker| Arc::clone(&worker.counters)).collect(),
-            log_dropped: self.workers.first().map_or(0, |worker| worker.log.dropped()),
+            upstreams: self
+                .directory
+                .upstreams()
+                .iter()
+                .map(|upstream| upstream.view())
+                .collect(),
+            workers: self
+                .workers
+                .iter()
+                .map(|worker| Arc::clone(&worker.counters))
+                .collect(),
+            log_dropped: self
+                .workers
+                .first()
+                .map_or(0, |worker| worker.log.dropped()),
             ready: self.unready().is_empty(),
         };
         match scrape.into_text() {
             Ok(page) => {
                 let mut response = text(StatusCode::OK, page);
-                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
+                response
+                    .headers_mut()
+                    .insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
                 response
             }
-            Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("encoding the metrics: {error}\n")),
+            Err(error) => text(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("encoding the metrics: {error}\n"),
+            ),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The state of all upstreams and their instances, the certificates and the settings, as JSON and as a page for a browser.
+//! The state of all upstreams and their instances, the certificates and the settings, as JSON and
+//! as a page for a browser.
 
 use std::fmt::Write as _;
 
@@ -45,8 +46,19 @@ pub(crate) struct CertificateState {
 
 impl From<Certificate> for CertificateState {
     fn from(certificate: Certificate) -> CertificateState {
-        let Certificate { name, issuer, valid_after, valid_before, .. } = certificate;
-        CertificateState { name, issuer, valid_after, valid_before }
+        let Certificate {
+            name,
+            issuer,
+            valid_after,
+            valid_before,
+            ..
+        } = certificate;
+        CertificateState {
+            name,
+            issuer,
+            valid_after,
+            valid_before,
+        }
     }
 }
 
@@ -58,18 +70,22 @@ pub(crate) fn page(
     settings: &Value,
 ) -> String {
     let mut page = String::from(
-        "<!doctype html><meta charset=utf-8><title>callboard-sidecar</title><style>body{font:14px system-ui;margin:2em}\
-         table{border-collapse:collapse}td,th{padding:.2em 1em .2em 0;text-align:left}.bad{color:#b00}</style>\
-         <h1>callboard-sidecar</h1>",
+        "<!doctype html><meta charset=utf-8><title>callboard-sidecar</title><style>body{font:14px \
+         system-ui;margin:2em}table{border-collapse:collapse}td,th{padding:.2em 1em .2em \
+         0;text-align:left}.bad{color:#b00}</style><h1>callboard-sidecar</h1>",
     );
     // Writing to a `String` cannot fail.
     let _ = match unready {
         [] => write!(page, "<p>ready"),
-        reasons => write!(page, "<p class=bad>not ready: {}", escaped(&reasons.join("; "))),
+        reasons => write!(
+            page,
+            "<p class=bad>not ready: {}",
+            escaped(&reasons.join("; "))
+        ),
     };
     page.push_str(
-        " · <a href=/metrics>metrics</a> · JSON: <a href=/upstreams>upstreams</a>, \
-         <a href=/config>settings</a>, <a href=/certificates>certificates</a>",
+        " · <a href=/metrics>metrics</a> · JSON: <a href=/upstreams>upstreams</a>, <a \
+         href=/config>settings</a>, <a href=/certificates>certificates</a>",
     );
     for upstream in upstreams {
         let _ = write!(
@@ -79,15 +95,38 @@ pub(crate) fn page(
             upstream.policy,
             upstream.index
         );
-        for TargetState { service, subset, policy, active } in &upstream.targets {
-            let subset = subset.as_deref().map(|name| format!(", subset {}", escaped(name))).unwrap_or_default();
-            let state = if *active { "gets calls" } else { "gets no calls" };
-            let _ = write!(page, "<br>target {}{subset}, policy {policy}: {state}", escaped(service));
+        for TargetState {
+            service,
+            subset,
+            policy,
+            active,
+        } in &upstream.targets
+        {
+            let subset = subset
+                .as_deref()
+                .map(|name| format!(", subset {}", escaped(name)))
+                .unwrap_or_default();
+            let state = if *active {
+                "gets calls"
+            } else {
+                "gets no calls"
+            };
+            let _ = write!(
+                page,
+                "<br>target {}{subset}, policy {policy}: {state}",
+                escaped(service)
+            );
         }
-        page.push_str("<table><tr><th>instance<th>address<th>state<th>in flight<th>requests<th>failures<th>latency");
+        page.push_str(
+            "<table><tr><th>instance<th>address<th>state<th>in \
+             flight<th>requests<th>failures<th>latency",
+        );
         for instance in &upstream.instances {
             let state = match instance.ejected {
-                true => format!("<span class=bad>ejected after {} failures in a row</span>", instance.failures_in_row),
+                true => format!(
+                    "<span class=bad>ejected after {} failures in a row</span>",
+                    instance.failures_in_row
+                ),
                 false => instance.health.to_owned(),
             };
             let _ = write!(
@@ -106,16 +145,30 @@ pub(crate) fn page(
     if !certificates.is_empty() {
         page.push_str("<h2>Certificates</h2><table><tr><th>name<th>issuer<th>valid from<th>until");
         for certificate in certificates {
-            let CertificateState { name, issuer, valid_after, valid_before } = certificate;
+            let CertificateState {
+                name,
+                issuer,
+                valid_after,
+                valid_before,
+            } = certificate;
             let (name, issuer) = (escaped(name), escaped(issuer));
-            let _ = write!(page, "<tr><td>{name}<td>{issuer}<td>{valid_after}<td>{valid_before}");
+            let _ = write!(
+                page,
+                "<tr><td>{name}<td>{issuer}<td>{valid_after}<td>{valid_before}"
+            );
         }
         page.push_str("</table>");
     }
-    let _ = writeln!(page, "<h2>Settings in effect</h2><pre>{}</pre>", escaped(&format!("{settings:#}")));
+    let _ = writeln!(
+        page,
+        "<h2>Settings in effect</h2><pre>{}</pre>",
+        escaped(&format!("{settings:#}"))
+    );
     page
 }
 
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
 }

@@ -1,8 +1,9 @@
 //! Accepts and serves the client connections of one worker.
 //!
-//! HTTP/1.1 and HTTP/2 are distinguished by the first bytes, unless the upstream is raw TCP. A drain has two steps:
-//! first every response asks its client to close the connection while the listeners stay open; then the listeners close
-//! and the remaining requests finish. Run by `server`.
+//! HTTP/1.1 and HTTP/2 are distinguished by the first bytes, unless the upstream is raw TCP. A
+//! drain has two steps: first every response asks its client to close the connection while the
+//! listeners stay open; then the listeners close and the remaining requests finish. Run by
+//! `server`.
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -45,7 +46,8 @@ use crate::workers::worker::{Client, ShutdownPhase, Worker};
 
 /// Sweeps between two searches for connections to removed instances.
 const STALE_SWEEPS: u64 = 15;
-/// Pause after a failed accept, for example without free file descriptors, so that the worker does not spin.
+/// Pause after a failed accept, for example without free file descriptors, so that the worker does
+/// not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a connection accepted during the shutdown may take to send its first bytes.
 const FIRST_BYTES_MAX: Duration = Duration::from_millis(500);
@@ -93,10 +95,17 @@ impl ListenerTarget {
     }
 
     /// Prepares a new connection. Returns its service too, if that is raw TCP.
-    async fn open(&self, socket: Socket, worker: &Worker) -> io::Result<(ClientStream, Option<Arc<WorkerUpstream>>)> {
+    async fn open(
+        &self,
+        socket: Socket,
+        worker: &Worker,
+    ) -> io::Result<(ClientStream, Option<Arc<WorkerUpstream>>)> {
         let local = self.service();
         if let ListenerTarget::Inbound(inbound) = self {
-            return Ok((inbound.admit(socket, worker).await?, local.filter(|local| local.upstream.is_tcp())));
+            return Ok((
+                inbound.admit(socket, worker).await?,
+                local.filter(|local| local.upstream.is_tcp()),
+            ));
         }
         if let Some(local) = &local {
             // A client that speaks first shows its protocol itself.
@@ -106,7 +115,10 @@ impl ListenerTarget {
                 readable = socket.readable() => readable?,
             }
         }
-        Ok((ClientStream::Plain(socket), local.filter(|local| local.is_tcp())))
+        Ok((
+            ClientStream::Plain(socket),
+            local.filter(|local| local.is_tcp()),
+        ))
     }
 
     /// Returns the service of a request.
@@ -119,7 +131,8 @@ impl ListenerTarget {
         }
     }
 
-    /// Returns where a connection goes whose client does not speak HTTP; none where HTTP is required.
+    /// Returns where a connection goes whose client does not speak HTTP; none where HTTP is
+    /// required.
     fn raw(&self) -> Option<Arc<WorkerUpstream>> {
         let local = match self {
             ListenerTarget::Upstream(local) => Arc::clone(&local.read()),
@@ -142,7 +155,8 @@ struct Port {
 type SharedTargets = Arc<Mutex<Vec<(Weak<ListenerTarget>, CancellationToken)>>>;
 
 impl Worker {
-    /// Serves the listeners that it receives until the shutdown is complete. Call it on the worker's own runtime.
+    /// Serves the listeners that it receives until the shutdown is complete. Call it on the
+    /// worker's own runtime.
     ///
     /// # Errors
     /// When a listener cannot be registered with the runtime.
@@ -157,7 +171,9 @@ impl Worker {
         // A closed channel means that the server was dropped; then every phase counts as reached.
         let mut closing = phase.clone();
         let mut closing = pin!(closing.wait_for(|phase| *phase >= ShutdownPhase::Closing));
-        let _ = phase.wait_for(|phase| *phase >= ShutdownPhase::Serving).await;
+        let _ = phase
+            .wait_for(|phase| *phase >= ShutdownPhase::Serving)
+            .await;
         loop {
             let open = tokio::select! {
                 biased;
@@ -170,7 +186,9 @@ impl Worker {
                 target: open.target,
                 expects_header: open.expects_header,
             };
-            targets.lock().push((Arc::downgrade(&port.target), open.closed.clone()));
+            targets
+                .lock()
+                .push((Arc::downgrade(&port.target), open.closed.clone()));
             accepting.spawn(Arc::clone(&self).accept(port, open.closed, phase.clone()));
         }
         accepting.close();
@@ -201,7 +219,9 @@ impl Worker {
             self.tunnels.sweep();
             if tick.is_multiple_of(STALE_SWEEPS) {
                 targets.lock().retain(|(target, closed)| {
-                    let Some(target) = target.upgrade().filter(|_| !closed.is_cancelled()) else { return false };
+                    let Some(target) = target.upgrade().filter(|_| !closed.is_cancelled()) else {
+                        return false;
+                    };
                     match &*target {
                         ListenerTarget::Upstream(local) => local.read().close_stale_connections(),
                         ListenerTarget::Outbound(outbound) => outbound.close_stale_connections(),
@@ -255,10 +275,12 @@ impl Worker {
             // The queue remains, and another process accepts what is in it.
             return;
         }
-        // The kernel has already completed the handshake of the queued connections. They would be reset when the
-        // listener closes, so they are still served.
+        // The kernel has already completed the handshake of the queued connections. They would be
+        // reset when the listener closes, so they are still served.
         while let Some(Ok((socket, address))) = port.listener.accept().now_or_never() {
-            let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else { break };
+            let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+                break;
+            };
             self.admit(socket, address, &port, permit);
         }
     }
@@ -272,11 +294,19 @@ impl Worker {
     ) {
         self.counters.accepted.fetch_add(1, Relaxed);
         self.counters.open.fetch_add(1, Relaxed);
-        let (worker, target, expects_header) = (Arc::clone(self), Arc::clone(&port.target), port.expects_header);
+        let (worker, target, expects_header) = (
+            Arc::clone(self),
+            Arc::clone(&port.target),
+            port.expects_header,
+        );
         self.tasks.spawn(async move {
             let counted = Counted(Arc::clone(&worker), permit);
             if let Err(error) = worker.serve(socket, address, target, expects_header).await {
-                tracing::debug!(error = &error as &dyn std::error::Error, client = %address, "client connection failed");
+                tracing::debug!(
+                    error = &error as &dyn std::error::Error,
+                    client = %address,
+                    "client connection failed"
+                );
             }
             drop(counted);
         });
@@ -289,14 +319,32 @@ impl Worker {
         target: Arc<ListenerTarget>,
         expects_header: bool,
     ) -> io::Result<()> {
-        // Most connections are idle HTTP/1 connections, so the other cases are boxed to keep this future small.
-        let ends = if expects_header { Box::pin(proxy_protocol::read(&mut socket)).await? } else { None };
+        // Most connections are idle HTTP/1 connections, so the other cases are boxed to keep this
+        // future small.
+        let ends = if expects_header {
+            Box::pin(proxy_protocol::read(&mut socket)).await?
+        } else {
+            None
+        };
         let address = ends.map_or(address, |ends| ends.source.ip());
         let (socket, raw) = Box::pin(target.open(socket, &self)).await?;
         let caller = socket.caller().cloned();
         if let Some(local) = raw {
-            let (link, caller) = (Link::accepted(socket, Bytes::new()), caller.map(|caller| caller.service().into()));
-            Box::pin(tcp::serve(tcp::Client { link, ends, address, caller }, local, &self)).await;
+            let (link, caller) = (
+                Link::accepted(socket, Bytes::new()),
+                caller.map(|caller| caller.service().into()),
+            );
+            Box::pin(tcp::serve(
+                tcp::Client {
+                    link,
+                    ends,
+                    address,
+                    caller,
+                },
+                local,
+                &self,
+            ))
+            .await;
             return Ok(());
         }
         let state = self.connections.add(ConnectionKind::Http1);
@@ -311,10 +359,11 @@ impl Worker {
                 match state.signal() {
                     ShutdownSignal::Run => Poll::Pending,
                     ShutdownSignal::Drop => Poll::Ready(Ok(None)),
-                    // The client connected just before the listeners closed; its first request may be on its way.
+                    // The client connected just before the listeners closed; its first request may
+                    // be on its way.
                     ShutdownSignal::Finish => {
-                        let first_bytes =
-                            first_bytes.get_or_insert_with(|| Box::pin(tokio::time::sleep(FIRST_BYTES_MAX)));
+                        let first_bytes = first_bytes
+                            .get_or_insert_with(|| Box::pin(tokio::time::sleep(FIRST_BYTES_MAX)));
                         first_bytes.as_mut().poll(cx).map(|()| Ok(None))
                     }
                 }
@@ -323,7 +372,10 @@ impl Worker {
         };
         let Some((protocol, io)) = detected else {
             // This may be an unused connection in the pool of a database client.
-            if let Some(local) = target.raw().filter(|_| state.signal() != ShutdownSignal::Run) {
+            if let Some(local) = target
+                .raw()
+                .filter(|_| state.signal() != ShutdownSignal::Run)
+            {
                 tracing::warn!(
                     service = local.upstream.label,
                     reason = "the client sent nothing",
@@ -337,7 +389,12 @@ impl Worker {
         {
             let (stream, ahead) = io.into_stream(Bytes::new());
             Box::pin(tcp::serve(
-                tcp::Client { link: Link::accepted(stream, ahead), ends, address, caller: None },
+                tcp::Client {
+                    link: Link::accepted(stream, ahead),
+                    ends,
+                    address,
+                    caller: None,
+                },
                 local,
                 &self,
             ))
@@ -349,31 +406,50 @@ impl Worker {
             ClientProtocol::Http1 | ClientProtocol::Other => state,
             ClientProtocol::Http2 => self.connections.add(ConnectionKind::Other),
         };
-        let client = Arc::new(Client { address, caller, worker: self, state: Arc::clone(&state) });
+        let client = Arc::new(Client {
+            address,
+            caller,
+            worker: self,
+            state: Arc::clone(&state),
+        });
         // In a box, because hyper keeps room for the future as long as the connection is open.
         let service = service_fn(|request: Request<Incoming>| {
             let request = RequestBody::of(request, Some(&client.state));
             let busy = RequestGuard::new(&client.state);
-            let (client, target, request) = (Arc::clone(&client), Arc::clone(&target), Box::new(request));
+            let (client, target, request) =
+                (Arc::clone(&client), Arc::clone(&target), Box::new(request));
             // Outside of the future, which is never polled if the client has closed already.
             let service = target.find(&request);
-            let report = Report::begin(&client, service.as_ref().ok().cloned(), || Subject::Request {
-                method: request.method().clone(),
-                target: request.uri().path_and_query().cloned(),
+            let report = Report::begin(&client, service.as_ref().ok().cloned(), || {
+                Subject::Request {
+                    method: request.method().clone(),
+                    target: request.uri().path_and_query().cloned(),
+                }
             });
-            // Allocating first lets the compiler build the future in place; `Box::pin` would copy its kilobytes.
-            Box::into_pin(Box::write(Box::new_uninit(), answer(client, target, service, request, busy, report)))
+            // Allocating first lets the compiler build the future in place; `Box::pin` would copy
+            // its kilobytes.
+            Box::into_pin(Box::write(
+                Box::new_uninit(),
+                answer(client, target, service, request, busy, report),
+            ))
         });
         let ended = match protocol {
             // hyper rejects any other protocol as a malformed request.
             ClientProtocol::Http1 | ClientProtocol::Other => {
                 let mut builder = http1::Builder::new();
-                // `ConnectionTracker` enforces the time limits, instead of a timer for each connection. hyper adds a date
-                // only where the instance has set none (RFC 9110 section 6.6.1).
-                builder.header_read_timeout(None).max_headers(HEADER_COUNT_MAX);
+                // `ConnectionTracker` enforces the time limits, instead of a timer for each
+                // connection. hyper adds a date only where the instance has set
+                // none (RFC 9110 section 6.6.1).
+                builder
+                    .header_read_timeout(None)
+                    .max_headers(HEADER_COUNT_MAX);
                 // `ClientIo` finds out whether a client that sends no more has left.
                 builder.half_close(true);
-                drive(pin!(builder.serve_connection(io, service).with_upgrades()), &state).await
+                drive(
+                    pin!(builder.serve_connection(io, service).with_upgrades()),
+                    &state,
+                )
+                .await
             }
             ClientProtocol::Http2 => {
                 let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -385,7 +461,11 @@ impl Worker {
                     .initial_stream_window_size(STREAM_WINDOW)
                     // Uploads that an instance does not read cannot stop the others.
                     .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX);
-                drive(Box::pin(builder.serve_connection(io, service)).as_mut(), &state).await
+                drive(
+                    Box::pin(builder.serve_connection(io, service)).as_mut(),
+                    &state,
+                )
+                .await
             }
         };
         if let Some(error) = ended.as_ref().err().filter(|error| error.is_parse()) {
@@ -396,7 +476,10 @@ impl Worker {
 }
 
 /// Counts a connection as open until it is dropped.
-struct Counted(Arc<Worker>, #[expect(dead_code, reason = "held for its drop")] tokio::sync::OwnedSemaphorePermit);
+struct Counted(
+    Arc<Worker>,
+    #[expect(dead_code, reason = "held for its drop")] tokio::sync::OwnedSemaphorePermit,
+);
 
 impl Drop for Counted {
     fn drop(&mut self) {
@@ -404,8 +487,8 @@ impl Drop for Counted {
     }
 }
 
-/// Handles one request. Its future should stay below 7 KB: from there on it shares the allocator's pages with the read
-/// buffers of hyper, and an idle connection holds 2 KB more.
+/// Handles one request. Its future should stay below 7 KB: from there on it shares the allocator's
+/// pages with the read buffers of hyper, and an idle connection holds 2 KB more.
 async fn answer(
     client: Arc<Client>,
     target: Arc<ListenerTarget>,
@@ -422,15 +505,24 @@ async fn answer(
             local.wait_for_protocol().await;
             forward_http::forward(&local, &client, request, &report).await
         }
-        (ListenerTarget::Outbound(_), Ok(local)) => outbound::call(&local, &client, request, &report).await,
+        (ListenerTarget::Outbound(_), Ok(local)) => {
+            outbound::call(&local, &client, request, &report).await
+        }
         (ListenerTarget::Inbound(inbound), Ok(_)) => match &client.caller {
-            Some(caller) => Box::pin(inbound.call_from(caller, &client, request, &mut report)).await,
+            Some(caller) => {
+                Box::pin(inbound.call_from(caller, &client, request, &mut report)).await
+            }
             None => inbound.call(&client, request, &mut report).await,
         },
     };
-    if is_http1 && client.worker.draining.load(Relaxed) && !response.headers().contains_key(CONNECTION) {
+    if is_http1
+        && client.worker.draining.load(Relaxed)
+        && !response.headers().contains_key(CONNECTION)
+    {
         // hyper closes the connection after this header, and the client does not reuse it.
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
     }
     ResponseBody::attach(&mut response, report);
     response.body_mut().keep(busy, is_http1);
@@ -468,7 +560,10 @@ where
 }
 
 /// Polls a connection until it ends or its shutdown signal ends it.
-async fn drive<C: Drain>(mut connection: Pin<&mut C>, state: &ConnectionState) -> Result<(), hyper::Error> {
+async fn drive<C: Drain>(
+    mut connection: Pin<&mut C>,
+    state: &ConnectionState,
+) -> Result<(), hyper::Error> {
     let mut finishing = false;
     poll_fn(move |cx: &mut Context<'_>| {
         let signal = state.poll_signal(cx);

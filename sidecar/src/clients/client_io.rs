@@ -1,8 +1,8 @@
-//! The socket of a client, with the bytes that were read to detect the protocol: HTTP/1.1, or HTTP/2 with prior
-//! knowledge.
+//! The socket of a client, with the bytes that were read to detect the protocol: HTTP/1.1, or
+//! HTTP/2 with prior knowledge.
 //!
-//! Also writes the 1xx responses that hyper cannot send (`interim`), and notices a client that leaves (`half_close`).
-//! Used by `accept`.
+//! Also writes the 1xx responses that hyper cannot send (`interim`), and notices a client that
+//! leaves (`half_close`). Used by `accept`.
 
 use std::io;
 use std::pin::Pin;
@@ -65,14 +65,22 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
 
 impl AsyncRead for ClientStream {
     #[inline]
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         self.stream().poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for ClientStream {
     #[inline]
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.stream().poll_write(cx, bytes)
     }
 
@@ -111,7 +119,8 @@ pub(crate) struct ClientIo {
 }
 
 impl ClientIo {
-    /// Waits for the first bytes and detects the protocol; `None` when the client closed before sending any.
+    /// Waits for the first bytes and detects the protocol; `None` when the client closed before
+    /// sending any.
     pub(crate) async fn detect(
         mut socket: ClientStream,
         state: Arc<ConnectionState>,
@@ -140,9 +149,14 @@ impl ClientIo {
 }
 
 impl ClientIo {
-    /// Returns the connection after HTTP has ended on it, and the bytes that were read: `ahead` by hyper, the others here.
+    /// Returns the connection after HTTP has ended on it, and the bytes that were read: `ahead` by
+    /// hyper, the others here.
     pub(crate) fn into_stream(self, ahead: Bytes) -> (ClientStream, Bytes) {
-        let ahead = if self.buffered.is_empty() { ahead } else { [ahead, self.buffered].concat().into() };
+        let ahead = if self.buffered.is_empty() {
+            ahead
+        } else {
+            [ahead, self.buffered].concat().into()
+        };
         (self.socket.into_inner(), ahead)
     }
 
@@ -152,7 +166,8 @@ impl ClientIo {
         if self.interim.is_empty() {
             match self.state.interim.take() {
                 None => return Poll::Ready(Ok(())),
-                // The rest of an earlier response and the final response cannot be told apart any more.
+                // The rest of an earlier response and the final response cannot be told apart any
+                // more.
                 Some(_) if !self.flushed => return Poll::Ready(Ok(())),
                 Some(interim) => self.interim = interim,
             }
@@ -170,7 +185,8 @@ impl ClientIo {
         Poll::Ready(Ok(()))
     }
 
-    /// Fails when a client that waits for its response has left. hyper does not read during that time.
+    /// Fails when a client that waits for its response has left. hyper does not read during that
+    /// time.
     fn poll_left(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let is_responding = self.state.is_responding();
         if self.half_closed.is_none() && self.buffered.is_empty() {
@@ -185,7 +201,9 @@ impl ClientIo {
                 cx.waker().wake_by_ref();
             }
         }
-        let Some(half_closed) = &mut self.half_closed else { return Poll::Pending };
+        let Some(half_closed) = &mut self.half_closed else {
+            return Poll::Pending;
+        };
         half_closed.poll_left(cx, Pin::new(&mut self.socket), is_responding)
     }
 
@@ -204,10 +222,14 @@ impl ClientIo {
     }
 }
 
-/// Returns the protocol as soon as the bytes determine it. HTTP/1 begins with a method and a space, and its first line names
-/// the version.
+/// Returns the protocol as soon as the bytes determine it. HTTP/1 begins with a method and a space,
+/// and its first line names the version.
 fn detect_protocol(bytes: &[u8]) -> Option<ClientProtocol> {
-    let common = bytes.iter().zip(PREFACE).take_while(|(given, expected)| given == expected).count();
+    let common = bytes
+        .iter()
+        .zip(PREFACE)
+        .take_while(|(given, expected)| given == expected)
+        .count();
     if common == PREFACE.len() {
         return Some(ClientProtocol::Http2);
     }
@@ -215,12 +237,17 @@ fn detect_protocol(bytes: &[u8]) -> Option<ClientProtocol> {
         return None;
     }
     // Servers ignore empty lines before a request (RFC 9112 section 2.2).
-    let line = &bytes[bytes.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count()..];
+    let line = &bytes[bytes
+        .iter()
+        .take_while(|byte| matches!(byte, b'\r' | b'\n'))
+        .count()..];
     let method = line.iter().take_while(|byte| is_token(**byte)).count();
     match line.get(method) {
         None if bytes.len() < METHOD_MAX => None,
         Some(b' ') if method > 0 => match line.split_inclusive(|byte| *byte == b'\n').next() {
-            Some(whole) if whole.ends_with(b"\n") && !whole.windows(6).any(|part| part == b" HTTP/") => {
+            Some(whole)
+                if whole.ends_with(b"\n") && !whole.windows(6).any(|part| part == b" HTTP/") =>
+            {
                 Some(ClientProtocol::Other)
             }
             _ => Some(ClientProtocol::Http1),
@@ -236,7 +263,11 @@ fn is_token(byte: u8) -> bool {
 
 impl Read for ClientIo {
     #[inline]
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, mut buf: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        mut buf: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
         if !self.buffered.is_empty() {
             let length = self.buffered.len().min(buf.remaining());
             buf.put_slice(&self.buffered[..length]);
@@ -256,7 +287,11 @@ impl Read for ClientIo {
 
 impl Write for ClientIo {
     #[inline]
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(cx))?;
         let written = match self.sent_ahead(buf.len()) {
             Some(sent) => Poll::Ready(Ok(sent)),
@@ -318,8 +353,14 @@ mod tests {
             (b"\r\nGET / HTTP/1.0\r\n", Some(ClientProtocol::Http1)),
             (b"PROPFIND / HTTP/1.1", Some(ClientProtocol::Http1)),
             (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r", None),
-            (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", Some(ClientProtocol::Http2)),
-            (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0", Some(ClientProtocol::Http2)),
+            (
+                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+                Some(ClientProtocol::Http2),
+            ),
+            (
+                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0",
+                Some(ClientProtocol::Http2),
+            ),
             // TLS, PostgreSQL, Redis, memcached, MQTT.
             (b"\x16\x03\x01", Some(ClientProtocol::Other)),
             (b"\0\0\0\x08\x04\xd2\x16\x2f", Some(ClientProtocol::Other)),

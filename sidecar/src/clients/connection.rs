@@ -1,8 +1,8 @@
 //! The state of client connections: requests in flight, idle time, and the signal to close.
 //!
-//! There is no timer for each connection or request. Each worker checks its connections once a second
-//! (`ConnectionTracker::sweep`) and wakes only those that must close; a connection reads one atomic per poll. Used by
-//! `accept` and `forward`.
+//! There is no timer for each connection or request. Each worker checks its connections once a
+//! second (`ConnectionTracker::sweep`) and wakes only those that must close; a connection reads one
+//! atomic per poll. Used by `accept` and `forward`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
@@ -37,7 +37,8 @@ pub(crate) struct ConnectionState {
     activity: AtomicU32,
     /// Bytes arrived while no request was in flight: a request head has begun.
     head: AtomicBool,
-    /// Request bodies that have not been read to their end. After an early response, one may outlast the next head.
+    /// Request bodies that have not been read to their end. After an early response, one may
+    /// outlast the next head.
     uploads: AtomicU32,
     /// The latest HTTP/1 request has its response head.
     responding: AtomicBool,
@@ -94,7 +95,10 @@ impl ConnectionState {
     /// Records activity, such as bytes in a tunnel.
     #[inline]
     pub(crate) fn record_activity(&self) {
-        self.activity.store(self.activity.load(Ordering::Relaxed).wrapping_add(1), Ordering::Relaxed);
+        self.activity.store(
+            self.activity.load(Ordering::Relaxed).wrapping_add(1),
+            Ordering::Relaxed,
+        );
     }
 
     /// Records received bytes.
@@ -174,7 +178,8 @@ impl Drop for RequestGuard {
     }
 }
 
-/// Counts the body of an HTTP/1 request until it is dropped, after which the connection watches whether its client leaves.
+/// Counts the body of an HTTP/1 request until it is dropped, after which the connection watches
+/// whether its client leaves.
 #[derive(Debug)]
 pub(crate) struct UploadGuard(Arc<ConnectionState>);
 
@@ -248,16 +253,25 @@ impl ConnectionTracker {
         let state = Arc::new(ConnectionState::default());
         let mut rows = self.rows.lock();
         let signal = match self.replaced.load(Ordering::Relaxed) && kind == ConnectionKind::Other {
-            true => self.signal.load(Ordering::Relaxed).max(ShutdownSignal::Finish as u8),
+            true => self
+                .signal
+                .load(Ordering::Relaxed)
+                .max(ShutdownSignal::Finish as u8),
             false => self.signal.load(Ordering::Relaxed),
         };
         state.signal.store(signal, Ordering::Relaxed);
-        rows.push(Row { state: Arc::clone(&state), kind, activity: 0, quiet: 0, head: 0 });
+        rows.push(Row {
+            state: Arc::clone(&state),
+            kind,
+            activity: 0,
+            quiet: 0,
+            head: 0,
+        });
         state
     }
 
-    /// Checks every connection: removes closed ones, and signals those that were idle or sent an incomplete request
-    /// head for too long.
+    /// Checks every connection: removes closed ones, and signals those that were idle or sent an
+    /// incomplete request head for too long.
     pub(crate) fn sweep(&self) {
         let is_closing = self.signal.load(Ordering::Relaxed) != ShutdownSignal::Run as u8;
         self.rows.lock().retain_mut(|row| {
@@ -269,15 +283,20 @@ impl ConnectionTracker {
             let active = std::mem::replace(&mut row.activity, activity) != activity;
             // A request in flight has its own time limits, except while its client reads nothing.
             let busy = !row.state.is_idle();
-            if active || row.kind == ConnectionKind::Tunnel || (busy && !row.state.blocked.load(Ordering::Relaxed)) {
+            if active
+                || row.kind == ConnectionKind::Tunnel
+                || (busy && !row.state.blocked.load(Ordering::Relaxed))
+            {
                 (row.quiet, row.head) = (0, 0);
                 return true;
             }
             row.quiet += 1;
-            let in_head = row.kind == ConnectionKind::Http1 && row.state.head.load(Ordering::Relaxed);
+            let in_head =
+                row.kind == ConnectionKind::Http1 && row.state.head.load(Ordering::Relaxed);
             row.head = if in_head { row.head + 1 } else { 0 };
             let quiet_max = self.quiet_max.saturating_add(u32::from(!busy));
-            let is_silent = is_closing && row.quiet > SILENT_MAX && !row.state.blocked.load(Ordering::Relaxed);
+            let is_silent =
+                is_closing && row.quiet > SILENT_MAX && !row.state.blocked.load(Ordering::Relaxed);
             if row.head > self.head_max || row.quiet > quiet_max || is_silent {
                 row.state.send(ShutdownSignal::Drop);
             } else if row.quiet > self.quiet_max {
@@ -288,8 +307,9 @@ impl ConnectionTracker {
         });
     }
 
-    /// Lets connections end when their clients expect it: HTTP/2 sends GOAWAY. An HTTP/1 connection ends with its next
-    /// response, because a client may be sending a request on it at any time.
+    /// Lets connections end when their clients expect it: HTTP/2 sends GOAWAY. An HTTP/1 connection
+    /// ends with its next response, because a client may be sending a request on it at any
+    /// time.
     pub(crate) fn finish_when_used(&self) {
         self.replaced.store(true, Ordering::Relaxed);
         self.finish_http2();
@@ -297,7 +317,12 @@ impl ConnectionTracker {
 
     /// Sends GOAWAY on the open HTTP/2 connections.
     pub(crate) fn finish_http2(&self) {
-        for row in self.rows.lock().iter().filter(|row| row.kind == ConnectionKind::Other) {
+        for row in self
+            .rows
+            .lock()
+            .iter()
+            .filter(|row| row.kind == ConnectionKind::Other)
+        {
             row.state.send(ShutdownSignal::Finish);
         }
     }
@@ -325,7 +350,11 @@ mod tests {
     #[test]
     fn the_late_end_of_an_upload_does_not_end_the_next() {
         let state = tracker().add(ConnectionKind::Http1);
-        let (_busy, first, second) = (RequestGuard::new(&state), UploadGuard::new(&state), UploadGuard::new(&state));
+        let (_busy, first, second) = (
+            RequestGuard::new(&state),
+            UploadGuard::new(&state),
+            UploadGuard::new(&state),
+        );
         drop(first);
         assert!(!state.is_waiting());
         drop(second);
@@ -355,7 +384,11 @@ mod tests {
         assert_eq!(state.signal(), ShutdownSignal::Run);
         drop(busy);
         (0..5).for_each(|_| tracker.sweep());
-        assert_eq!(state.signal(), ShutdownSignal::Run, "idle time starts when the response has been sent");
+        assert_eq!(
+            state.signal(),
+            ShutdownSignal::Run,
+            "idle time starts when the response has been sent"
+        );
     }
 
     #[test]
@@ -377,24 +410,36 @@ mod tests {
     #[test]
     fn an_incomplete_request_head_closes_the_connection() {
         let tracker = tracker();
-        let (slow, other) = (tracker.add(ConnectionKind::Http1), tracker.add(ConnectionKind::Other));
+        let (slow, other) = (
+            tracker.add(ConnectionKind::Http1),
+            tracker.add(ConnectionKind::Other),
+        );
         slow.received();
         other.received();
         (0..3).for_each(|_| tracker.sweep());
-        assert_eq!((slow.signal(), other.signal()), (ShutdownSignal::Drop, ShutdownSignal::Run));
+        assert_eq!(
+            (slow.signal(), other.signal()),
+            (ShutdownSignal::Drop, ShutdownSignal::Run)
+        );
     }
 
     #[test]
     fn a_shutdown_waits_for_requests_but_not_for_silent_clients() {
         let tracker = ConnectionTracker::new(Duration::from_secs(30), Duration::from_secs(600));
-        let (silent, waiting) = (tracker.add(ConnectionKind::Other), tracker.add(ConnectionKind::Other));
+        let (silent, waiting) = (
+            tracker.add(ConnectionKind::Other),
+            tracker.add(ConnectionKind::Other),
+        );
         let _busy = RequestGuard::new(&waiting);
         (0..60).for_each(|_| tracker.sweep());
         tracker.send(ShutdownSignal::Finish);
         tracker.sweep();
         assert_eq!(silent.signal(), ShutdownSignal::Finish);
         tracker.sweep();
-        assert_eq!((silent.signal(), waiting.signal()), (ShutdownSignal::Drop, ShutdownSignal::Finish));
+        assert_eq!(
+            (silent.signal(), waiting.signal()),
+            (ShutdownSignal::Drop, ShutdownSignal::Finish)
+        );
     }
 
     #[test]
@@ -403,7 +448,10 @@ mod tests {
         let before = tracker.add(ConnectionKind::Http1);
         tracker.send(ShutdownSignal::Finish);
         let after = tracker.add(ConnectionKind::Http1);
-        assert_eq!((before.signal(), after.signal()), (ShutdownSignal::Finish, ShutdownSignal::Finish));
+        assert_eq!(
+            (before.signal(), after.signal()),
+            (ShutdownSignal::Finish, ShutdownSignal::Finish)
+        );
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! Tells an HTTP/1 client that has closed its sending side from one that has left (RFC 9112 section 9.6).
+//! Tells an HTTP/1 client that has closed its sending side from one that has left (RFC 9112 section
+//! 9.6).
 //!
-//! TCP shows both as the end of the stream, and only writes reveal the difference: a closed socket resets the connection,
-//! so that the next write fails. Every response begins with the same bytes, so these are sent ahead one by one while the
-//! response takes long, and left out when it comes. Used by `client_io`.
+//! TCP shows both as the end of the stream, and only writes reveal the difference: a closed socket
+//! resets the connection, so that the next write fails. Every response begins with the same bytes,
+//! so these are sent ahead one by one while the response takes long, and left out when it comes.
+//! Used by `client_io`.
 
 use std::io;
 use std::pin::Pin;
@@ -16,8 +18,8 @@ use tokio::time::{Instant, Sleep, sleep};
 const PREFIX: &[u8] = b"HTTP/1.";
 /// The wait before each byte of the prefix. A response within the first is sent in one piece.
 const WAITS_MS: [u64; PREFIX.len()] = [50, 5, 50, 500, 2_000, 10_000, 30_000];
-/// How long a response may pause if the client's stream ended only after it began. Such a client has usually left, and
-/// no bytes can be sent to find out.
+/// How long a response may pause if the client's stream ended only after it began. Such a client
+/// has usually left, and no bytes can be sent to find out.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A connection whose client sends no more.
@@ -30,8 +32,16 @@ pub(super) struct HalfClosed {
 
 impl HalfClosed {
     pub(super) fn new(during_response: bool) -> HalfClosed {
-        let wait = if during_response { PAUSE_MAX } else { Duration::from_millis(WAITS_MS[0]) };
-        HalfClosed { timer: Box::pin(sleep(wait)), ahead: 0, during_response }
+        let wait = if during_response {
+            PAUSE_MAX
+        } else {
+            Duration::from_millis(WAITS_MS[0])
+        };
+        HalfClosed {
+            timer: Box::pin(sleep(wait)),
+            ahead: 0,
+            during_response,
+        }
     }
 
     /// Fails when the client has left. Call it only when all earlier bytes are written.
@@ -42,19 +52,30 @@ impl HalfClosed {
         is_responding: bool,
     ) -> Poll<io::Result<()>> {
         if is_responding && self.during_response {
-            return self.timer.as_mut().poll(cx).map(|()| Err(io::ErrorKind::ConnectionAborted.into()));
+            return self
+                .timer
+                .as_mut()
+                .poll(cx)
+                .map(|()| Err(io::ErrorKind::ConnectionAborted.into()));
         }
         while !is_responding && self.ahead < PREFIX.len() {
             ready!(self.timer.as_mut().poll(cx));
-            self.ahead += ready!(socket.as_mut().poll_write(cx, &PREFIX[self.ahead..=self.ahead]))?;
+            self.ahead += ready!(
+                socket
+                    .as_mut()
+                    .poll_write(cx, &PREFIX[self.ahead..=self.ahead])
+            )?;
             if let Some(wait) = WAITS_MS.get(self.ahead) {
-                self.timer.as_mut().reset(Instant::now() + Duration::from_millis(*wait));
+                self.timer
+                    .as_mut()
+                    .reset(Instant::now() + Duration::from_millis(*wait));
             }
         }
         Poll::Pending
     }
 
-    /// Records that `length` bytes are about to be written. Returns how many of them were sent ahead, if any.
+    /// Records that `length` bytes are about to be written. Returns how many of them were sent
+    /// ahead, if any.
     pub(super) fn skip(&mut self, length: usize) -> Option<usize> {
         self.timer.as_mut().reset(Instant::now() + PAUSE_MAX);
         let skipped = self.ahead.min(length);

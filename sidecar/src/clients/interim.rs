@@ -1,8 +1,9 @@
-//! Passes 1xx responses of an instance on to an HTTP/1.1 client, as RFC 9110 section 15.2 requires of a proxy.
+//! Passes 1xx responses of an instance on to an HTTP/1.1 client, as RFC 9110 section 15.2 requires
+//! of a proxy.
 //!
-//! hyper's server sends only `100 Continue`. So `client_io` writes these responses itself, between the bytes of hyper:
-//! after everything before them was flushed, and before the final response. HTTP/2 has no such way around hyper; there
-//! they are dropped.
+//! hyper's server sends only `100 Continue`. So `client_io` writes these responses itself, between
+//! the bytes of hyper: after everything before them was flushed, and before the final response.
+//! HTTP/2 has no such way around hyper; there they are dropped.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
@@ -33,7 +34,8 @@ impl Interim {
         Exchange(self.exchange.fetch_add(1, Relaxed) + 1)
     }
 
-    /// States that the final response of the present request has come, after which 1xx responses are dropped.
+    /// States that the final response of the present request has come, after which 1xx responses
+    /// are dropped.
     pub(crate) fn end(&self) {
         self.exchange.fetch_add(1, Relaxed);
     }
@@ -77,10 +79,15 @@ mod tests {
     #[test]
     fn an_answer_of_an_earlier_request_is_dropped() {
         let interim = Interim::default();
-        let (first, hints) =
-            (interim.begin(), HeaderMap::from_iter([(http::header::LINK, "</a.css>".parse().unwrap())]));
+        let (first, hints) = (
+            interim.begin(),
+            HeaderMap::from_iter([(http::header::LINK, "</a.css>".parse().unwrap())]),
+        );
         assert!(interim.add(first, StatusCode::EARLY_HINTS, &hints));
-        assert_eq!(interim.take().unwrap(), "HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n");
+        assert_eq!(
+            interim.take().unwrap(),
+            "HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n"
+        );
         interim.end();
         assert!(!interim.add(first, StatusCode::EARLY_HINTS, &hints));
         interim.begin();

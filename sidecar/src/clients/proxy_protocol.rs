@@ -1,4 +1,5 @@
-//! The header of the PROXY protocol, by which load balancers tell the address of the client at the start of a connection.
+//! The header of the PROXY protocol, by which load balancers tell the address of the client at the
+//! start of a connection.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,7 +19,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const LENGTH_MAX: usize = 4_096;
 /// The longest header of version 1.
 const LINE_MAX: usize = 107;
-/// The type of the field with the name of the calling service: the first that is reserved for applications.
+/// The type of the field with the name of the calling service: the first that is reserved for
+/// applications.
 const CALLER_TLV: u8 = 0xE0;
 
 /// Both ends of a client's connection.
@@ -31,13 +33,19 @@ pub(crate) struct Ends {
 impl Ends {
     /// Returns the ends of a connection to this process; none for a Unix socket.
     pub(crate) fn of(socket: &TcpStream) -> Option<Ends> {
-        Some(Ends { source: socket.peer_addr().ok()?, destination: socket.local_addr().ok()? })
+        Some(Ends {
+            source: socket.peer_addr().ok()?,
+            destination: socket.local_addr().ok()?,
+        })
     }
 }
 
-/// Reads the header, and nothing that follows it. None when the sender opened the connection for itself.
+/// Reads the header, and nothing that follows it. None when the sender opened the connection for
+/// itself.
 pub(crate) async fn read(socket: &mut Socket) -> io::Result<Option<Ends>> {
-    tokio::time::timeout(HEADER_TIMEOUT, read_header(socket)).await.map_err(|_| io::ErrorKind::TimedOut)?
+    tokio::time::timeout(HEADER_TIMEOUT, read_header(socket))
+        .await
+        .map_err(|_| io::ErrorKind::TimedOut)?
 }
 
 async fn read_header(socket: &mut Socket) -> io::Result<Option<Ends>> {
@@ -64,7 +72,10 @@ fn is_whole(header: &[u8]) -> bool {
 }
 
 fn malformed(reason: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("no valid header of the PROXY protocol: {reason}"))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("no valid header of the PROXY protocol: {reason}"),
+    )
 }
 
 fn addresses(parsed: &HeaderResult<'_>) -> io::Result<Option<Ends>> {
@@ -77,40 +88,62 @@ fn addresses(parsed: &HeaderResult<'_>) -> io::Result<Option<Ends>> {
         HeaderResult::V2(Err(error)) => return Err(malformed(error)),
         HeaderResult::V1(Ok(header)) => match header.addresses {
             v1::Addresses::Unknown => None,
-            v1::Addresses::Tcp4(ip) => {
-                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
-            }
-            v1::Addresses::Tcp6(ip) => {
-                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
-            }
+            v1::Addresses::Tcp4(ip) => Some(ends(
+                ip.source_address.into(),
+                ip.source_port,
+                ip.destination_address.into(),
+                ip.destination_port,
+            )),
+            v1::Addresses::Tcp6(ip) => Some(ends(
+                ip.source_address.into(),
+                ip.source_port,
+                ip.destination_address.into(),
+                ip.destination_port,
+            )),
         },
         // A health check of the load balancer.
         HeaderResult::V2(Ok(header)) if header.command == Command::Local => None,
         HeaderResult::V2(Ok(header)) => match header.addresses {
-            v2::Addresses::IPv4(ip) => {
-                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
-            }
-            v2::Addresses::IPv6(ip) => {
-                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
-            }
+            v2::Addresses::IPv4(ip) => Some(ends(
+                ip.source_address.into(),
+                ip.source_port,
+                ip.destination_address.into(),
+                ip.destination_port,
+            )),
+            v2::Addresses::IPv6(ip) => Some(ends(
+                ip.source_address.into(),
+                ip.source_port,
+                ip.destination_address.into(),
+                ip.destination_port,
+            )),
             v2::Addresses::Unix(_) | v2::Addresses::Unspecified => None,
         },
     })
 }
 
-/// Builds the header for a client; without addresses, the header declares them unknown. Version 2 also names the caller.
-pub(crate) fn header(version: ProxyProtocol, ends: Option<Ends>, caller: Option<&str>) -> io::Result<Vec<u8>> {
+/// Builds the header for a client; without addresses, the header declares them unknown. Version 2
+/// also names the caller.
+pub(crate) fn header(
+    version: ProxyProtocol,
+    ends: Option<Ends>,
+    caller: Option<&str>,
+) -> io::Result<Vec<u8>> {
     let ends = ends.map(|ends| (ends.source, ends.destination));
     let builder = match (version, ends) {
         (ProxyProtocol::V1, ends) => {
-            return Ok(ends.map_or(v1::Addresses::Unknown, v1::Addresses::from).to_string().into_bytes());
+            return Ok(ends
+                .map_or(v1::Addresses::Unknown, v1::Addresses::from)
+                .to_string()
+                .into_bytes());
         }
         (ProxyProtocol::V2, Some(ends)) => {
             Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, ends)
         }
-        (ProxyProtocol::V2, None) => {
-            Builder::with_addresses(Version::Two | Command::Local, Protocol::Unspecified, v2::Addresses::Unspecified)
-        }
+        (ProxyProtocol::V2, None) => Builder::with_addresses(
+            Version::Two | Command::Local,
+            Protocol::Unspecified,
+            v2::Addresses::Unspecified,
+        ),
     };
     match caller {
         Some(caller) => builder.write_tlv(CALLER_TLV, caller.as_bytes())?.build(),
@@ -124,8 +157,14 @@ mod tests {
 
     #[test]
     fn a_header_is_read_as_it_was_written() {
-        for (source, destination) in [("10.0.0.1:5000", "10.0.0.2:80"), ("[fd00::1]:5000", "[fd00::2]:80")] {
-            let ends = Ends { source: source.parse().unwrap(), destination: destination.parse().unwrap() };
+        for (source, destination) in [
+            ("10.0.0.1:5000", "10.0.0.2:80"),
+            ("[fd00::1]:5000", "[fd00::2]:80"),
+        ] {
+            let ends = Ends {
+                source: source.parse().unwrap(),
+                destination: destination.parse().unwrap(),
+            };
             for version in [ProxyProtocol::V1, ProxyProtocol::V2] {
                 for ends in [Some(ends), None] {
                     let written = header(version, ends, None).unwrap();
@@ -133,7 +172,11 @@ mod tests {
                         assert!(!is_whole(&written[..length]), "{written:?} {length}");
                     }
                     assert!(is_whole(&written));
-                    assert_eq!(addresses(&HeaderResult::parse(&written)).unwrap(), ends, "{written:?}");
+                    assert_eq!(
+                        addresses(&HeaderResult::parse(&written)).unwrap(),
+                        ends,
+                        "{written:?}"
+                    );
                 }
             }
         }

@@ -68,7 +68,8 @@ pub(super) fn listen_address(text: &str) -> Result<ListenAddress, String> {
         let path = path.strip_prefix("//").unwrap_or(path);
         if !path.starts_with('/') {
             return Err(format!(
-                "{text:?} is not a Unix socket with an absolute path, such as unix:/run/payments.sock"
+                "{text:?} is not a Unix socket with an absolute path, such as \
+                 unix:/run/payments.sock"
             ));
         }
         return Ok(ListenAddress::Unix(path.into()));
@@ -76,7 +77,9 @@ pub(super) fn listen_address(text: &str) -> Result<ListenAddress, String> {
     if let Ok(port) = text.parse::<u16>() {
         return Ok(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port).into());
     }
-    let text = text.strip_prefix("localhost:").map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
+    let text = text
+        .strip_prefix("localhost:")
+        .map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
     let address = text.parse::<SocketAddr>().map(ListenAddress::Tcp);
     address.map_err(|_| format!("{text:?} is not an address to listen on, such as 127.0.0.1:9101"))
 }

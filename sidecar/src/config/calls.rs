@@ -1,4 +1,5 @@
-//! How calls to a service are balanced, repeated and limited: the SDK's settings, with a default for each.
+//! How calls to a service are balanced, repeated and limited: the SDK's settings, with a default
+//! for each.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use crate::error::Error;
 /// The settings of calls to one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallConfig {
-    /// Whether instances are called over mutual TLS with certificates of the registry's CA; `None` follows each instance.
+    /// Whether instances are called over mutual TLS with certificates of the registry's CA; `None`
+    /// follows each instance.
     pub mesh: Option<bool>,
     /// Time to establish a connection to an instance; `None` selects the value of `timeouts`.
     pub connect_timeout: Option<Duration>,
@@ -39,23 +41,29 @@ pub struct CallConfig {
     pub connections_max: u32,
     /// Requests that wait for a connection to one instance.
     pub pending_max: u32,
-    /// If fewer instances than this percentage are healthy, critical ones are called as well; 0: never.
+    /// If fewer instances than this percentage are healthy, critical ones are called as well; 0:
+    /// never.
     pub panic_threshold: u8,
     /// The number of instances that this sidecar calls; all if `None`.
     pub subset: Option<u32>,
     /// The zone whose instances are preferred.
     pub zone: Option<String>,
-    /// With a hash policy: the load of an instance in percent of its share, above which others are called.
+    /// With a hash policy: the load of an instance in percent of its share, above which others are
+    /// called.
     pub load_max: Option<u32>,
     /// How long a new instance takes to get its full share.
     pub slow_start: Option<Duration>,
-    /// The idle time of TCP connections and tunnels; zero is no limit, and `None` selects the value of `timeouts`.
+    /// The idle time of TCP connections and tunnels; zero is no limit, and `None` selects the
+    /// value of `timeouts`.
     pub idle_timeout: Option<Duration>,
-    /// The idle time before TCP keepalive probes; zero sends none, and `None` selects the value of `timeouts`.
+    /// The idle time before TCP keepalive probes; zero sends none, and `None` selects the value of
+    /// `timeouts`.
     pub keepalive: Option<Duration>,
-    /// How long connections outlast the removal of their instance; `None` selects the value of `timeouts`.
+    /// How long connections outlast the removal of their instance; `None` selects the value of
+    /// `timeouts`.
     pub removed_grace: Option<Duration>,
-    /// With raw TCP: the header with the client's address that begins each connection to an instance.
+    /// With raw TCP: the header with the client's address that begins each connection to an
+    /// instance.
     pub send_proxy_protocol: Option<ProxyProtocol>,
 }
 
@@ -93,38 +101,40 @@ impl Default for CallConfig {
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CallsLayer {
-    /// Whether instances are called over mutual TLS with certificates of the registry's CA, as those behind an
-    /// `[inbound]` port with `mesh`, or behind an Envoy of Consul's mesh. Needs `service.name`, the identity of the
-    /// caller. Default: only the instances that are registered as `Connect.Native`.
+    /// Whether instances are called over mutual TLS with certificates of the registry's CA, as
+    /// those behind an `[inbound]` port with `mesh`, or behind an Envoy of Consul's mesh.
+    /// Needs `service.name`, the identity of the caller. Default: only the instances that are
+    /// registered as `Connect.Native`.
     mesh: Option<bool>,
     /// Time to establish a connection to an instance. Default: `timeouts.connect`.
     #[schemars(with = "Option<String>")]
     connect_timeout: Option<Time>,
-    /// Time for an instance to start its response; it begins again while the request body moves. Default:
-    /// `timeouts.response_header`.
+    /// Time for an instance to start its response; it begins again while the request body moves.
+    /// Default: `timeouts.response_header`.
     #[schemars(with = "Option<String>")]
     response_timeout: Option<Time>,
-    /// Time for one attempt, after which a repeatable request is also sent to another instance. Default:
-    /// `timeouts.per_try`.
+    /// Time for one attempt, after which a repeatable request is also sent to another instance.
+    /// Default: `timeouts.per_try`.
     #[schemars(with = "Option<String>")]
     try_timeout: Option<Time>,
-    /// Attempts of one request, the first included: 1 to 8. A request reaches applications at most this often. Above 1,
-    /// attempts that were not delivered do not count. Default: 3.
+    /// Attempts of one request, the first included: 1 to 8. A request reaches applications at most
+    /// this often. Above 1, attempts that were not delivered do not count. Default: 3.
     attempts: Option<u8>,
-    /// Statuses after which a repeatable request is sent to another instance, such as `[502, 503, 504]`. Default: none.
+    /// Statuses after which a repeatable request is sent to another instance, such as `[502, 503,
+    /// 504]`. Default: none.
     retry_statuses: Option<Vec<u16>>,
-    /// Whether requests of every method may be repeated, not only those that are idempotent by their method. Default:
-    /// false.
+    /// Whether requests of every method may be repeated, not only those that are idempotent by
+    /// their method. Default: false.
     retry_any_method: Option<bool>,
     /// Retries in percent of the requests. Default: 20.
     retry_share: Option<u8>,
     /// Retries per second in addition to that share. Default: 10.
     retries_per_second: Option<u32>,
-    /// Whether a repeatable request that takes longer than 95 % of the recent ones is also sent to a second instance.
-    /// Default: false.
+    /// Whether a repeatable request that takes longer than 95 % of the recent ones is also sent to
+    /// a second instance. Default: false.
     hedge: Option<bool>,
-    /// Whether the number of concurrent requests adapts to the latency of the service; further ones are refused.
-    /// Default: false.
+    /// Whether the number of concurrent requests adapts to the latency of the service; further
+    /// ones are refused. Default: false.
     adaptive_limit: Option<bool>,
     /// Concurrent requests to one instance; beyond that others are called. Default: no limit.
     requests_max: Option<u32>,
@@ -132,39 +142,45 @@ pub(crate) struct CallsLayer {
     connections_max: Option<u32>,
     /// Requests that wait for a connection to one instance. Default: no limit.
     pending_max: Option<u32>,
-    /// If fewer instances than this percentage are healthy, critical ones are called as well. Default: 0, never.
+    /// If fewer instances than this percentage are healthy, critical ones are called as well.
+    /// Default: 0, never.
     panic_threshold: Option<u8>,
-    /// The number of instances that this sidecar calls, chosen so that all sidecars together load the instances evenly.
-    /// Default: all.
+    /// The number of instances that this sidecar calls, chosen so that all sidecars together load
+    /// the instances evenly. Default: all.
     subset: Option<u32>,
-    /// Zone of this sidecar. Instances with this `zone` in their metadata, or in that of their node, are preferred.
-    /// Default: no preference.
+    /// Zone of this sidecar. Instances with this `zone` in their metadata, or in that of their
+    /// node, are preferred. Default: no preference.
     zone: Option<String>,
-    /// With a hash policy: the load of an instance in percent of its share, above which others are called, such as 125.
-    /// Default: no limit.
+    /// With a hash policy: the load of an instance in percent of its share, above which others are
+    /// called, such as 125. Default: no limit.
     load_max: Option<u32>,
     /// How long a new instance takes to get its full share. Default: at once.
     #[schemars(with = "Option<String>")]
     slow_start: Option<Time>,
-    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit. Unused HTTP connections to
-    /// instances are closed after this time or 20 s, whichever is shorter. Default: `timeouts.tunnel_idle`.
+    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit.
+    /// Unused HTTP connections to instances are closed after this time or 20 s, whichever is
+    /// shorter. Default: `timeouts.tunnel_idle`.
     #[schemars(with = "Option<String>")]
     idle_timeout: Option<Time>,
-    /// Time without a byte after which a TCP connection or tunnel gets keepalive probes. Default: `timeouts.keepalive`.
+    /// Time without a byte after which a TCP connection or tunnel gets keepalive probes. Default:
+    /// `timeouts.keepalive`.
     #[schemars(with = "Option<String>")]
     keepalive: Option<Time>,
-    /// Time after which TCP connections and tunnels to an instance that left the upstream are closed. Default:
-    /// `timeouts.removed_grace`.
+    /// Time after which TCP connections and tunnels to an instance that left the upstream are
+    /// closed. Default: `timeouts.removed_grace`.
     #[schemars(with = "Option<String>")]
     removed_grace: Option<Time>,
-    /// With `protocol = "tcp"`: begins each connection to an instance with the client's address, as a header of the PROXY
-    /// protocol, `v1` or `v2`. Default: no header.
+    /// With `protocol = "tcp"`: begins each connection to an instance with the client's address,
+    /// as a header of the PROXY protocol, `v1` or `v2`. Default: no header.
     send_proxy_protocol: Option<ProxyProtocol>,
 }
 
 impl CallsLayer {
     pub(super) fn in_zone(zone: Option<String>) -> Self {
-        Self { zone, ..Self::default() }
+        Self {
+            zone,
+            ..Self::default()
+        }
     }
 
     /// Merges two layers; values of this one take precedence.
@@ -199,7 +215,9 @@ impl CallsLayer {
     /// Fills in the defaults and checks the values; `place` is the key of this table.
     pub(super) fn finish(self, place: &str) -> Result<CallConfig, Error> {
         let defaults = CallConfig::default();
-        let wrong = |key: &str, accepted: &str| Err(Error::usage(format!("{place}.{key} must be {accepted}")));
+        let wrong = |key: &str, accepted: &str| {
+            Err(Error::usage(format!("{place}.{key} must be {accepted}")))
+        };
         for (key, time) in [
             ("connect_timeout", self.connect_timeout),
             ("response_timeout", self.response_timeout),
@@ -210,7 +228,10 @@ impl CallsLayer {
                 return wrong(key, "greater than zero");
             }
         }
-        if self.attempts.is_some_and(|attempts| !(1..=8).contains(&attempts)) {
+        if self
+            .attempts
+            .is_some_and(|attempts| !(1..=8).contains(&attempts))
+        {
             return wrong("attempts", "between 1 and 8");
         }
         if self.retry_share.is_some_and(|share| share > 100) {
@@ -234,7 +255,10 @@ impl CallsLayer {
         }
         let statuses = self.retry_statuses.unwrap_or_default();
         if let Some(status) = statuses.iter().find(|status| !(400..600).contains(*status)) {
-            return wrong("retry_statuses", &format!("statuses between 400 and 599, not {status}"));
+            return wrong(
+                "retry_statuses",
+                &format!("statuses between 400 and 599, not {status}"),
+            );
         }
         let time = |set: Option<Time>| set.map(|Time(time)| time);
         Ok(CallConfig {
@@ -246,7 +270,9 @@ impl CallsLayer {
             retry_statuses: statuses,
             retry_any_method: self.retry_any_method.unwrap_or(defaults.retry_any_method),
             retry_share: self.retry_share.unwrap_or(defaults.retry_share),
-            retries_per_second: self.retries_per_second.unwrap_or(defaults.retries_per_second),
+            retries_per_second: self
+                .retries_per_second
+                .unwrap_or(defaults.retries_per_second),
             hedge: self.hedge.unwrap_or(defaults.hedge),
             adaptive_limit: self.adaptive_limit.unwrap_or(defaults.adaptive_limit),
             requests_max: self.requests_max.unwrap_or(defaults.requests_max),
@@ -296,8 +322,8 @@ impl Default for EjectionConfig {
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EjectionLayer {
-    /// Failed calls in a row that eject an instance, unless its peers fail alike; a refused connection ejects it at once.
-    /// Default: 5.
+    /// Failed calls in a row that eject an instance, unless its peers fail alike; a refused
+    /// connection ejects it at once. Default: 5.
     failures_max: Option<u32>,
     /// The duration of the first ejection; each further one is twice as long. Default: `1s`.
     #[schemars(with = "Option<String>")]
@@ -307,9 +333,9 @@ pub(crate) struct EjectionLayer {
     pause_max: Option<Time>,
     /// How many instances may be ejected at once for failed calls, in percent. Default: 50.
     share_max: Option<u32>,
-    /// Whether an instance that fails or hangs clearly more often than its peers is ejected, after half of `failures_max` such
-    /// calls at the earliest, and at first for five times `pause`. `false` also ignores the verdicts of the registry.
-    /// Default: true.
+    /// Whether an instance that fails or hangs clearly more often than its peers is ejected, after
+    /// half of `failures_max` such calls at the earliest, and at first for five times `pause`.
+    /// `false` also ignores the verdicts of the registry. Default: true.
     outliers: Option<bool>,
 }
 
@@ -328,10 +354,14 @@ impl EjectionLayer {
         }
         if ejection.pause.is_zero() || ejection.pause_max < ejection.pause {
             let max = ejection.pause_max;
-            return Err(Error::usage(format!("ejection.pause must be more than 0 and at most pause_max, {max:?}")));
+            return Err(Error::usage(format!(
+                "ejection.pause must be more than 0 and at most pause_max, {max:?}"
+            )));
         }
         if ejection.share_max > 100 {
-            return Err(Error::usage("ejection.share_max must be a percentage: at most 100"));
+            return Err(Error::usage(
+                "ejection.share_max must be a percentage: at most 100",
+            ));
         }
         Ok(ejection)
     }

@@ -1,6 +1,7 @@
 //! Reads a settings file, TOML or JSON, into a layer.
 //!
-//! An error names the file and the key; an unknown key is an error, and the nearest known key is suggested.
+//! An error names the file and the key; an unknown key is an error, and the nearest known key is
+//! suggested.
 
 use std::path::Path;
 
@@ -16,13 +17,19 @@ pub(super) enum Format {
 
 /// Reads the file; `.json` is JSON, everything else TOML.
 pub(super) fn read(path: &Path) -> Result<Layer, Error> {
-    let text = std::fs::read_to_string(path).map_err(|source| Error::ReadFile { path: path.to_owned(), source })?;
+    let text = std::fs::read_to_string(path).map_err(|source| Error::ReadFile {
+        path: path.to_owned(),
+        source,
+    })?;
     let format = match path.extension() {
         Some(extension) if extension.eq_ignore_ascii_case("json") => Format::Json,
         _ => Format::Toml,
     };
     parse(&text, format).map_err(|error| match error {
-        Error::Usage { message, hint } => Error::Usage { message: format!("{}: {message}", path.display()), hint },
+        Error::Usage { message, hint } => Error::Usage {
+            message: format!("{}: {message}", path.display()),
+            hint,
+        },
         other => other,
     })
 }
@@ -34,26 +41,35 @@ pub(super) fn parse(text: &str, format: Format) -> Result<Layer, Error> {
             Ok(reader) => with_key(serde_path_to_error::deserialize(reader)),
             Err(error) => Err(error.to_string()),
         },
-        Format::Json => with_key(serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(text))),
+        Format::Json => with_key(serde_path_to_error::deserialize(
+            &mut serde_json::Deserializer::from_str(text),
+        )),
     };
-    read.map_err(|message| Error::Usage { hint: nearest(&message), message })
+    read.map_err(|message| Error::Usage {
+        hint: nearest(&message),
+        message,
+    })
 }
 
 /// Adds the key to the message of an error.
-fn with_key<E: std::fmt::Display>(read: Result<Layer, serde_path_to_error::Error<E>>) -> Result<Layer, String> {
+fn with_key<E: std::fmt::Display>(
+    read: Result<Layer, serde_path_to_error::Error<E>>,
+) -> Result<Layer, String> {
     read.map_err(|error| match error.path().to_string().as_str() {
         "." => error.inner().to_string(),
         key => format!("{key}: {}", error.inner()),
     })
 }
 
-/// Parses serde's message "unknown field `x`, expected one of `a`, `b`" and suggests the name nearest to `x`.
+/// Parses serde's message "unknown field `x`, expected one of `a`, `b`" and suggests the name
+/// nearest to `x`.
 fn nearest(message: &str) -> Option<String> {
     let (_, rest) = message.split_once("unknown field `")?;
     let (unknown, rest) = rest.split_once('`')?;
     let known = rest.split('`').skip(1).step_by(2);
-    let (distance, name) =
-        known.map(|name| (strsim::osa_distance(unknown, name), name)).min_by_key(|(distance, _)| *distance)?;
+    let (distance, name) = known
+        .map(|name| (strsim::osa_distance(unknown, name), name))
+        .min_by_key(|(distance, _)| *distance)?;
     (distance <= 1 + unknown.len() / 3).then(|| format!("did you mean `{name}`?"))
 }
 
@@ -95,10 +111,16 @@ mod tests {
             assert_eq!(config.control.servers.len(), 2);
             assert_eq!(config.outbound.unwrap().domain, "consul");
             assert_eq!(config.upstreams[1].protocol, Protocol::Http2);
-            assert_eq!(config.upstreams[1].policy, Policy::Hash(Hash::Ring, HashBy::Path));
+            assert_eq!(
+                config.upstreams[1].policy,
+                Policy::Hash(Hash::Ring, HashBy::Path)
+            );
             assert_eq!(config.timeouts.connect, Duration::from_millis(250));
             let service = config.service.unwrap();
-            assert_eq!((service.name.as_str(), service.port, service.ttl), ("web", 8080, Duration::from_secs(15)));
+            assert_eq!(
+                (service.name.as_str(), service.port, service.ttl),
+                ("web", 8080, Duration::from_secs(15))
+            );
         }
     }
 
@@ -106,8 +128,14 @@ mod tests {
     fn an_unknown_key_is_refused_with_the_nearest_known_one() {
         for (text, hint) in [
             ("outbond = \"1\"", Some("did you mean `outbound`?")),
-            ("[service]\nname = \"web\"\nprot = 1", Some("did you mean `port`?")),
-            ("[timeouts]\nconect = \"1s\"", Some("did you mean `connect`?")),
+            (
+                "[service]\nname = \"web\"\nprot = 1",
+                Some("did you mean `port`?"),
+            ),
+            (
+                "[timeouts]\nconect = \"1s\"",
+                Some("did you mean `connect`?"),
+            ),
             ("zzzzzzzz = 1", None),
         ] {
             let error = parse(text, Format::Toml).unwrap_err();
@@ -120,13 +148,21 @@ mod tests {
     fn a_malformed_value_is_reported_with_its_key() {
         for (text, format, key) in [
             ("[service]\nport = \"x\"", Format::Toml, "service.port: "),
-            ("[timeouts]\nidle = \"soon\"", Format::Toml, "timeouts.idle: "),
+            (
+                "[timeouts]\nidle = \"soon\"",
+                Format::Toml,
+                "timeouts.idle: ",
+            ),
             (
                 r#"{"upstreams": ["a=1", {"service": "b", "listen": 1, "calls": {"attempts": -1}}]}"#,
                 Format::Json,
                 "upstreams[1]",
             ),
-            (r#"{"upstreams": [7]}"#, Format::Json, "a table with service and listen"),
+            (
+                r#"{"upstreams": [7]}"#,
+                Format::Json,
+                "a table with service and listen",
+            ),
         ] {
             let error = parse(text, format).unwrap_err();
             assert!(error.to_string().contains(key), "{error}");
@@ -140,9 +176,19 @@ mod tests {
             calls = { attempts = 2, hedge = true }
         "#;
         let config = parse(text, Format::Toml).and_then(Layer::finish).unwrap();
-        let calls: Vec<_> = config.upstreams.iter().map(|upstream| &upstream.calls).collect();
-        assert_eq!((calls[0].attempts, calls[0].hedge, calls[0].panic_threshold), (2, true, 0));
-        assert_eq!((calls[1].attempts, calls[1].hedge, calls[1].panic_threshold), (1, true, 50));
+        let calls: Vec<_> = config
+            .upstreams
+            .iter()
+            .map(|upstream| &upstream.calls)
+            .collect();
+        assert_eq!(
+            (calls[0].attempts, calls[0].hedge, calls[0].panic_threshold),
+            (2, true, 0)
+        );
+        assert_eq!(
+            (calls[1].attempts, calls[1].hedge, calls[1].panic_threshold),
+            (1, true, 50)
+        );
     }
 
     #[test]
@@ -153,17 +199,34 @@ mod tests {
             ("[service]\nport = 80", "no service name"),
             ("outbound = \"x\"", "\"x\""),
             ("outbound = \"1\"\nthreads = 0", "threads"),
-            ("outbound = \"1\"\n[timeouts]\nidle = \"0s\"", "timeouts.idle"),
+            (
+                "outbound = \"1\"\n[timeouts]\nidle = \"0s\"",
+                "timeouts.idle",
+            ),
             ("outbound = \"1\"\n[timeouts]\nidle = \"soon\"", "\"soon\""),
             ("outbound = \"1\"\n[timeouts]\nidle = \"-1s\"", "negative"),
             ("upstreams = [\"a=1\", \"a=2\"]", "twice"),
             ("outbound = \"1\"\n[calls]\nattempts = 9", "calls.attempts"),
-            ("outbound = \"1\"\n[ejection]\nfailures_max = 0", "ejection.failures_max"),
-            ("upstreams = [{ service = \"a\", listen = 1, calls = { subset = 0 } }]", "upstreams (a): calls.subset"),
-            ("token_file = \"/nonexistent/token\"\noutbound = \"1\"", "/nonexistent/token"),
-            ("[service]\nname = \"web\"\nport = 80\ncheck_http = \"health\"", "check_http"),
+            (
+                "outbound = \"1\"\n[ejection]\nfailures_max = 0",
+                "ejection.failures_max",
+            ),
+            (
+                "upstreams = [{ service = \"a\", listen = 1, calls = { subset = 0 } }]",
+                "upstreams (a): calls.subset",
+            ),
+            (
+                "token_file = \"/nonexistent/token\"\noutbound = \"1\"",
+                "/nonexistent/token",
+            ),
+            (
+                "[service]\nname = \"web\"\nport = 80\ncheck_http = \"health\"",
+                "check_http",
+            ),
         ] {
-            let error = parse(text, Format::Toml).and_then(Layer::finish).unwrap_err();
+            let error = parse(text, Format::Toml)
+                .and_then(Layer::finish)
+                .unwrap_err();
             assert!(error.to_string().contains(named), "{text}: {error}");
         }
     }

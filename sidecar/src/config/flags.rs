@@ -23,11 +23,18 @@ pub struct Flags {
     #[arg(long, value_name = "FILE", env = "CALLBOARD_SIDECAR_CONFIG")]
     pub config: Option<PathBuf>,
 
-    /// Address of a control node, repeatable [env also: CONSUL_HTTP_ADDR] [default: http://127.0.0.1:8500]
-    #[arg(long, value_name = "URL", env = "CALLBOARD_HTTP_ADDR", value_delimiter = ',')]
+    /// Address of a control node, repeatable [env also: CONSUL_HTTP_ADDR] [default:
+    /// http://127.0.0.1:8500]
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "CALLBOARD_HTTP_ADDR",
+        value_delimiter = ','
+    )]
     control: Vec<String>,
 
-    /// File with the token for the control node [env also: CALLBOARD_HTTP_TOKEN, CONSUL_HTTP_TOKEN]
+    /// File with the token for the control node [env also: CALLBOARD_HTTP_TOKEN,
+    /// CONSUL_HTTP_TOKEN]
     #[arg(long, value_name = "FILE", env = "CALLBOARD_HTTP_TOKEN_FILE")]
     token_file: Option<PathBuf>,
 
@@ -48,19 +55,39 @@ pub struct Flags {
     cache_dir: Option<PathBuf>,
 
     /// Register the local application under this service name
-    #[arg(long, value_name = "NAME", env = "CALLBOARD_SIDECAR_SERVICE", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "CALLBOARD_SIDECAR_SERVICE",
+        help_heading = "Local application"
+    )]
     service: Option<String>,
 
     /// Port the local application listens on
-    #[arg(long, value_name = "PORT", env = "CALLBOARD_SIDECAR_PORT", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "PORT",
+        env = "CALLBOARD_SIDECAR_PORT",
+        help_heading = "Local application"
+    )]
     port: Option<ApplicationPort>,
 
     /// Instance id
-    #[arg(long, value_name = "ID", env = "CALLBOARD_SIDECAR_ID", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "ID",
+        env = "CALLBOARD_SIDECAR_ID",
+        help_heading = "Local application"
+    )]
     id: Option<String>,
 
     /// Address for callers of the application
-    #[arg(long, value_name = "ADDRESS", env = "CALLBOARD_SIDECAR_ADDRESS", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        env = "CALLBOARD_SIDECAR_ADDRESS",
+        help_heading = "Local application"
+    )]
     address: Option<String>,
 
     /// Tag, repeatable
@@ -84,7 +111,12 @@ pub struct Flags {
     meta: Vec<String>,
 
     /// Path of the application that must respond with a 2xx status, such as /health
-    #[arg(long, value_name = "PATH", env = "CALLBOARD_SIDECAR_CHECK_HTTP", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "PATH",
+        env = "CALLBOARD_SIDECAR_CHECK_HTTP",
+        help_heading = "Local application"
+    )]
     check_http: Option<String>,
 
     /// Require the application's port to accept connections
@@ -92,27 +124,57 @@ pub struct Flags {
     check_tcp: bool,
 
     /// Time between two runs of a check [default: 2s]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_CHECK_INTERVAL", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_CHECK_INTERVAL",
+        help_heading = "Local application"
+    )]
     check_interval: Option<Time>,
 
     /// Time after which the registration is critical without a heartbeat [default: 10s]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_TTL", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_TTL",
+        help_heading = "Local application"
+    )]
     ttl: Option<Time>,
 
     /// Node the application runs on
-    #[arg(long, value_name = "NAME", env = "CALLBOARD_SIDECAR_NODE", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "CALLBOARD_SIDECAR_NODE",
+        help_heading = "Local application"
+    )]
     node: Option<String>,
 
     /// Address of that node
-    #[arg(long, value_name = "ADDRESS", env = "CALLBOARD_SIDECAR_NODE_ADDRESS", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        env = "CALLBOARD_SIDECAR_NODE_ADDRESS",
+        help_heading = "Local application"
+    )]
     node_address: Option<String>,
 
     /// Zone of the application: it is registered, and calls prefer it
-    #[arg(long, value_name = "NAME", env = "CALLBOARD_SIDECAR_ZONE", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "CALLBOARD_SIDECAR_ZONE",
+        help_heading = "Local application"
+    )]
     zone: Option<String>,
 
     /// Accept the application's callers at this address, which is registered instead of its port
-    #[arg(long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_INBOUND", help_heading = "Local application")]
+    #[arg(
+        long,
+        value_name = "ADDRESS:PORT",
+        env = "CALLBOARD_SIDECAR_INBOUND",
+        help_heading = "Local application"
+    )]
     inbound: Option<Listen>,
 
     /// Require mutual TLS and an intention from those callers
@@ -124,11 +186,17 @@ pub struct Flags {
     drain_hooks: bool,
 
     /// Local port for a service, repeatable:
-    /// NAME=ADDRESS:PORT[,protocol=http|http1|http2|grpc|tcp][,policy=POLICY][,start-empty] where POLICY is
-    /// round-robin, weighted, random, least-request, peak-ewma, prequal, or hash, ring-hash or maglev with
-    /// :header=NAME|:path|:source. Further settings: tag=TAG, filter=EXPRESSION, query=PREPARED_QUERY, name=NAME,
-    /// idle-timeout=TIME, keepalive=TIME, removed-grace=TIME
-    #[arg(long = "upstream", value_name = "UPSTREAM", env = "CALLBOARD_SIDECAR_UPSTREAMS", value_delimiter = ';')]
+    /// NAME=ADDRESS:PORT[,protocol=http|http1|http2|grpc|tcp][,policy=POLICY][,start-empty] where
+    /// POLICY is round-robin, weighted, random, least-request, peak-ewma, prequal, or hash,
+    /// ring-hash or maglev with :header=NAME|:path|:source. Further settings: tag=TAG,
+    /// filter=EXPRESSION, query=PREPARED_QUERY, name=NAME, idle-timeout=TIME, keepalive=TIME,
+    /// removed-grace=TIME
+    #[arg(
+        long = "upstream",
+        value_name = "UPSTREAM",
+        env = "CALLBOARD_SIDECAR_UPSTREAMS",
+        value_delimiter = ';'
+    )]
     upstreams: Vec<UpstreamConfig>,
 
     /// Shared port that routes by Host header; use it as http_proxy
@@ -152,36 +220,74 @@ pub struct Flags {
     threads: Option<usize>,
 
     /// Time to establish a connection to an instance [default: 2s]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_CONNECT_TIMEOUT", help_heading = "Timeouts")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_CONNECT_TIMEOUT",
+        help_heading = "Timeouts"
+    )]
     connect_timeout: Option<Time>,
 
     /// Time for an instance to start its response [default: 1m]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_RESPONSE_TIMEOUT", help_heading = "Timeouts")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_RESPONSE_TIMEOUT",
+        help_heading = "Timeouts"
+    )]
     response_timeout: Option<Time>,
 
-    /// Time for one attempt; a repeatable request is then also sent to another instance [default: no limit]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_TRY_TIMEOUT", help_heading = "Timeouts")]
+    /// Time for one attempt; a repeatable request is then also sent to another instance [default:
+    /// no limit]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_TRY_TIMEOUT",
+        help_heading = "Timeouts"
+    )]
     try_timeout: Option<Time>,
 
-    /// Time after which an idle client connection is closed [default: 10m for HTTP, no limit for TCP]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_IDLE_TIMEOUT", help_heading = "Timeouts")]
+    /// Time after which an idle client connection is closed [default: 10m for HTTP, no limit for
+    /// TCP]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_IDLE_TIMEOUT",
+        help_heading = "Timeouts"
+    )]
     idle_timeout: Option<Time>,
 
     /// During shutdown: time between reporting critical and closing the listeners [default: 2s]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_SETTLE", help_heading = "Timeouts")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_SETTLE",
+        help_heading = "Timeouts"
+    )]
     settle: Option<Time>,
 
     /// During shutdown: maximum wait for requests in flight [default: 30s]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_DRAIN", help_heading = "Timeouts")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_DRAIN",
+        help_heading = "Timeouts"
+    )]
     drain: Option<Time>,
 
-    /// After SIGUSR2: time for which the old process serves its connections before it drains [default: 15m]
-    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_HANDOVER", help_heading = "Timeouts")]
+    /// After SIGUSR2: time for which the old process serves its connections before it drains
+    /// [default: 15m]
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "CALLBOARD_SIDECAR_HANDOVER",
+        help_heading = "Timeouts"
+    )]
     handover: Option<Time>,
 }
 
-/// The value of `--port`. Kubernetes sets its variable to `tcp://ADDRESS:PORT` in every pod beside a Service named
-/// `callboard-sidecar`. That is not the application's port, and counts as not set.
+/// The value of `--port`. Kubernetes sets its variable to `tcp://ADDRESS:PORT` in every pod beside
+/// a Service named `callboard-sidecar`. That is not the application's port, and counts as not set.
 #[derive(Debug, Clone, Copy)]
 struct ApplicationPort(Option<u16>);
 
@@ -192,7 +298,9 @@ impl std::str::FromStr for ApplicationPort {
         if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) {
             return Ok(ApplicationPort(None));
         }
-        text.parse().map(|port| ApplicationPort(Some(port))).map_err(|_| "expected a number up to 65535".to_owned())
+        text.parse()
+            .map(|port| ApplicationPort(Some(port)))
+            .map_err(|_| "expected a number up to 65535".to_owned())
     }
 }
 
@@ -234,7 +342,11 @@ impl Flags {
                 node_address: self.node_address,
             },
             inbound: InboundLayer::at(self.inbound, self.mesh),
-            upstreams: self.upstreams.into_iter().map(|upstream| UpstreamLayer::Short(Parsed(upstream))).collect(),
+            upstreams: self
+                .upstreams
+                .into_iter()
+                .map(|upstream| UpstreamLayer::Short(Parsed(upstream)))
+                .collect(),
             calls: CallsLayer::in_zone(zone),
             ejection: EjectionLayer::default(),
             access_log: LogLayer::default(),
@@ -272,7 +384,8 @@ mod tests {
     use crate::config::Config;
 
     fn load(args: &[&str]) -> Result<Config, Error> {
-        let flags = Flags::try_parse_from([&["callboard-sidecar"], args].concat()).expect("flags are well formed");
+        let flags = Flags::try_parse_from([&["callboard-sidecar"], args].concat())
+            .expect("flags are well formed");
         Config::load(flags)
     }
 
@@ -286,7 +399,17 @@ mod tests {
         )
         .unwrap();
         let path = path.to_str().unwrap();
-        let config = load(&["--config", path, "--threads", "2", "--port", "8080", "--settle", "0s"]).unwrap();
+        let config = load(&[
+            "--config",
+            path,
+            "--threads",
+            "2",
+            "--port",
+            "8080",
+            "--settle",
+            "0s",
+        ])
+        .unwrap();
         assert_eq!(config.threads, 2);
         assert_eq!(config.outbound.unwrap().domain, "mesh");
         assert_eq!(config.service.unwrap().port, 8080);

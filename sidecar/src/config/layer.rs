@@ -1,6 +1,7 @@
 //! One layer of settings, with every value optional: from a file, the flags or the environment.
 //!
-//! Layers are merged with [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only place for defaults.
+//! Layers are merged with [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only
+//! place for defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,12 +40,14 @@ pub(crate) struct Layer {
     pub(crate) auth_method: Option<String>,
     /// File with the bearer token for that login. Default: the token of the pod's service account.
     pub(crate) bearer_token_file: Option<PathBuf>,
-    /// Whether the admin port serves `/drain` and `/drained`, for the hooks of a pod. Default: false.
+    /// Whether the admin port serves `/drain` and `/drained`, for the hooks of a pod. Default:
+    /// false.
     #[serde(default)]
     pub(crate) drain_hooks: bool,
     /// Datacenter to query. Default: the control node's datacenter.
     pub(crate) datacenter: Option<String>,
-    /// Directory for the last known catalog and the mesh identity with its key, for a start without a control node.
+    /// Directory for the last known catalog and the mesh identity with its key, for a start
+    /// without a control node.
     pub(crate) cache_dir: Option<PathBuf>,
     /// The local application to register.
     #[serde(default)]
@@ -81,8 +84,8 @@ pub(crate) struct Layer {
     /// The access log.
     #[serde(default)]
     pub(crate) access_log: LogLayer,
-    /// Starts a trace for each request without a `traceparent` header, and marks this percentage of them as sampled.
-    /// Default: no trace is started; existing ones are always passed on.
+    /// Starts a trace for each request without a `traceparent` header, and marks this percentage
+    /// of them as sampled. Default: no trace is started; existing ones are always passed on.
     pub(crate) trace_sample: Option<u8>,
     /// Time limits.
     #[serde(default)]
@@ -128,7 +131,8 @@ pub(crate) struct ServiceLayer {
     pub(crate) node_address: Option<String>,
 }
 
-/// A service with a local port: the text `NAME=ADDRESS:PORT[,protocol=…][,policy=…][,start-empty]`, or a table.
+/// A service with a local port: the text `NAME=ADDRESS:PORT[,protocol=…][,policy=…][,start-empty]`,
+/// or a table.
 #[derive(Debug, JsonSchema)]
 #[schemars(untagged)]
 pub(crate) enum UpstreamLayer {
@@ -142,13 +146,16 @@ pub(crate) enum UpstreamLayer {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UpstreamLong {
-    /// Name of the service. With `query` it may be left out, unless `mesh` needs it to verify the instances.
+    /// Name of the service. With `query` it may be left out, unless `mesh` needs it to verify the
+    /// instances.
     service: Option<String>,
-    /// Name in logs and metrics, which must be unique. Default: `SERVICE`, or `TAG.SERVICE` with a tag.
+    /// Name in logs and metrics, which must be unique. Default: `SERVICE`, or `TAG.SERVICE` with a
+    /// tag.
     name: Option<String>,
     /// Tag that an instance must have. Default: any.
     tag: Option<String>,
-    /// Filter expression that an instance must match, such as `Service.Meta.version == "2"`. Default: none.
+    /// Filter expression that an instance must match, such as `Service.Meta.version == "2"`.
+    /// Default: none.
     filter: Option<String>,
     /// Name or id of a prepared query that supplies the instances. Default: none.
     query: Option<String>,
@@ -157,11 +164,13 @@ pub(crate) struct UpstreamLong {
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
     #[schemars(with = "String")]
     listen: Listen,
-    /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what the service declares.
+    /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what
+    /// the service declares.
     #[schemars(with = "Option<String>")]
     protocol: Option<Parsed<Protocol>>,
-    /// Balancing policy: `round-robin`, `weighted`, `random`, `least-request`, `peak-ewma`, `prequal`, or `hash`,
-    /// `ring-hash` or `maglev` with `:header=NAME`, `:path` or `:source`. Default: `prequal`.
+    /// Balancing policy: `round-robin`, `weighted`, `random`, `least-request`, `peak-ewma`,
+    /// `prequal`, or `hash`, `ring-hash` or `maglev` with `:header=NAME`, `:path` or
+    /// `:source`. Default: `prequal`.
     #[schemars(with = "Option<String>")]
     policy: Option<Parsed<Policy>>,
     /// Whether the sidecar may be ready before the service has an instance. Default: false.
@@ -174,18 +183,23 @@ pub(crate) struct UpstreamLong {
 
 impl<'de> Deserialize<'de> for UpstreamLayer {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        /// Tells the two forms apart by their type, so that an error is about the form that was written.
+        /// Tells the two forms apart by their type, so that an error is about the form that was
+        /// written.
         struct Forms;
 
         impl<'de> Visitor<'de> for Forms {
             type Value = UpstreamLayer;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text such as \"payments=127.0.0.1:9101\" or a table with service and listen")
+                f.write_str(
+                    "a text such as \"payments=127.0.0.1:9101\" or a table with service and listen",
+                )
             }
 
             fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<UpstreamLayer, E> {
-                text.parse().map(|upstream| UpstreamLayer::Short(Parsed(upstream))).map_err(E::custom)
+                text.parse()
+                    .map(|upstream| UpstreamLayer::Short(Parsed(upstream)))
+                    .map_err(E::custom)
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<UpstreamLayer, A::Error> {
@@ -207,45 +221,51 @@ pub(crate) struct TimeoutsLayer {
     /// Time for a client to send the head of a request. Default: `30s`.
     #[schemars(with = "Option<String>")]
     pub(crate) request_header: Option<Time>,
-    /// Time for an instance to start its response; it begins again while the request body moves. Default: `1m`.
+    /// Time for an instance to start its response; it begins again while the request body moves.
+    /// Default: `1m`.
     #[schemars(with = "Option<String>")]
     pub(crate) response_header: Option<Time>,
-    /// Time for one attempt, after which a repeatable request is also sent to another instance. Default: no limit.
+    /// Time for one attempt, after which a repeatable request is also sent to another instance.
+    /// Default: no limit.
     #[schemars(with = "Option<String>")]
     pub(crate) per_try: Option<Time>,
-    /// Time after which an idle HTTP client connection is closed, or an idle tunnel that one side has closed.
-    /// Default: `10m`.
+    /// Time after which an idle HTTP client connection is closed, or an idle tunnel that one side
+    /// has closed. Default: `10m`.
     #[schemars(with = "Option<String>")]
     pub(crate) idle: Option<Time>,
-    /// Time that a body may stand still: a response that the instance stops sending, or the client stops reading.
-    /// Default: the value of `idle`.
+    /// Time that a body may stand still: a response that the instance stops sending, or the client
+    /// stops reading. Default: the value of `idle`.
     #[schemars(with = "Option<String>")]
     pub(crate) stream_idle: Option<Time>,
-    /// Time that a gRPC response may stand still; `0s` is no limit. Default: `stream_idle` or `idle` if one is set,
-    /// otherwise no limit.
+    /// Time that a gRPC response may stand still; `0s` is no limit. Default: `stream_idle` or
+    /// `idle` if one is set, otherwise no limit.
     #[schemars(with = "Option<String>")]
     pub(crate) grpc_idle: Option<Time>,
-    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit. Default: `idle` if that is
-    /// set, otherwise no limit.
+    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit.
+    /// Default: `idle` if that is set, otherwise no limit.
     #[schemars(with = "Option<String>")]
     pub(crate) tunnel_idle: Option<Time>,
-    /// Time without a byte after which both sides of a TCP connection or tunnel get keepalive probes: `1s` to `9h`, or `0s`
-    /// for none. Default: `1m`.
+    /// Time without a byte after which both sides of a TCP connection or tunnel get keepalive
+    /// probes: `1s` to `9h`, or `0s` for none. Default: `1m`.
     #[schemars(with = "Option<String>")]
     pub(crate) keepalive: Option<Time>,
-    /// Time after which TCP connections and tunnels to an instance that left their upstream are closed. Default: `30s`.
+    /// Time after which TCP connections and tunnels to an instance that left their upstream are
+    /// closed. Default: `30s`.
     #[schemars(with = "Option<String>")]
     pub(crate) removed_grace: Option<Time>,
-    /// After SIGUSR2: time for which the old process serves its connections. It ends at most `drain` later. Default: `15m`.
+    /// After SIGUSR2: time for which the old process serves its connections. It ends at most
+    /// `drain` later. Default: `15m`.
     #[schemars(with = "Option<String>")]
     pub(crate) handover: Option<Time>,
     /// Time that the first request to a service waits for its instances. Default: `3s`.
     #[schemars(with = "Option<String>")]
     pub(crate) discover: Option<Time>,
-    /// During shutdown: time between reporting critical and closing the inbound port. Default: `2s`.
+    /// During shutdown: time between reporting critical and closing the inbound port. Default:
+    /// `2s`.
     #[schemars(with = "Option<String>")]
     pub(crate) settle: Option<Time>,
-    /// During shutdown: time for requests in flight to finish and, with `run`, for the application to exit. Default: `30s`.
+    /// During shutdown: time for requests in flight to finish and, with `run`, for the application
+    /// to exit. Default: `30s`.
     #[schemars(with = "Option<String>")]
     pub(crate) drain: Option<Time>,
 }
@@ -256,17 +276,29 @@ fn either<T>(upper: Vec<T>, lower: Vec<T>) -> Vec<T> {
 }
 
 impl Layer {
-    /// The address from Consul's environment variable, which has lower precedence than Callboard's, and the token. The SDK
-    /// reads the other variables of Consul's clients.
-    pub(crate) fn from_consul_environment(get: impl Fn(&str) -> Option<String>) -> Result<Layer, Error> {
+    /// The address from Consul's environment variable, which has lower precedence than Callboard's,
+    /// and the token. The SDK reads the other variables of Consul's clients.
+    pub(crate) fn from_consul_environment(
+        get: impl Fn(&str) -> Option<String>,
+    ) -> Result<Layer, Error> {
         let servers = get("CONSUL_HTTP_ADDR").unwrap_or_default();
-        let servers = servers.split(',').map(str::trim).filter(|text| !text.is_empty());
-        let (token, file) = token_source_from_env().map_err(|error| Error::usage(error.to_string()))?;
-        let (token, token_file) = match file.filter(|file| file.token().is_some() && file.path().is_file()) {
-            Some(file) => (None, Some(file.path().to_owned())),
-            None => (token, None),
-        };
-        Ok(Layer { control: servers.map(str::to_owned).collect(), token, token_file, ..Layer::default() })
+        let servers = servers
+            .split(',')
+            .map(str::trim)
+            .filter(|text| !text.is_empty());
+        let (token, file) =
+            token_source_from_env().map_err(|error| Error::usage(error.to_string()))?;
+        let (token, token_file) =
+            match file.filter(|file| file.token().is_some() && file.path().is_file()) {
+                Some(file) => (None, Some(file.path().to_owned())),
+                None => (token, None),
+            };
+        Ok(Layer {
+            control: servers.map(str::to_owned).collect(),
+            token,
+            token_file,
+            ..Layer::default()
+        })
     }
 
     /// Merges two layers; values of this one take precedence.
@@ -316,8 +348,14 @@ impl Layer {
             None => (self.token, None),
         };
         let login = match (self.auth_method, self.bearer_token_file) {
-            (None, Some(_)) => return Err(Error::usage("bearer_token_file is given, but no auth_method")),
-            (method, file) => method.map(|method| (method, file.unwrap_or_else(|| SERVICE_ACCOUNT_TOKEN.into()))),
+            (None, Some(_)) => {
+                return Err(Error::usage(
+                    "bearer_token_file is given, but no auth_method",
+                ));
+            }
+            (method, file) => {
+                method.map(|method| (method, file.unwrap_or_else(|| SERVICE_ACCOUNT_TOKEN.into())))
+            }
         };
         let servers = either(self.control, defaults.control.servers);
         let domain = self.domain.unwrap_or_else(|| "consul".to_owned());
@@ -330,7 +368,10 @@ impl Layer {
             listen,
             domain,
             calls: calls.clone(),
-            policy: self.outbound_policy.map(|Parsed(policy)| policy).unwrap_or_default(),
+            policy: self
+                .outbound_policy
+                .map(|Parsed(policy)| policy)
+                .unwrap_or_default(),
             services_max: self.outbound_services_max.unwrap_or(1_024),
         });
         let config = Config {
@@ -357,7 +398,9 @@ impl Layer {
                 None => defaults.admin,
                 Some(Listen(ListenAddress::Tcp(address))) => address,
                 Some(Listen(other)) => {
-                    return Err(Error::usage(format!("admin must be an address with a port, not {other}")));
+                    return Err(Error::usage(format!(
+                        "admin must be an address with a port, not {other}"
+                    )));
                 }
             },
             drain_hooks: self.drain_hooks,
@@ -378,7 +421,11 @@ impl ServiceLayer {
             id: self.id.or(lower.id),
             address: self.address.or(lower.address),
             tags: either(self.tags, lower.tags),
-            meta: if self.meta.is_empty() { lower.meta } else { self.meta },
+            meta: if self.meta.is_empty() {
+                lower.meta
+            } else {
+                self.meta
+            },
             zone: self.zone,
             check_http: self.check_http.or(lower.check_http),
             check_tcp: self.check_tcp.or(lower.check_tcp),
@@ -393,7 +440,9 @@ impl ServiceLayer {
     fn finish(self) -> Result<Option<ServiceConfig>, Error> {
         let Some(name) = self.name else {
             if self.port.is_some() || self.check_http.is_some() || self.check_tcp.is_some() {
-                return Err(Error::usage("a port or a check is given, but no service name"));
+                return Err(Error::usage(
+                    "a port or a check is given, but no service name",
+                ));
             }
             return Ok(None);
         };
@@ -406,13 +455,17 @@ impl ServiceLayer {
         if let Some(path) = &self.check_http
             && !path.starts_with('/')
         {
-            return Err(Error::usage(format!("check_http must be a path such as /health, not {path:?}")));
+            return Err(Error::usage(format!(
+                "check_http must be a path such as /health, not {path:?}"
+            )));
         }
         let ttl = self.ttl.map_or(Duration::from_secs(10), |Time(ttl)| ttl);
         if ttl < Duration::from_secs(1) {
             return Err(Error::usage("ttl must be at least 1s"));
         }
-        let interval = self.check_interval.map_or(Duration::from_secs(2), |Time(interval)| interval);
+        let interval = self
+            .check_interval
+            .map_or(Duration::from_secs(2), |Time(interval)| interval);
         if interval.is_zero() {
             return Err(Error::usage("check_interval must be greater than zero"));
         }
@@ -422,11 +475,17 @@ impl ServiceLayer {
             id: self.id,
             address: self.address,
             tags: self.tags,
-            meta: self.meta.into_iter().chain(self.zone.map(|zone| ("zone".to_owned(), zone))).collect(),
+            meta: self
+                .meta
+                .into_iter()
+                .chain(self.zone.map(|zone| ("zone".to_owned(), zone)))
+                .collect(),
             check_http: self.check_http,
             check_tcp: self.check_tcp.unwrap_or(false),
             check_interval: interval,
-            check_timeout: self.check_timeout.map_or(Duration::from_secs(1), |Time(timeout)| timeout),
+            check_timeout: self
+                .check_timeout
+                .map_or(Duration::from_secs(1), |Time(timeout)| timeout),
             ttl,
             node: self.node,
             node_address: self.node_address,
@@ -449,9 +508,15 @@ impl UpstreamLayer {
             }
             UpstreamLayer::Long(long) => {
                 let Some(service) = long.service.clone().or_else(|| long.query.clone()) else {
-                    return Err(Error::usage(format!("the upstream at {} needs a service or a query", long.listen.0)));
+                    return Err(Error::usage(format!(
+                        "the upstream at {} needs a service or a query",
+                        long.listen.0
+                    )));
                 };
-                let calls = long.calls.or(general.clone()).finish(&format!("upstreams ({service}): calls"))?;
+                let calls = long
+                    .calls
+                    .or(general.clone())
+                    .finish(&format!("upstreams ({service}): calls"))?;
                 if calls.mesh == Some(true) && long.service.is_none() {
                     return Err(Error::usage(format!(
                         "upstream {service}: mesh needs the service that the query returns"
@@ -461,9 +526,17 @@ impl UpstreamLayer {
                     calls,
                     service,
                     name: long.name,
-                    selection: Selection { tag: long.tag, filter: long.filter, query: long.query, port: long.port },
+                    selection: Selection {
+                        tag: long.tag,
+                        filter: long.filter,
+                        query: long.query,
+                        port: long.port,
+                    },
                     listen: long.listen.0,
-                    protocol: long.protocol.map(|Parsed(protocol)| protocol).unwrap_or_default(),
+                    protocol: long
+                        .protocol
+                        .map(|Parsed(protocol)| protocol)
+                        .unwrap_or_default(),
                     policy: long.policy.map(|Parsed(policy)| policy).unwrap_or_default(),
                     start_empty: long.start_empty,
                 }
@@ -499,10 +572,16 @@ impl TimeoutsLayer {
             connect: or(self.connect, defaults.connect),
             request_header: or(self.request_header, defaults.request_header),
             response_header: or(self.response_header, defaults.response_header),
-            per_try: self.per_try.map(|Time(duration)| duration).or(defaults.per_try),
+            per_try: self
+                .per_try
+                .map(|Time(duration)| duration)
+                .or(defaults.per_try),
             idle: or(self.idle, defaults.idle),
             stream_idle: or(self.stream_idle.or(self.idle), defaults.stream_idle),
-            grpc_idle: or(self.grpc_idle.or(self.stream_idle).or(self.idle), defaults.grpc_idle),
+            grpc_idle: or(
+                self.grpc_idle.or(self.stream_idle).or(self.idle),
+                defaults.grpc_idle,
+            ),
             tunnel_idle: or(self.tunnel_idle.or(self.idle), defaults.tunnel_idle),
             keepalive: or(self.keepalive, defaults.keepalive),
             removed_grace: or(self.removed_grace, defaults.removed_grace),

@@ -1,4 +1,5 @@
-//! Builds the settings from the command line, the environment and the settings file, in this order of precedence.
+//! Builds the settings from the command line, the environment and the settings file, in this order
+//! of precedence.
 
 use super::file;
 use super::flags::Flags;
@@ -19,10 +20,17 @@ impl Config {
             None => Layer::default(),
         };
         let consul = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let finished = flags.into_layer()?.or(Layer::from_consul_environment(consul)?).or(file).finish();
+        let finished = flags
+            .into_layer()?
+            .or(Layer::from_consul_environment(consul)?)
+            .or(file)
+            .finish();
         finished.map_err(|error| match (error, path) {
             (Error::Usage { message, hint }, Some(path)) => Error::Usage {
-                message: format!("{message} (in {}, the environment or the flags)", path.display()),
+                message: format!(
+                    "{message} (in {}, the environment or the flags)",
+                    path.display()
+                ),
                 hint,
             },
             (error, _) => error,

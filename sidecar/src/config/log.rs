@@ -51,8 +51,8 @@ pub enum LogFormat {
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LogLayer {
-    /// Which requests and raw connections are logged: `none`; `errors`, those that fail, stay unanswered, or are cut off;
-    /// or `all`. Default: `errors`.
+    /// Which requests and raw connections are logged: `none`; `errors`, those that fail, stay
+    /// unanswered, or are cut off; or `all`. Default: `errors`.
     requests: Option<LoggedRequests>,
     /// `text`, or `json` for an object on each line. Default: `text`.
     format: Option<LogFormat>,
@@ -60,21 +60,24 @@ pub(crate) struct LogLayer {
     file: Option<PathBuf>,
     /// With `all`: the percentage of successful requests that are logged. Default: 100.
     sample: Option<u8>,
-    /// OpenTelemetry collector that gets a span for each request of a sampled trace, by OTLP over HTTP or HTTPS, such as
-    /// `http://127.0.0.1:4318`. Default: no spans are sent.
+    /// OpenTelemetry collector that gets a span for each request of a sampled trace, by OTLP over
+    /// HTTP or HTTPS, such as `http://127.0.0.1:4318`. Default: no spans are sent.
     otlp: Option<String>,
 }
 
 impl LogLayer {
     pub(super) fn finish(self) -> Result<LogConfig, Error> {
-        let is_http = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
+        let is_http =
+            |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
         let otlp = match self.otlp {
             None => None,
             Some(text) => match text.parse::<Uri>() {
                 Ok(uri) if is_http(&uri) => Some(uri),
                 _ => {
                     let accepted = "an address such as http://127.0.0.1:4318";
-                    return Err(Error::usage(format!("access_log.otlp must be {accepted}, not {text:?}")));
+                    return Err(Error::usage(format!(
+                        "access_log.otlp must be {accepted}, not {text:?}"
+                    )));
                 }
             },
         };

@@ -1,8 +1,8 @@
 //! The settings of a sidecar.
 //!
-//! Flags override the environment, which overrides the file, which overrides the defaults: `layer` merges them, `flags`
-//! and `file` read them, `settings`, `upstream` and `calls` hold the result. Below `server` only the small structs of
-//! `settings` are passed on, never the whole [`Config`].
+//! Flags override the environment, which overrides the file, which overrides the defaults: `layer`
+//! merges them, `flags` and `file` read them, `settings`, `upstream` and `calls` hold the result.
+//! Below `server` only the small structs of `settings` are passed on, never the whole [`Config`].
 
 mod address;
 mod calls;

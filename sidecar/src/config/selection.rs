@@ -1,4 +1,5 @@
-//! Which instances an upstream calls: all of a service, or those of a tag, a filter or a prepared query.
+//! Which instances an upstream calls: all of a service, or those of a tag, a filter or a prepared
+//! query.
 
 use callboard::balance::EndpointFilter;
 use callboard::route::{RuleError, Subset};
@@ -25,7 +26,10 @@ impl Selection {
             Some(query) => format!("{query}{}", callboard::watch::QUERY_SUFFIX),
             None => service.to_owned(),
         };
-        self.port.as_ref().map(|port| callboard::watch::at_port(&source, port)).unwrap_or(source)
+        self.port
+            .as_ref()
+            .map(|port| callboard::watch::at_port(&source, port))
+            .unwrap_or(source)
     }
 
     /// Compiles the tag and the filter; none if neither is set.
@@ -39,11 +43,25 @@ impl Selection {
             (None, Some(filter)) => format!("filter {filter}"),
             (Some(tag), Some(filter)) => format!("tag {tag}, filter {filter}"),
         };
-        let compile = |filter| Subset::new(service, "", &SubsetEntry { filter, only_passing: false });
-        let subset = self.filter.clone().map(compile).transpose().map_err(|error| match error {
-            RuleError::Filter { reason, .. } => reason,
-            other => other.to_string(),
-        })?;
+        let compile = |filter| {
+            Subset::new(
+                service,
+                "",
+                &SubsetEntry {
+                    filter,
+                    only_passing: false,
+                },
+            )
+        };
+        let subset = self
+            .filter
+            .clone()
+            .map(compile)
+            .transpose()
+            .map_err(|error| match error {
+                RuleError::Filter { reason, .. } => reason,
+                other => other.to_string(),
+            })?;
         let tag = self.tag.as_deref().map(EndpointFilter::tag);
         Ok(Some(EndpointFilter::new(&name, move |endpoint| {
             tag.as_ref().is_none_or(|tag| tag.meets(endpoint))

@@ -28,7 +28,8 @@ pub struct Config {
     pub ejection: EjectionConfig,
     /// The access log.
     pub access_log: LogConfig,
-    /// Whether a trace is started for a request without one, and which percentage of these is sampled.
+    /// Whether a trace is started for a request without one, and which percentage of these is
+    /// sampled.
     pub trace_sample: Option<u8>,
     /// Where `/ready`, `/live` and `/metrics` are served.
     pub admin: SocketAddr,
@@ -38,7 +39,8 @@ pub struct Config {
     pub threads: usize,
     /// Time limits.
     pub timeouts: Timeouts,
-    /// The maximum number of open client connections of all threads; further ones wait in the kernel's queue.
+    /// The maximum number of open client connections of all threads; further ones wait in the
+    /// kernel's queue.
     pub connections_max: usize,
 }
 
@@ -66,15 +68,26 @@ impl Config {
     /// Returns whether connections use certificates of the registry's CA.
     pub(crate) fn uses_mesh(&self) -> bool {
         self.inbound.as_ref().is_some_and(|inbound| inbound.mesh)
-            || self.outbound.as_ref().is_some_and(|outbound| outbound.calls.mesh == Some(true))
-            || self.upstreams.iter().any(|upstream| upstream.calls.mesh == Some(true))
+            || self
+                .outbound
+                .as_ref()
+                .is_some_and(|outbound| outbound.calls.mesh == Some(true))
+            || self
+                .upstreams
+                .iter()
+                .any(|upstream| upstream.calls.mesh == Some(true))
     }
 
     /// Returns the keys of settings that differ in `new` and take effect only after a restart.
     #[must_use]
     pub fn needs_restart(&self, new: &Config) -> Vec<&'static str> {
         let timeouts = |config: &Config| {
-            let Timeouts { request_header, idle, discover, .. } = config.timeouts;
+            let Timeouts {
+                request_header,
+                idle,
+                discover,
+                ..
+            } = config.timeouts;
             (request_header, idle, discover)
         };
         let changed = [
@@ -88,11 +101,24 @@ impl Config {
             ("admin", self.admin != new.admin),
             ("drain_hooks", self.drain_hooks != new.drain_hooks),
             ("threads", self.threads != new.threads),
-            ("connections_max", self.connections_max != new.connections_max),
-            ("timeouts (request_header, idle, discover)", timeouts(self) != timeouts(new)),
-            ("timeouts (at the inbound port)", self.inbound.is_some() && self.timeouts != new.timeouts),
+            (
+                "connections_max",
+                self.connections_max != new.connections_max,
+            ),
+            (
+                "timeouts (request_header, idle, discover)",
+                timeouts(self) != timeouts(new),
+            ),
+            (
+                "timeouts (at the inbound port)",
+                self.inbound.is_some() && self.timeouts != new.timeouts,
+            ),
         ];
-        changed.into_iter().filter(|(_, changed)| *changed).map(|(key, _)| key).collect()
+        changed
+            .into_iter()
+            .filter(|(_, changed)| *changed)
+            .map(|(key, _)| key)
+            .collect()
     }
 }
 
@@ -105,7 +131,8 @@ pub struct ControlConfig {
     pub token: Option<String>,
     /// A file with the token, which is followed and takes precedence.
     pub token_file: Option<PathBuf>,
-    /// The auth method and the file with the bearer token for a login, which takes precedence over both.
+    /// The auth method and the file with the bearer token for a login, which takes precedence over
+    /// both.
     pub login: Option<(String, PathBuf)>,
     /// The datacenter to query; by default the control node's own.
     pub datacenter: Option<String>,
@@ -166,7 +193,8 @@ pub struct InboundConfig {
     pub protocol: Protocol,
     /// Concurrent requests; further ones are refused.
     pub requests_max: u32,
-    /// Whether callers need a certificate of the registry's CA, and the permission of its intentions.
+    /// Whether callers need a certificate of the registry's CA, and the permission of its
+    /// intentions.
     pub mesh: bool,
     /// With `mesh`: the paths that are also served in plaintext.
     pub expose: Vec<String>,
@@ -174,7 +202,8 @@ pub struct InboundConfig {
     pub application: Option<ListenAddress>,
     /// Whether connections begin with a header of the PROXY protocol.
     pub accept_proxy_protocol: bool,
-    /// With raw TCP: the header with the client's address that begins each connection to the application.
+    /// With raw TCP: the header with the client's address that begins each connection to the
+    /// application.
     pub send_proxy_protocol: Option<ProxyProtocol>,
 }
 
@@ -202,11 +231,13 @@ pub struct Timeouts {
     pub request_header: Duration,
     /// From sending a request to the head of its response.
     pub response_header: Duration,
-    /// One attempt. Afterwards a repeatable request is also sent to another instance. `None`: no separate limit.
+    /// One attempt. Afterwards a repeatable request is also sent to another instance. `None`: no
+    /// separate limit.
     pub per_try: Option<Duration>,
     /// The idle time of HTTP client connections, and of tunnels that one side has closed.
     pub idle: Duration,
-    /// How long a body may stand still: a response that the instance stops sending, or the client stops reading.
+    /// How long a body may stand still: a response that the instance stops sending, or the client
+    /// stops reading.
     pub stream_idle: Duration,
     /// How long a gRPC response may stand still; zero is no limit.
     pub grpc_idle: Duration,
@@ -218,7 +249,8 @@ pub struct Timeouts {
     pub removed_grace: Duration,
     /// How long a process that was replaced serves its connections before it drains.
     pub handover: Duration,
-    /// The maximum wait for the first catalog data of a service that was just opened on the outbound port.
+    /// The maximum wait for the first catalog data of a service that was just opened on the
+    /// outbound port.
     pub discover: Duration,
     /// During a drain: the time between reporting critical and closing the inbound port.
     pub settle: Duration,

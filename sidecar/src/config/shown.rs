@@ -11,15 +11,21 @@ use super::settings::{Config, InboundConfig, ServiceConfig, Timeouts};
 use super::upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig};
 
 impl Config {
-    /// Returns the settings as the content of a settings file: every default is filled in, and unset limits are left
-    /// out.
+    /// Returns the settings as the content of a settings file: every default is filled in, and
+    /// unset limits are left out.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let outbound = self.outbound.as_ref();
         let mut shown = object([
             ("control", json!(self.control.servers)),
-            ("auth_method", json!(self.control.login.as_ref().map(|(method, _)| method))),
-            ("bearer_token_file", json!(self.control.login.as_ref().map(|(_, file)| file))),
+            (
+                "auth_method",
+                json!(self.control.login.as_ref().map(|(method, _)| method)),
+            ),
+            (
+                "bearer_token_file",
+                json!(self.control.login.as_ref().map(|(_, file)| file)),
+            ),
             ("drain_hooks", json!(self.drain_hooks)),
             ("datacenter", json!(self.control.datacenter)),
             ("cache_dir", json!(self.control.cache_dir)),
@@ -27,10 +33,22 @@ impl Config {
             ("inbound", self.inbound.as_ref().map(inbound).into()),
             ("upstreams", self.upstreams.iter().map(upstream).collect()),
             ("outbound", json!(outbound.map(|outbound| &outbound.listen))),
-            ("outbound_policy", outbound.map(|outbound| policy(&outbound.policy)).into()),
-            ("outbound_services_max", outbound.map(|outbound| outbound.services_max).into()),
-            ("domain", outbound.map(|outbound| outbound.domain.as_str()).into()),
-            ("calls", outbound.map(|outbound| calls(&outbound.calls)).into()),
+            (
+                "outbound_policy",
+                outbound.map(|outbound| policy(&outbound.policy)).into(),
+            ),
+            (
+                "outbound_services_max",
+                outbound.map(|outbound| outbound.services_max).into(),
+            ),
+            (
+                "domain",
+                outbound.map(|outbound| outbound.domain.as_str()).into(),
+            ),
+            (
+                "calls",
+                outbound.map(|outbound| calls(&outbound.calls)).into(),
+            ),
             ("ejection", ejection(&self.ejection)),
             ("access_log", access_log(&self.access_log)),
             ("trace_sample", self.trace_sample.into()),
@@ -51,7 +69,9 @@ impl Config {
 /// Builds an object without the values that are not set.
 fn object<const N: usize>(values: [(&str, Value); N]) -> Value {
     let set = values.into_iter().filter(|(_, value)| !value.is_null());
-    set.map(|(key, value)| (key.to_owned(), value)).collect::<Map<_, _>>().into()
+    set.map(|(key, value)| (key.to_owned(), value))
+        .collect::<Map<_, _>>()
+        .into()
 }
 
 fn time(time: Duration) -> Value {
@@ -89,7 +109,10 @@ fn inbound(inbound: &InboundConfig) -> Value {
         ("mesh", inbound.mesh.into()),
         ("expose", json!(inbound.expose)),
         ("application", json!(inbound.application)),
-        ("accept_proxy_protocol", inbound.accept_proxy_protocol.into()),
+        (
+            "accept_proxy_protocol",
+            inbound.accept_proxy_protocol.into(),
+        ),
         ("send_proxy_protocol", json!(inbound.send_proxy_protocol)),
     ])
 }
@@ -245,11 +268,14 @@ mod tests {
             ejection = { outliers = false, pause = "2s" }
             timeouts = { per_try = "1.5s", idle = "1h" }
         "#;
-        let tcp = "upstreams = [{ service = \"a\", listen = 1, protocol = \"tcp\", calls = { send_proxy_protocol = \"v2\" } }]";
+        let tcp = "upstreams = [{ service = \"a\", listen = 1, protocol = \"tcp\", calls = { \
+                   send_proxy_protocol = \"v2\" } }]";
         for text in [all, tcp, "outbound = 9100", "upstreams = [\"a=1\"]"] {
             let config = Config::from_toml(text).unwrap();
             let shown = config.to_json().to_string();
-            let again = parse(&shown, Format::Json).and_then(crate::config::layer::Layer::finish).unwrap();
+            let again = parse(&shown, Format::Json)
+                .and_then(crate::config::layer::Layer::finish)
+                .unwrap();
             assert_eq!(format!("{again:?}"), format!("{config:?}"), "{shown}");
         }
     }

@@ -52,7 +52,12 @@ impl UpstreamConfig {
     /// Returns the name in logs and metrics: `name`, or else `[TAG.]SERVICE[:PORT]`.
     #[must_use]
     pub fn label(&self) -> String {
-        let port = self.selection.port.as_ref().map(|port| format!(":{port}")).unwrap_or_default();
+        let port = self
+            .selection
+            .port
+            .as_ref()
+            .map(|port| format!(":{port}"))
+            .unwrap_or_default();
         match (&self.name, &self.selection.tag) {
             (Some(name), _) => name.clone(),
             (None, Some(tag)) => format!("{tag}.{}{port}", self.service),
@@ -64,7 +69,8 @@ impl UpstreamConfig {
 /// The protocol of a service's instances.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// What the service declares, in the metadata `protocol` of its instances or in `service-defaults`.
+    /// What the service declares, in the metadata `protocol` of its instances or in
+    /// `service-defaults`.
     #[default]
     Auto,
     /// As `Auto`, but HTTP requests are balanced one by one even if the service declares `tcp`.
@@ -87,7 +93,9 @@ impl FromStr for Protocol {
             "http1" => Ok(Protocol::Http1),
             "http2" | "h2" | "grpc" => Ok(Protocol::Http2),
             "tcp" => Ok(Protocol::Tcp),
-            other => Err(format!("unknown protocol {other:?}; expected auto, http, http1, http2, grpc or tcp")),
+            other => Err(format!(
+                "unknown protocol {other:?}; expected auto, http, http1, http2, grpc or tcp"
+            )),
         }
     }
 }
@@ -105,7 +113,8 @@ pub enum Policy {
     LeastRequest,
     /// Of two random instances, the one with the lower expected latency.
     PeakEwma,
-    /// An instance that recently reported low load; peak EWMA among instances that do not respond to probes.
+    /// An instance that recently reported low load; peak EWMA among instances that do not respond
+    /// to probes.
     #[default]
     Prequal,
     /// The same key goes to the same instance.
@@ -153,8 +162,9 @@ impl FromStr for Policy {
             ("ring-hash", key) => HashBy::parse(key).map(|by| Policy::Hash(Hash::Ring, by)),
             ("maglev", key) => HashBy::parse(key).map(|by| Policy::Hash(Hash::Maglev, by)),
             _ => Err(format!(
-                "unknown policy {text:?}; expected round-robin, weighted, random, least-request, peak-ewma, prequal, or \
-                 hash, ring-hash or maglev, each with [:header=NAME|:path|:source]"
+                "unknown policy {text:?}; expected round-robin, weighted, random, least-request, \
+                 peak-ewma, prequal, or hash, ring-hash or maglev, each with \
+                 [:header=NAME|:path|:source]"
             )),
         }
     }
@@ -170,7 +180,9 @@ impl HashBy {
                 Some(("header", header)) => HeaderName::from_str(header)
                     .map(HashBy::Header)
                     .map_err(|_| format!("{header:?} is not a header name")),
-                _ => Err(format!("unknown hash key {text:?}; expected header=NAME, path or source")),
+                _ => Err(format!(
+                    "unknown hash key {text:?}; expected header=NAME, path or source"
+                )),
             },
         }
     }
@@ -183,16 +195,22 @@ impl FromStr for UpstreamConfig {
         let (service, rest) = text
             .split_once('=')
             .filter(|(service, _)| !service.is_empty())
-            .ok_or_else(|| format!("{text:?}: expected NAME=ADDRESS:PORT[,protocol=..][,policy=..][,start-empty]"))?;
+            .ok_or_else(|| {
+                format!(
+                    "{text:?}: expected NAME=ADDRESS:PORT[,protocol=..][,policy=..][,start-empty]"
+                )
+            })?;
         let mut parts = split_settings(rest);
         let listen = listen_address(parts.next().unwrap_or_default())?;
         let mut upstream = UpstreamConfig::new(service, listen);
         let time = |text: &str| text.parse().map(|Time(time)| Some(time));
-        let once = |setting: &mut Option<String>, value: &str| match setting.replace(value.to_owned()) {
+        let once = |setting: &mut Option<String>, value: &str| match setting
+            .replace(value.to_owned())
+        {
             None => Ok(()),
-            Some(first) => {
-                Err(format!("{first:?} and {value:?} are given for one setting; combine conditions in a filter"))
-            }
+            Some(first) => Err(format!(
+                "{first:?} and {value:?} are given for one setting; combine conditions in a filter"
+            )),
         };
         for part in parts {
             match part.split_once('=') {
@@ -209,8 +227,9 @@ impl FromStr for UpstreamConfig {
                 None if part == "start-empty" => upstream.start_empty = true,
                 _ => {
                     return Err(format!(
-                        "unknown upstream setting {part:?}; expected protocol, policy, name, tag, filter, query, port, \
-                         idle-timeout, keepalive, removed-grace or start-empty"
+                        "unknown upstream setting {part:?}; expected protocol, policy, name, tag, \
+                         filter, query, port, idle-timeout, keepalive, removed-grace or \
+                         start-empty"
                     ));
                 }
             }
@@ -241,13 +260,24 @@ mod tests {
     #[test]
     fn the_short_form_has_every_setting() {
         let read: UpstreamConfig = "payments=127.0.0.1:9101".parse().unwrap();
-        assert_eq!(read, UpstreamConfig::new("payments", "127.0.0.1:9101".parse().unwrap()));
+        assert_eq!(
+            read,
+            UpstreamConfig::new("payments", "127.0.0.1:9101".parse().unwrap())
+        );
 
-        let read: UpstreamConfig =
-            "ads=[::1]:0,protocol=grpc,policy=ring-hash:header=X-User,start-empty".parse().unwrap();
+        let read: UpstreamConfig = "ads=[::1]:0,protocol=grpc,policy=ring-hash:header=X-User,\
+                                    start-empty"
+            .parse()
+            .unwrap();
         assert_eq!(read.listen, "[::1]:0".parse().unwrap());
         assert_eq!(read.protocol, Protocol::Http2);
-        assert_eq!(read.policy, Policy::Hash(Hash::Ring, HashBy::Header(HeaderName::from_static("x-user"))));
+        assert_eq!(
+            read.policy,
+            Policy::Hash(
+                Hash::Ring,
+                HashBy::Header(HeaderName::from_static("x-user"))
+            )
+        );
         assert!(read.start_empty);
 
         let read: UpstreamConfig = "db=5432,protocol=tcp".parse().unwrap();
@@ -256,7 +286,10 @@ mod tests {
         let read: UpstreamConfig = "db=unix:/run/db.sock".parse().unwrap();
         assert_eq!(
             (&read.listen, read.listen.to_string().as_str()),
-            (&ListenAddress::Unix("/run/db.sock".into()), "unix:/run/db.sock")
+            (
+                &ListenAddress::Unix("/run/db.sock".into()),
+                "unix:/run/db.sock"
+            )
         );
     }
 

@@ -1,5 +1,5 @@
-//! Values of a settings file that are written as text: durations, addresses, and whatever else is read by its
-//! `FromStr`.
+//! Values of a settings file that are written as text: durations, addresses, and whatever else is
+//! read by its `FromStr`.
 
 use std::time::Duration;
 
@@ -25,7 +25,10 @@ pub(crate) struct Parsed<T>(pub(crate) T);
 
 impl<'de, T: std::str::FromStr<Err = String>> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map(Parsed).map_err(serde::de::Error::custom)
+        String::deserialize(deserializer)?
+            .parse()
+            .map(Parsed)
+            .map_err(serde::de::Error::custom)
     }
 }
 
@@ -51,7 +54,9 @@ impl<'de> Deserialize<'de> for Listen {
             Address(String),
         }
         match Text::deserialize(deserializer).map_err(|_| {
-            serde::de::Error::custom("expected an address to listen on, such as \"127.0.0.1:9101\", or a port")
+            serde::de::Error::custom(
+                "expected an address to listen on, such as \"127.0.0.1:9101\", or a port",
+            )
         })? {
             Text::Port(port) => port.to_string().parse(),
             Text::Address(text) => text.parse(),
@@ -78,6 +83,8 @@ impl std::str::FromStr for Time {
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+        String::deserialize(deserializer)?
+            .parse()
+            .map_err(serde::de::Error::custom)
     }
 }

@@ -1,5 +1,5 @@
-//! The response for a failure: a status, a header with the kind of failure, and a text that names the service and the
-//! reason.
+//! The response for a failure: a status, a header with the kind of failure, and a text that names
+//! the service and the reason.
 //!
 //! A gRPC client reads only `grpc-status`, so its response has that and the text as `grpc-message`.
 
@@ -27,7 +27,11 @@ impl AnswerForm {
     /// Returns the form for the client of a request.
     #[inline]
     pub(crate) fn of(headers: &HeaderMap) -> AnswerForm {
-        if is_grpc(headers) { AnswerForm::Grpc } else { AnswerForm::Http }
+        if is_grpc(headers) {
+            AnswerForm::Grpc
+        } else {
+            AnswerForm::Http
+        }
     }
 }
 
@@ -41,7 +45,10 @@ impl Failure {
                 let mut response = Response::new(ResponseBody::text(Bytes::from(text)));
                 *response.status_mut() = self.status();
                 let headers = response.headers_mut();
-                headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+                headers.insert(
+                    CONTENT_TYPE,
+                    HeaderValue::from_static("text/plain; charset=utf-8"),
+                );
                 headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
                 response
             }
@@ -56,7 +63,9 @@ impl Failure {
                 response
             }
         };
-        response.headers_mut().insert(ERROR_HEADER, HeaderValue::from_static(self.name()));
+        response
+            .headers_mut()
+            .insert(ERROR_HEADER, HeaderValue::from_static(self.name()));
         response.body_mut().set_outcome(self.outcome());
         response
     }

@@ -1,5 +1,5 @@
-//! `Expect: 100-continue` from end to end: the body is requested from the client only after the instance has asked for
-//! it (RFC 9110 section 10.1.1).
+//! `Expect: 100-continue` from end to end: the body is requested from the client only after the
+//! instance has asked for it (RFC 9110 section 10.1.1).
 //!
 //! An instance that refuses the request by its headers thus spares the client the upload.
 
@@ -42,7 +42,13 @@ struct Shared {
 /// Creates the two connected halves.
 pub(super) fn expectation() -> (Expectation, Asked) {
     let shared = Arc::<Shared>::default();
-    (Expectation { shared: Arc::clone(&shared), patience: None }, Asked(shared))
+    (
+        Expectation {
+            shared: Arc::clone(&shared),
+            patience: None,
+        },
+        Asked(shared),
+    )
 }
 
 impl Expectation {
@@ -53,7 +59,9 @@ impl Expectation {
             ASKED => Poll::Ready(Ok(())),
             OVER => Poll::Ready(Err(NotWanted)),
             _ => {
-                let patience = self.patience.get_or_insert_with(|| Box::pin(tokio::time::sleep(PATIENCE)));
+                let patience = self
+                    .patience
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(PATIENCE)));
                 patience.as_mut().poll(cx).map(|()| {
                     self.shared.change(ASKED);
                     Ok(())
@@ -84,7 +92,11 @@ impl Drop for Asked {
 
 impl Shared {
     fn change(&self, state: u8) {
-        if self.state.compare_exchange(OPEN, state, Relaxed, Relaxed).is_ok() {
+        if self
+            .state
+            .compare_exchange(OPEN, state, Relaxed, Relaxed)
+            .is_ok()
+        {
             self.waker.wake();
         }
     }

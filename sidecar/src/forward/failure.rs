@@ -1,4 +1,5 @@
-//! The kinds of failure that the sidecar itself reports, and the status of each. The only place that chooses a status.
+//! The kinds of failure that the sidecar itself reports, and the status of each. The only place
+//! that chooses a status.
 
 use http::StatusCode;
 
@@ -82,13 +83,17 @@ impl Failure {
 
     /// Returns the kind with a name.
     pub(crate) fn named(name: &[u8]) -> Option<Failure> {
-        Failure::ALL.into_iter().find(|failure| failure.name().as_bytes() == name)
+        Failure::ALL
+            .into_iter()
+            .find(|failure| failure.name().as_bytes() == name)
     }
 
     /// The outcome of a call that ends with this failure.
     pub(crate) fn outcome(self) -> CallOutcome {
         match self {
-            Failure::Timeout | Failure::ClientTimeout | Failure::Cancelled => CallOutcome::Unanswered,
+            Failure::Timeout | Failure::ClientTimeout | Failure::Cancelled => {
+                CallOutcome::Unanswered
+            }
             _ => CallOutcome::Failure,
         }
     }
@@ -98,9 +103,10 @@ impl Failure {
         match self {
             Failure::BadRequest => StatusCode::BAD_REQUEST,
             Failure::NoRoute => StatusCode::NOT_FOUND,
-            Failure::TooManyServices | Failure::NoEndpoint | Failure::Closing | Failure::Overloaded => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Failure::TooManyServices
+            | Failure::NoEndpoint
+            | Failure::Closing
+            | Failure::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
             Failure::Connect | Failure::Reset | Failure::BadAnswer => StatusCode::BAD_GATEWAY,
             Failure::Timeout => StatusCode::GATEWAY_TIMEOUT,
             Failure::ClientTimeout => StatusCode::REQUEST_TIMEOUT,
@@ -112,8 +118,8 @@ impl Failure {
         }
     }
 
-    /// The status for a gRPC client: gRPC's mapping of the HTTP status, except that timeouts, cancellations and
-    /// rate limits have their own codes.
+    /// The status for a gRPC client: gRPC's mapping of the HTTP status, except that timeouts,
+    /// cancellations and rate limits have their own codes.
     pub(super) fn grpc_status(self) -> u16 {
         match self {
             Failure::BadRequest => 13,

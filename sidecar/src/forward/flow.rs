@@ -1,7 +1,7 @@
 //! Counts the bytes of one raw connection or tunnel, and derives the outcome for its instance.
 //!
-//! An accepted connection proves little: the inbound port of an instance accepts it before it finds its application
-//! dead. So the outcome depends on how the connection goes on. Filled by `tunnel`.
+//! An accepted connection proves little: the inbound port of an instance accepts it before it finds
+//! its application dead. So the outcome depends on how the connection goes on. Filled by `tunnel`.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -18,8 +18,8 @@ use super::failure::Failure;
 use crate::clients::connection::{ConnectionState, ShutdownSignal};
 use crate::telemetry::metrics::Counters;
 
-/// A connection that lasts this long is a success of its instance, even if it stays open for days, unless its client
-/// still waits for the first byte.
+/// A connection that lasts this long is a success of its instance, even if it stays open for days,
+/// unless its client still waits for the first byte.
 pub(super) const ESTABLISHED_AFTER: Duration = Duration::from_millis(500);
 
 /// One end of a connection.
@@ -51,7 +51,13 @@ pub(crate) struct Flow<'a> {
 impl<'a> Flow<'a> {
     /// Begins to observe a connection.
     pub(crate) fn new(state: &'a Arc<ConnectionState>, counters: &'a Counters) -> Flow<'a> {
-        Flow { state, counters, bytes: Default::default(), first_to_end: OnceLock::new(), broken: OnceLock::new() }
+        Flow {
+            state,
+            counters,
+            bytes: Default::default(),
+            first_to_end: OnceLock::new(),
+            broken: OnceLock::new(),
+        }
     }
 
     pub(super) fn state(&self) -> &Arc<ConnectionState> {
@@ -82,8 +88,8 @@ impl<'a> Flow<'a> {
         error
     }
 
-    /// Returns why the connection is not a success. Many clients end with a reset, which only counts while they wait for
-    /// their first byte.
+    /// Returns why the connection is not a success. Many clients end with a reset, which only
+    /// counts while they wait for their first byte.
     pub(super) fn failure(&self) -> Option<(Failure, &str)> {
         match self.broken.get()? {
             (Side::Instance, text) => Some((Failure::Reset, text)),
@@ -97,11 +103,16 @@ impl<'a> Flow<'a> {
         let settled = async {
             tokio::time::sleep(ESTABLISHED_AFTER).await;
             // Needs no waker: only `copying` changes this, and it is polled first.
-            poll_fn(
-                |_| if self.waits() && self.first_to_end.get().is_none() { Poll::Pending } else { Poll::Ready(()) },
-            )
+            poll_fn(|_| {
+                if self.waits() && self.first_to_end.get().is_none() {
+                    Poll::Pending
+                } else {
+                    Poll::Ready(())
+                }
+            })
             .await;
-            // An instance that hangs never closes its side, and a client may still read after it has closed its own.
+            // An instance that hangs never closes its side, and a client may still read after it
+            // has closed its own.
             if self.waits() {
                 tokio::time::sleep(ESTABLISHED_AFTER).await;
             }
@@ -113,7 +124,8 @@ impl<'a> Flow<'a> {
         };
         let is_reset = || matches!(self.failure(), Some((Failure::Reset, _)));
         // In some protocols the server speaks first.
-        let is_mute = self.first_to_end.get() == Some(&Side::Instance) && self.bytes(Side::Instance) == 0;
+        let is_mute =
+            self.first_to_end.get() == Some(&Side::Instance) && self.bytes(Side::Instance) == 0;
         match self.waits() || is_mute {
             _ if is_reset() => {}
             true => picked.record_silence(),

@@ -1,15 +1,15 @@
 //! The headers that describe one hop (RFC 9110 section 7.6.1, RFC 9112 section 6.1).
 //!
-//! A call to an upstream gets no `Via`, `Forwarded` or `X-Forwarded-*` header: the sidecar acts as the application, whose
-//! loopback address is useless to an instance. Such headers from the application or a gateway are kept. Called by `http`
-//! for each direction.
+//! A call to an upstream gets no `Via`, `Forwarded` or `X-Forwarded-*` header: the sidecar acts as
+//! the application, whose loopback address is useless to an instance. Such headers from the
+//! application or a gateway are kept. Called by `http` for each direction.
 
 use std::net::IpAddr;
 
 use callboard::http::{has_header, remove_header};
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
-    TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE,
+    PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
 };
 
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
@@ -17,19 +17,31 @@ static PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection"
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
-/// Tells the local application who calls: the address ends `X-Forwarded-For`, and only a verified caller has a certificate.
+/// Tells the local application who calls: the address ends `X-Forwarded-For`, and only a verified
+/// caller has a certificate.
 pub(crate) fn name_caller(headers: &mut HeaderMap, address: IpAddr, is_verified: bool) {
     let address = address.to_canonical().to_string();
-    let earlier = headers.get_all(&FORWARDED_FOR).iter().map(HeaderValue::as_bytes).filter(|list| !list.is_empty());
-    let list = earlier.chain([address.as_bytes()]).collect::<Vec<_>>().join(&b", "[..]);
+    let earlier = headers
+        .get_all(&FORWARDED_FOR)
+        .iter()
+        .map(HeaderValue::as_bytes)
+        .filter(|list| !list.is_empty());
+    let list = earlier
+        .chain([address.as_bytes()])
+        .collect::<Vec<_>>()
+        .join(&b", "[..]);
     remove_header(headers, &FORWARDED_FOR);
-    headers.insert(&FORWARDED_FOR, HeaderValue::try_from(list).expect("header values and an address form a value"));
+    headers.insert(
+        &FORWARDED_FOR,
+        HeaderValue::try_from(list).expect("header values and an address form a value"),
+    );
     if !is_verified {
         remove_header(headers, &CLIENT_CERT);
     }
 }
 
-/// Removes the headers of the client's hop. Returns the protocol that the client wants to upgrade to.
+/// Removes the headers of the client's hop. Returns the protocol that the client wants to upgrade
+/// to.
 pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
     if !has_hop_header(headers) {
         return None;
@@ -39,7 +51,10 @@ pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
     headers.remove(PROXY_AUTHORIZATION);
     // Only the willingness to receive trailers is forwarded; transfer codings apply to one hop.
     let wants_trailers = headers.remove(TE).is_some_and(|value| {
-        value.to_str().is_ok_and(|text| text.split(',').any(|part| part.trim().eq_ignore_ascii_case("trailers")))
+        value.to_str().is_ok_and(|text| {
+            text.split(',')
+                .any(|part| part.trim().eq_ignore_ascii_case("trailers"))
+        })
     });
     if wants_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
@@ -59,64 +74,95 @@ pub(crate) fn strip_response(headers: &mut HeaderMap) -> Option<HeaderValue> {
     upgrade
 }
 
-/// Returns whether there may be something to remove. One pass costs less than a lookup of each name.
+/// Returns whether there may be something to remove. One pass costs less than a lookup of each
+/// name.
 fn has_hop_header(headers: &HeaderMap) -> bool {
-    headers.keys().any(|name| is_hop(name) || matches!(*name, TE | PROXY_AUTHENTICATE | PROXY_AUTHORIZATION))
+    headers
+        .keys()
+        .any(|name| is_hop(name) || matches!(*name, TE | PROXY_AUTHENTICATE | PROXY_AUTHORIZATION))
 }
 
 /// Returns whether a header is hop-by-hop in both directions.
 fn is_hop(name: &HeaderName) -> bool {
-    matches!(*name, CONNECTION | TRANSFER_ENCODING | UPGRADE) || *name == KEEP_ALIVE || *name == PROXY_CONNECTION
+    matches!(*name, CONNECTION | TRANSFER_ENCODING | UPGRADE)
+        || *name == KEEP_ALIVE
+        || *name == PROXY_CONNECTION
 }
 
-/// Returns the transfer codings other than `chunked`, which are not decoded here (RFC 9112 section 6.1). Without the
-/// header that names them, the receiver could not read the body.
+/// Returns the transfer codings other than `chunked`, which are not decoded here (RFC 9112 section
+/// 6.1). Without the header that names them, the receiver could not read the body.
 #[inline]
 pub(crate) fn unsupported_coding(headers: &HeaderMap) -> Option<String> {
     if !has_header(headers, &TRANSFER_ENCODING) {
         return None;
     }
     let values = headers.get_all(TRANSFER_ENCODING).iter();
-    let codings = values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect::<Vec<_>>().join(", ");
+    let codings = values
+        .map(|value| String::from_utf8_lossy(value.as_bytes()))
+        .collect::<Vec<_>>()
+        .join(", ");
     (!codings.trim().eq_ignore_ascii_case("chunked")).then_some(codings)
 }
 
-/// Joins the cookies of an HTTP/2 request, because HTTP/1.1 has one header for them (RFC 9113 section 8.2.3).
+/// Joins the cookies of an HTTP/2 request, because HTTP/1.1 has one header for them (RFC 9113
+/// section 8.2.3).
 #[inline]
 pub(crate) fn join_cookies(headers: &mut HeaderMap) {
     if headers.len() == headers.keys_len() || headers.get_all(COOKIE).iter().nth(1).is_none() {
         return;
     }
-    let joined = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b"; "[..]);
+    let joined = headers
+        .get_all(COOKIE)
+        .iter()
+        .map(HeaderValue::as_bytes)
+        .collect::<Vec<_>>()
+        .join(&b"; "[..]);
     if let Ok(joined) = HeaderValue::from_bytes(&joined) {
         headers.insert(COOKIE, joined);
     }
 }
 
-/// Returns the protocols of an `Upgrade` header that instances may switch to. A change of the HTTP version concerns
-/// only one hop; the sidecar declines it, so the request stays as it is (RFC 9110 section 7.8).
+/// Returns the protocols of an `Upgrade` header that instances may switch to. A change of the HTTP
+/// version concerns only one hop; the sidecar declines it, so the request stays as it is (RFC 9110
+/// section 7.8).
 fn end_to_end_protocols(value: HeaderValue) -> Option<HeaderValue> {
     let text = value.to_str().ok()?;
     let concerns_hop = |protocol: &str| {
         let name = protocol.split('/').next().unwrap_or_default();
-        ["h2c", "h2", "http", "tls"].iter().any(|hop| name.eq_ignore_ascii_case(hop))
+        ["h2c", "h2", "http", "tls"]
+            .iter()
+            .any(|hop| name.eq_ignore_ascii_case(hop))
     };
-    let mut protocols = text.split(',').map(str::trim).filter(|protocol| !protocol.is_empty());
+    let mut protocols = text
+        .split(',')
+        .map(str::trim)
+        .filter(|protocol| !protocol.is_empty());
     if !protocols.clone().any(concerns_hop) {
         return protocols.next().is_some().then_some(value);
     }
-    let rest: Vec<&str> = protocols.filter(|protocol| !concerns_hop(protocol)).collect();
-    if rest.is_empty() { None } else { HeaderValue::from_str(&rest.join(", ")).ok() }
+    let rest: Vec<&str> = protocols
+        .filter(|protocol| !concerns_hop(protocol))
+        .collect();
+    if rest.is_empty() {
+        None
+    } else {
+        HeaderValue::from_str(&rest.join(", ")).ok()
+    }
 }
 
 fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let mut upgrade = None;
     let mut named = Vec::new();
-    // The two common values need no parsing: `Keep-Alive` is removed below, and `close` is not a header.
-    let lists =
-        headers.iter().filter(|(name, value)| **name == CONNECTION && *value != "keep-alive" && *value != "close");
+    // The two common values need no parsing: `Keep-Alive` is removed below, and `close` is not a
+    // header.
+    let lists = headers.iter().filter(|(name, value)| {
+        **name == CONNECTION && *value != "keep-alive" && *value != "close"
+    });
     for list in lists.filter_map(|(_, value)| value.to_str().ok()) {
-        named.extend(list.split(',').filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok()));
+        named.extend(
+            list.split(',')
+                .filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok()),
+        );
     }
     for name in named.into_iter().filter(|name| !is_end_to_end(name)) {
         let value = headers.remove(&name);
@@ -130,10 +176,13 @@ fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
     upgrade
 }
 
-/// Headers that `Connection` cannot remove: without them the message itself would change, which enables request
-/// smuggling. `TE` is handled later.
+/// Headers that `Connection` cannot remove: without them the message itself would change, which
+/// enables request smuggling. `TE` is handled later.
 fn is_end_to_end(name: &HeaderName) -> bool {
-    *name == http::header::HOST || *name == CONTENT_LENGTH || *name == TE || *name == http::header::AUTHORIZATION
+    *name == http::header::HOST
+        || *name == CONTENT_LENGTH
+        || *name == TE
+        || *name == http::header::AUTHORIZATION
 }
 
 #[cfg(test)]
@@ -143,7 +192,12 @@ mod tests {
     fn headers(lines: &[(&str, &str)]) -> HeaderMap {
         lines
             .iter()
-            .map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap()))
+            .map(|(name, value)| {
+                (
+                    name.parse::<HeaderName>().unwrap(),
+                    value.parse::<HeaderValue>().unwrap(),
+                )
+            })
             .collect()
     }
 
@@ -169,7 +223,11 @@ mod tests {
             ("upgrade", "h2c"),
             ("te", "gzip, Trailers"),
         ]);
-        assert_eq!(strip_request(&mut map), None, "an Upgrade header without Connection: upgrade is ignored");
+        assert_eq!(
+            strip_request(&mut map),
+            None,
+            "an Upgrade header without Connection: upgrade is ignored"
+        );
         assert_eq!(names(&map), ["host", "te", "x-kept"]);
         assert_eq!(map["te"], "trailers");
     }
@@ -184,7 +242,10 @@ mod tests {
             ("te", "trailers"),
         ]);
         assert_eq!(strip_request(&mut map), None);
-        assert_eq!(names(&map), ["authorization", "content-length", "host", "te"]);
+        assert_eq!(
+            names(&map),
+            ["authorization", "content-length", "host", "te"]
+        );
     }
 
     #[test]
@@ -196,18 +257,36 @@ mod tests {
             ("irc/6.9, foo", Some("irc/6.9, foo")),
             ("", None),
         ] {
-            let mut map =
-                headers(&[("connection", "upgrade, http2-settings"), ("http2-settings", "AA"), ("upgrade", given)]);
-            assert_eq!(strip_request(&mut map).as_ref().map(|value| value.to_str().unwrap()), kept, "{given}");
+            let mut map = headers(&[
+                ("connection", "upgrade, http2-settings"),
+                ("http2-settings", "AA"),
+                ("upgrade", given),
+            ]);
+            assert_eq!(
+                strip_request(&mut map)
+                    .as_ref()
+                    .map(|value| value.to_str().unwrap()),
+                kept,
+                "{given}"
+            );
             assert!(map.is_empty());
         }
     }
 
     #[test]
     fn codings_other_than_chunked_are_named() {
-        assert_eq!(unsupported_coding(&headers(&[("transfer-encoding", "Chunked")])), None);
-        assert_eq!(unsupported_coding(&headers(&[("transfer-encoding", "gzip, chunked")])).unwrap(), "gzip, chunked");
-        let two = headers(&[("transfer-encoding", "gzip"), ("transfer-encoding", "chunked")]);
+        assert_eq!(
+            unsupported_coding(&headers(&[("transfer-encoding", "Chunked")])),
+            None
+        );
+        assert_eq!(
+            unsupported_coding(&headers(&[("transfer-encoding", "gzip, chunked")])).unwrap(),
+            "gzip, chunked"
+        );
+        let two = headers(&[
+            ("transfer-encoding", "gzip"),
+            ("transfer-encoding", "chunked"),
+        ]);
         assert_eq!(unsupported_coding(&two).unwrap(), "gzip, chunked");
     }
 
@@ -215,12 +294,19 @@ mod tests {
     fn cookies_are_joined() {
         let mut map = headers(&[("cookie", "a=1"), ("cookie", "b=2"), ("x", "1")]);
         join_cookies(&mut map);
-        assert_eq!((map.get_all("cookie").iter().count(), &map["cookie"]), (1, &HeaderValue::from_static("a=1; b=2")));
+        assert_eq!(
+            (map.get_all("cookie").iter().count(), &map["cookie"]),
+            (1, &HeaderValue::from_static("a=1; b=2"))
+        );
     }
 
     #[test]
     fn the_protocol_of_an_upgrade_is_returned() {
-        let mut map = headers(&[("connection", "Upgrade"), ("upgrade", "websocket"), ("x", "1")]);
+        let mut map = headers(&[
+            ("connection", "Upgrade"),
+            ("upgrade", "websocket"),
+            ("x", "1"),
+        ]);
         assert_eq!(strip_request(&mut map).unwrap(), "websocket");
         assert_eq!(names(&map), ["x"]);
     }

@@ -1,7 +1,8 @@
 //! Forwards one HTTP request through the SDK and returns the response.
 //!
-//! Bodies and trailers are streamed unchanged in both directions. An upgrade (WebSocket) is offered to the instance;
-//! when it accepts, the two connections are joined. Called by `accept` and `outbound`.
+//! Bodies and trailers are streamed unchanged in both directions. An upgrade (WebSocket) is offered
+//! to the instance; when it accepts, the two connections are joined. Called by `accept` and
+//! `outbound`.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -52,7 +53,13 @@ pub(crate) async fn forward(
     report: &Report,
 ) -> Response<ResponseBody> {
     let (version, form) = (request.version(), AnswerForm::of(request.headers()));
-    let mut exchange = Exchange { local, client, form, upgrade: None, asked: None };
+    let mut exchange = Exchange {
+        local,
+        client,
+        form,
+        upgrade: None,
+        asked: None,
+    };
     if request.method() == Method::CONNECT {
         return exchange.refuse(
             Failure::BadRequest,
@@ -62,13 +69,20 @@ pub(crate) async fn forward(
     if let Some(codings) = headers::unsupported_coding(request.headers()) {
         return exchange.refuse(
             Failure::Unsupported,
-            format_args!("the request has the transfer coding {codings:?}; only chunked is accepted"),
+            format_args!(
+                "the request has the transfer coding {codings:?}; only chunked is accepted"
+            ),
         );
     }
-    let wanted = headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
+    let wanted =
+        headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
     exchange.upgrade = wanted.as_ref().map(|_| hyper::upgrade::on(&mut *request));
     if local.upstream.is_application() {
-        headers::name_caller(request.headers_mut(), client.address, client.caller.is_some());
+        headers::name_caller(
+            request.headers_mut(),
+            client.address,
+            client.caller.is_some(),
+        );
     }
     let is_grpc = is_grpc(request.headers());
     let (service, to_http2) = local.http(wanted.is_some(), is_grpc && version == Version::HTTP_2);
@@ -86,7 +100,8 @@ pub(crate) async fn forward(
         exchange.observe_interim(&mut request);
     }
     if let Some(Parent::Started(parent)) = &report.trace {
-        let parent = HeaderValue::from_bytes(parent).expect("a trace parent is hexadecimal digits and hyphens");
+        let parent = HeaderValue::from_bytes(parent)
+            .expect("a trace parent is hexadecimal digits and hyphens");
         request.headers_mut().entry(&PARENT).or_insert(parent);
     }
     if is_grpc && local.upstream.timeouts.response_header == Timeouts::default().response_header {
@@ -99,7 +114,9 @@ pub(crate) async fn forward(
     client.state.interim.end();
     match result {
         Ok(response) => {
-            local.counters().answered(response.status().as_u16(), started.elapsed());
+            local
+                .counters()
+                .answered(response.status().as_u16(), started.elapsed());
             exchange.respond(response)
         }
         Err(error) => exchange.fail(&error),
@@ -113,7 +130,9 @@ fn prepare_http1(request: &mut Request<RequestBody>, upgrade: Option<HeaderValue
         set_upgrade(request.headers_mut(), protocol);
     } else if has_header(request.headers(), &TE) {
         // RFC 9110 section 10.1.4: a sender of `TE` must also list it in `Connection`.
-        request.headers_mut().insert(CONNECTION, HeaderValue::from_static("te"));
+        request
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("te"));
     }
 }
 
@@ -123,20 +142,30 @@ fn set_upgrade(headers: &mut http::HeaderMap, protocol: HeaderValue) {
 }
 
 fn cause_of(error: &CallError) -> Option<&(dyn Error + Send + Sync + 'static)> {
-    error.cause.as_deref().or_else(|| Some(&*error.attempts.last()?.cause))
+    error
+        .cause
+        .as_deref()
+        .or_else(|| Some(&*error.attempts.last()?.cause))
 }
 
-/// Returns whether the request body failed because the client went away, and not because it was malformed.
+/// Returns whether the request body failed because the client went away, and not because it was
+/// malformed.
 fn is_abort(error: &CallError) -> bool {
     let first = cause_of(error).map(|cause| cause as &(dyn Error + 'static));
     let mut causes = std::iter::successors(first, |cause| (*cause).source());
-    let is_malformed = |error: &io::Error| matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::InvalidData);
+    let is_malformed = |error: &io::Error| {
+        matches!(
+            error.kind(),
+            ErrorKind::InvalidInput | ErrorKind::InvalidData
+        )
+    };
     error.reason == Reason::Request
         && first.is_some_and(|cause| cause.is::<hyper::Error>())
         && !causes.any(|cause| cause.downcast_ref().is_some_and(is_malformed))
 }
 
-/// Returns why the application has not seen a request; none if it may have, or if no other instance would do better.
+/// Returns why the application has not seen a request; none if it may have, or if no other instance
+/// would do better.
 fn undelivered(error: &CallError) -> Option<Undelivered> {
     match error.reason {
         _ if !error.is_unsent() => None,
@@ -157,9 +186,14 @@ fn failure_of(error: &CallError) -> Failure {
         Reason::Connect => Failure::Connect,
         Reason::Timeout | Reason::Deadline => Failure::Timeout,
         Reason::Overloaded => Failure::Overloaded,
-        Reason::Request if cause.is_some_and(|cause| cause.is::<UploadStalled>()) => Failure::ClientTimeout,
+        Reason::Request if cause.is_some_and(|cause| cause.is::<UploadStalled>()) => {
+            Failure::ClientTimeout
+        }
         Reason::Request => Failure::BadRequest,
-        _ if cause.and_then(|cause| cause.downcast_ref::<hyper::Error>()).is_some_and(hyper::Error::is_parse) => {
+        _ if cause
+            .and_then(|cause| cause.downcast_ref::<hyper::Error>())
+            .is_some_and(hyper::Error::is_parse) =>
+        {
             Failure::BadAnswer
         }
         _ => Failure::Reset,
@@ -167,7 +201,8 @@ fn failure_of(error: &CallError) -> Failure {
 }
 
 impl Exchange<'_> {
-    /// Builds the response for a failed call. The inbound port also tells its caller whether the request was delivered.
+    /// Builds the response for a failed call. The inbound port also tells its caller whether the
+    /// request was delivered.
     #[cold]
     fn fail(&self, error: &CallError) -> Response<ResponseBody> {
         let failure = failure_of(error);
@@ -188,7 +223,10 @@ impl Exchange<'_> {
 
     fn refuse(&self, failure: Failure, text: impl std::fmt::Display) -> Response<ResponseBody> {
         self.local.counters().failed(failure);
-        failure.answer(self.form, format_args!("calling {}: {text}", self.local.upstream.label))
+        failure.answer(
+            self.form,
+            format_args!("calling {}: {text}", self.local.upstream.label),
+        )
     }
 
     /// Passes on the 1xx responses that the instance sends before its final response.
@@ -201,13 +239,15 @@ impl Exchange<'_> {
         });
         let exchange = self.client.state.interim.begin();
         let state = Arc::clone(&self.client.state);
-        hyper::ext::on_informational(request, move |response| match (response.status(), &report) {
-            // hyper sends it when the body is read.
-            (StatusCode::CONTINUE, Some(report)) => report(),
-            (StatusCode::CONTINUE, None) => {}
-            (status, _) => {
-                if state.interim.add(exchange, status, response.headers()) {
-                    state.wake();
+        hyper::ext::on_informational(request, move |response| {
+            match (response.status(), &report) {
+                // hyper sends it when the body is read.
+                (StatusCode::CONTINUE, Some(report)) => report(),
+                (StatusCode::CONTINUE, None) => {}
+                (status, _) => {
+                    if state.interim.add(exchange, status, response.headers()) {
+                        state.wake();
+                    }
                 }
             }
         });
@@ -215,7 +255,9 @@ impl Exchange<'_> {
 
     fn respond(mut self, mut response: Response<UpstreamBody>) -> Response<ResponseBody> {
         if let Some(codings) = headers::unsupported_coding(response.headers()) {
-            let text = format_args!("the response has the transfer coding {codings:?}, which was not asked for");
+            let text = format_args!(
+                "the response has the transfer coding {codings:?}, which was not asked for"
+            );
             return self.refuse(Failure::BadAnswer, text);
         }
         let agreed = headers::strip_response(response.headers_mut());
@@ -225,12 +267,19 @@ impl Exchange<'_> {
         }
         if self.asked.as_ref().is_some_and(|asked| !asked.is_asked()) {
             // The connection cannot be reused, because the client may or may not send the body now.
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            response
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
         }
         let timeouts = &self.local.upstream.timeouts;
-        let general = if is_grpc(response.headers()) { timeouts.grpc_idle } else { timeouts.stream_idle };
+        let general = if is_grpc(response.headers()) {
+            timeouts.grpc_idle
+        } else {
+            timeouts.stream_idle
+        };
         // The SDK enforces the deadline of a route or a caller, which wins over a general limit.
-        let pause_max = (!general.is_zero() && response.body().deadline().is_none()).then_some(general);
+        let pause_max =
+            (!general.is_zero() && response.body().deadline().is_none()).then_some(general);
         response.map(|body| ResponseBody::stream(body, pause_max, self.asked.take()))
     }
 
@@ -242,7 +291,9 @@ impl Exchange<'_> {
     ) -> Response<ResponseBody> {
         let (Some(client_upgrade), Some(protocol)) = (self.upgrade, agreed) else {
             let service = &self.local.upstream.label;
-            let text = format_args!("calling {service}: the instance switched protocols without a request to do so");
+            let text = format_args!(
+                "calling {service}: the instance switched protocols without a request to do so"
+            );
             return Failure::BadAnswer.answer(self.form, text);
         };
         let server = hyper::upgrade::on(&mut response);
@@ -251,11 +302,19 @@ impl Exchange<'_> {
         let (local, worker) = (Arc::clone(self.local), Arc::clone(&self.client.worker));
         let state = worker.connections.add(ConnectionKind::Tunnel);
         self.client.worker.tasks.spawn(async move {
-            // The body holds the guard of the pick, which counts the instance as busy while the tunnel is open.
+            // The body holds the guard of the pick, which counts the instance as busy while the
+            // tunnel is open.
             match tokio::try_join!(client_upgrade, server) {
                 Ok((client, server)) => {
                     let links = [&mut Link::upgraded(client), &mut Link::upgraded(server)];
-                    tunnel::join(links, &worker, &local, body.endpoint(), &Flow::new(&state, local.counters())).await;
+                    tunnel::join(
+                        links,
+                        &worker,
+                        &local,
+                        body.endpoint(),
+                        &Flow::new(&state, local.counters()),
+                    )
+                    .await;
                 }
                 Err(error) => {
                     tracing::debug!(error = &error as &dyn std::error::Error, "upgrade failed");

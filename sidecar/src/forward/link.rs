@@ -1,4 +1,5 @@
-//! One side of a tunnel: a plain socket, or any other stream, such as one with TLS or one of HTTP/2.
+//! One side of a tunnel: a plain socket, or any other stream, such as one with TLS or one of
+//! HTTP/2.
 
 use std::time::Duration;
 
@@ -86,15 +87,19 @@ impl Link {
 
     /// Takes a connection of either side that has switched protocols.
     pub(crate) fn upgraded(upgraded: Upgraded) -> Link {
-        match upgraded.downcast::<ClientIo>().map_err(Upgraded::downcast::<TokioIo<Stream>>) {
+        match upgraded
+            .downcast::<ClientIo>()
+            .map_err(Upgraded::downcast::<TokioIo<Stream>>)
+        {
             Ok(parts) => {
                 let (stream, ahead) = parts.io.into_stream(parts.read_buf);
                 Link::accepted(stream, ahead)
             }
             Err(Ok(parts)) => Link::opened(parts.io.into_inner(), parts.read_buf),
-            Err(Err(other)) => {
-                Link { transport: Transport::Layered(Box::new(TokioIo::new(other))), ahead: Bytes::new() }
-            }
+            Err(Err(other)) => Link {
+                transport: Transport::Layered(Box::new(TokioIo::new(other))),
+                ahead: Bytes::new(),
+            },
         }
     }
 
@@ -107,7 +112,9 @@ impl Link {
 
     /// Sends TCP keepalive probes after an idle time; none if that is zero.
     pub(super) fn keep_alive(&mut self, idle: Duration) {
-        let probes = TcpKeepalive::new().with_time(idle).with_interval(idle.min(PROBE_EVERY));
+        let probes = TcpKeepalive::new()
+            .with_time(idle)
+            .with_interval(idle.min(PROBE_EVERY));
         if let Some(socket) = self.stream().socket().filter(|_| !idle.is_zero())
             && let Err(error) = SockRef::from(socket).set_tcp_keepalive(&probes)
         {
@@ -115,7 +122,8 @@ impl Link {
         }
     }
 
-    /// Makes closing send a reset, so that it does not look like the end of the data. Only TCP has a reset.
+    /// Makes closing send a reset, so that it does not look like the end of the data. Only TCP has
+    /// a reset.
     pub(super) fn reset_on_close(&mut self) {
         if let Some(socket) = self.stream().socket() {
             // Fails only for a socket that is closed already.

@@ -1,9 +1,10 @@
 //! Forwards requests to an instance and responses to the client.
 //!
-//! `http` forwards a request (`headers` removes hop-by-hop headers, `request_body` and `response_body` stream), `tcp`
-//! connects other clients (`tunnel` copies between two `link`s, `flow` observes them), `failure` and `answer` define the
-//! sidecar's own error responses, `pause` and `expectation` decide how long a body is waited for. Selection, pooling
-//! and retries are the SDK's.
+//! `http` forwards a request (`headers` removes hop-by-hop headers, `request_body` and
+//! `response_body` stream), `tcp` connects other clients (`tunnel` copies between two `link`s,
+//! `flow` observes them), `failure` and `answer` define the sidecar's own error responses, `pause`
+//! and `expectation` decide how long a body is waited for. Selection, pooling and retries are the
+//! SDK's.
 
 pub(crate) mod answer;
 mod expectation;

@@ -1,7 +1,7 @@
 //! Limits the time between two frames of a body. The total time is not limited.
 //!
-//! A timer exists only for a body that has to be waited for, and is set anew only when it fires. So a pause is noticed
-//! after one to two times the limit.
+//! A timer exists only for a body that has to be waited for, and is set anew only when it fires. So
+//! a pause is noticed after one to two times the limit.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -24,7 +24,11 @@ pub(super) struct Pause {
 
 impl Pause {
     pub(super) fn new(max: Duration) -> Pause {
-        Pause { max, timer: None, moved: false }
+        Pause {
+            max,
+            timer: None,
+            moved: false,
+        }
     }
 
     /// Records a frame.
@@ -59,7 +63,11 @@ mod tests {
         let mut pause = Pause::new(Duration::from_millis(5));
         for _ in 0..3 {
             pause.moved();
-            assert!(std::future::poll_fn(|cx| Poll::Ready(pause.poll(cx))).await.is_pending());
+            assert!(
+                std::future::poll_fn(|cx| Poll::Ready(pause.poll(cx)))
+                    .await
+                    .is_pending()
+            );
         }
         let stalled = std::future::poll_fn(|cx| pause.poll(cx)).await;
         assert_eq!(stalled.to_string(), "the instance sent nothing for 5ms");

@@ -1,8 +1,8 @@
 //! The body of a request to an instance. It is read to its end even when no instance takes it.
 //!
-//! The SDK drops a body that it does not need: there is no instance, or the instance responded early. The rest is read
-//! while the response is sent, because closing the connection with unread data could destroy the response; see
-//! [`discard`]. Reading begins when the body is dropped.
+//! The SDK drops a body that it does not need: there is no instance, or the instance responded
+//! early. The rest is read while the response is sent, because closing the connection with unread
+//! data could destroy the response; see [`discard`]. Reading begins when the body is dropped.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -47,8 +47,12 @@ enum OnDrop {
 
 impl RequestBody {
     /// Wraps the body of a request; `state` counts the connection as busy meanwhile.
-    pub(crate) fn of(request: Request<Incoming>, state: Option<&Arc<ConnectionState>>) -> Request<RequestBody> {
-        let awaits_continue = !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
+    pub(crate) fn of(
+        request: Request<Incoming>,
+        state: Option<&Arc<ConnectionState>>,
+    ) -> Request<RequestBody> {
+        let awaits_continue =
+            !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
         let is_http1 = request.version() <= Version::HTTP_11;
         request.map(|body| {
             let ended = body.is_end_stream();
@@ -57,7 +61,11 @@ impl RequestBody {
             }
             RequestBody {
                 stream: (!ended).then_some(body),
-                drop: if is_http1 && !ended { OnDrop::Read } else { OnDrop::Discard },
+                drop: if is_http1 && !ended {
+                    OnDrop::Read
+                } else {
+                    OnDrop::Discard
+                },
                 awaits_continue,
                 expectation: None,
                 busy: state.filter(|_| !ended).map(RequestGuard::new),
@@ -77,7 +85,10 @@ impl Body for RequestBody {
     type Error = BodyError;
 
     #[inline]
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if let Some(expectation) = &mut self.expectation {
             if let Err(error) = ready!(expectation.poll(cx)) {
                 return Poll::Ready(Some(Err(error.into())));
@@ -86,12 +97,15 @@ impl Body for RequestBody {
         }
         // The first poll makes hyper send `100 Continue`.
         self.awaits_continue = false;
-        let Some(stream) = &mut self.stream else { return Poll::Ready(None) };
+        let Some(stream) = &mut self.stream else {
+            return Poll::Ready(None);
+        };
         let frame = Pin::new(stream).poll_frame(cx);
         if matches!(frame, Poll::Ready(None | Some(Err(_)))) {
             self.stream = None;
         }
-        let has_ended = self.is_end_stream() || matches!(&frame, Poll::Ready(Some(Ok(frame))) if frame.is_trailers());
+        let has_ended = self.is_end_stream()
+            || matches!(&frame, Poll::Ready(Some(Ok(frame))) if frame.is_trailers());
         if has_ended {
             self.upload = None;
         }
@@ -105,14 +119,18 @@ impl Body for RequestBody {
 
     #[inline]
     fn size_hint(&self) -> SizeHint {
-        self.stream.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        self.stream
+            .as_ref()
+            .map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
     }
 }
 
 impl Drop for RequestBody {
     #[inline]
     fn drop(&mut self) {
-        let Some(stream) = self.stream.take() else { return };
+        let Some(stream) = self.stream.take() else {
+            return;
+        };
         // Without a runtime the connection has been closed as well.
         if self.drop == OnDrop::Read
             && !self.awaits_continue

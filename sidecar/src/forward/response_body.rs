@@ -1,5 +1,5 @@
-//! The body of a response to the client: the stream of an instance, or a short text of the sidecar. Its connection
-//! counts as busy while it exists.
+//! The body of a response to the client: the stream of an instance, or a short text of the sidecar.
+//! Its connection counts as busy while it exists.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -75,8 +75,16 @@ impl ResponseBody {
     }
 
     /// Forwards the body of an instance, which may stand still for `pause_max`.
-    pub(super) fn stream(body: UpstreamBody, pause_max: Option<Duration>, asked: Option<Asked>) -> ResponseBody {
-        ResponseBody::new(Kind::Stream { body, pause: pause_max.map(Pause::new), _asked: asked })
+    pub(super) fn stream(
+        body: UpstreamBody,
+        pause_max: Option<Duration>,
+        asked: Option<Asked>,
+    ) -> ResponseBody {
+        ResponseBody::new(Kind::Stream {
+            body,
+            pause: pause_max.map(Pause::new),
+            _asked: asked,
+        })
     }
 
     /// States the outcome of a failure that the sidecar itself reports.
@@ -101,21 +109,25 @@ impl ResponseBody {
         response.body_mut().0.report = Some(report);
     }
 
-    /// Counts the request as in flight until the body is dropped. With `paced`, nothing is read from the instance while
-    /// the client does not take what it is sent; the connection polls the body again when it does.
+    /// Counts the request as in flight until the body is dropped. With `paced`, nothing is read
+    /// from the instance while the client does not take what it is sent; the connection polls
+    /// the body again when it does.
     pub(crate) fn keep(&mut self, busy: RequestGuard, paced: bool) {
         (self.0.busy, self.0.paced) = (Some(busy), paced);
     }
 
-    /// Lets a short chunked response leave in one write instead of two. Never waits for the instance.
+    /// Lets a short chunked response leave in one write instead of two. Never waits for the
+    /// instance.
     ///
-    /// hyper decodes the end of a body only after the chunk before it was taken. So this takes the first chunk, if it has
-    /// arrived, and gives the instance's connection a turn.
+    /// hyper decodes the end of a body only after the chunk before it was taken. So this takes the
+    /// first chunk, if it has arrived, and gives the instance's connection a turn.
     pub(crate) async fn read_ahead(&mut self) {
         if self.size_hint().exact().is_some() || self.is_end_stream() {
             return;
         }
-        let Some(Some(frame)) = self.frame().now_or_never() else { return };
+        let Some(Some(frame)) = self.frame().now_or_never() else {
+            return;
+        };
         self.0.held = Some(frame);
         tokio::task::yield_now().await;
     }
@@ -126,12 +138,19 @@ impl http_body::Body for ResponseBody {
     type Error = BodyError;
 
     #[inline]
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = &mut *self.0;
         if let Some(held) = this.held.take() {
             return Poll::Ready(Some(held));
         }
-        if let Some(Poll::Ready(refusal)) = this.admission.as_mut().map(|admission| admission.poll_unpin(cx)) {
+        if let Some(Poll::Ready(refusal)) = this
+            .admission
+            .as_mut()
+            .map(|admission| admission.poll_unpin(cx))
+        {
             if let Some(report) = &mut this.report {
                 report.broke(Failure::Denied, refusal.to_string());
             }
@@ -148,13 +167,17 @@ impl http_body::Body for ResponseBody {
                     if let Some(pause) = pause {
                         pause.moved();
                     }
-                    if matches!(frame, Some(Err(_))) && body.deadline().is_some_and(|it| it.at() <= Instant::now()) {
+                    if matches!(frame, Some(Err(_)))
+                        && body.deadline().is_some_and(|it| it.at() <= Instant::now())
+                    {
                         failure = Failure::Timeout;
                     }
                     Poll::Ready(frame.map(|frame| frame.map_err(BodyError::from)))
                 }
                 Poll::Pending => {
-                    let Some(pause) = pause else { return Poll::Pending };
+                    let Some(pause) = pause else {
+                        return Poll::Pending;
+                    };
                     failure = Failure::Timeout;
                     pause.poll(cx).map(|stalled| Some(Err(stalled.into())))
                 }
@@ -171,7 +194,8 @@ impl http_body::Body for ResponseBody {
             }
         }
         match frame {
-            // On an error hyper discards its HTTP/1 write buffer. `Pending` makes it send the earlier bytes first.
+            // On an error hyper discards its HTTP/1 write buffer. `Pending` makes it send the
+            // earlier bytes first.
             Poll::Ready(Some(Err(error))) if this.paced => {
                 this.held = Some(Err(error));
                 cx.waker().wake_by_ref();
@@ -201,7 +225,9 @@ impl http_body::Body for ResponseBody {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        let Some(mut report) = self.0.report.take() else { return };
+        let Some(mut report) = self.0.report.take() else {
+            return;
+        };
         // hyper does not poll a body that says that it has ended.
         if self.is_end_stream() {
             report.ended(None);

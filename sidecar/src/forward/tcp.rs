@@ -1,8 +1,8 @@
 //! Connects clients that do not speak HTTP with an instance, and counts and logs their connections.
 //!
-//! The SDK's connector chooses the instance. It tries another one for as long as none of the client's bytes has been
-//! sent: after a failed connect, and after a reset, with which an inbound port says that its application is dead.
-//! `tunnel` copies the bytes.
+//! The SDK's connector chooses the instance. It tries another one for as long as none of the
+//! client's bytes has been sent: after a failed connect, and after a reset, with which an inbound
+//! port says that its application is dead. `tunnel` copies the bytes.
 
 use std::io;
 use std::net::IpAddr;
@@ -50,8 +50,10 @@ pub(crate) struct Client {
 
 /// Serves one raw client connection: connects, then copies until both sides have closed.
 pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker: &Worker) {
-    let (counters, record) =
-        (local.counters(), Record::new(client.address, client.caller.clone(), Subject::Connection));
+    let (counters, record) = (
+        local.counters(),
+        Record::new(client.address, client.caller.clone(), Subject::Connection),
+    );
     let state = worker.connections.add(ConnectionKind::Tunnel);
     let flow = Flow::new(&state, counters);
     let relayed = relay(&mut client, worker, &local, &flow).await;
@@ -61,7 +63,8 @@ pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker
             error,
             "could not connect to any instance; client connection reset"
         );
-        // Raw TCP has no way to report the reason. A reset shows at least that the end was not an orderly one.
+        // Raw TCP has no way to report the reason. A reset shows at least that the end was not an
+        // orderly one.
         client.link.reset_on_close();
     }
     let failure = match &relayed {
@@ -75,7 +78,10 @@ pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker
     }
     let ending = Ending {
         service: &local.upstream.label,
-        instance: relayed.as_ref().ok().map(|picked| (picked.endpoint().id(), picked.endpoint().authority())),
+        instance: relayed
+            .as_ref()
+            .ok()
+            .map(|picked| (picked.endpoint().id(), picked.endpoint().authority())),
         outcome,
         status: None,
         grpc_status: None,
@@ -87,7 +93,8 @@ pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker
     worker.log.end(record, &ending);
 }
 
-/// Joins the client with an instance until the connection ends. Returns that instance, or why there was none.
+/// Joins the client with an instance until the connection ends. Returns that instance, or why there
+/// was none.
 async fn relay(
     client: &mut Client,
     worker: &Worker,
@@ -101,7 +108,13 @@ async fn relay(
         return Ok(picked);
     };
     let instance = Arc::clone(picked.member());
-    let joined = pin!(tunnel::join([&mut client.link, &mut server], worker, local, instance.endpoint(), flow));
+    let joined = pin!(tunnel::join(
+        [&mut client.link, &mut server],
+        worker,
+        local,
+        instance.endpoint(),
+        flow
+    ));
     flow.watch(&mut picked, joined).await;
     Ok(picked)
 }
@@ -112,30 +125,50 @@ async fn connect(
     local: &WorkerUpstream,
     flow: &Flow<'_>,
 ) -> Result<(Option<Link>, PickGuard), (Failure, String)> {
-    let mut ends = || client.ends.or_else(|| Ends::of(client.link.stream().socket()?));
+    let mut ends = || {
+        client
+            .ends
+            .or_else(|| Ends::of(client.link.stream().socket()?))
+    };
     let header = local
         .upstream
         .proxy_protocol()
         .map(|version| proxy_protocol::header(version, ends(), client.caller.as_deref()))
         .transpose();
-    let header = header.map_err(|error| (Failure::Reset, format!("writing the client's address: {error}")))?;
-    let (header, ask) = (header.unwrap_or_default(), local.upstream.pick_for(client.address));
+    let header = header.map_err(|error| {
+        (
+            Failure::Reset,
+            format!("writing the client's address: {error}"),
+        )
+    })?;
+    let (header, ask) = (
+        header.unwrap_or_default(),
+        local.upstream.pick_for(client.address),
+    );
     // Lends the client to one attempt after the other.
     let link = Mutex::new(&mut client.link);
     let opening = |stream, deadline: Option<Deadline>| {
         // Silence must not use up the timeout of a rule.
-        let wait = deadline.map_or(ESTABLISHED_AFTER, |it| ESTABLISHED_AFTER.min(it.left().unwrap_or_default() / 2));
+        let wait = deadline.map_or(ESTABLISHED_AFTER, |it| {
+            ESTABLISHED_AFTER.min(it.left().unwrap_or_default() / 2)
+        });
         let accepted = Instant::now();
         open(&link, stream, &header, wait, flow).map_ok(move |server| (server, accepted))
     };
-    let connected = local.upstream.connector.connect_with(&ask, Some(client.address), opening).await;
-    let ((server, accepted), mut picked) = connected.map_err(|error| (failure_of(&error), error.to_string()))?;
+    let connected = local
+        .upstream
+        .connector
+        .connect_with(&ask, Some(client.address), opening)
+        .await;
+    let ((server, accepted), mut picked) =
+        connected.map_err(|error| (failure_of(&error), error.to_string()))?;
     // The wait for a silent client is not the latency of the instance.
     picked.answered_ago(accepted.elapsed());
     Ok((server, picked))
 }
 
-/// Sends the header with the client's address, and waits briefly for the first bytes of either side.
+/// Sends the header with the client's address, and waits briefly for the first bytes of either
+/// side.
 ///
 /// # Errors
 /// When the instance resets the connection. It has received none of the client's bytes then.

@@ -1,5 +1,5 @@
-//! Starts a trace for requests that have no valid one (W3C Trace Context, `traceparent`). Existing ones are
-//! passed on, with a span for this process if it exports spans.
+//! Starts a trace for requests that have no valid one (W3C Trace Context, `traceparent`). Existing
+//! ones are passed on, with a span for this process if it exports spans.
 
 use callboard::call::TraceParent;
 use callboard::http::find_header;
@@ -19,8 +19,8 @@ pub(crate) enum Parent {
 }
 
 impl Parent {
-    /// The trace of a request. With a `share`, a missing or invalid one is replaced by a new one, which is marked as
-    /// sampled with that probability in percent.
+    /// The trace of a request. With a `share`, a missing or invalid one is replaced by a new one,
+    /// which is marked as sampled with that probability in percent.
     pub(crate) fn of(headers: &mut HeaderMap, share: Option<u8>) -> Option<Parent> {
         if let Some(given) = find_header(headers, &PARENT)
             && TraceParent::of(headers).is_some()
@@ -52,7 +52,8 @@ impl Parent {
     }
 }
 
-/// The digit for the lower half of each byte. Every request needs them, and `format!` takes many times as long.
+/// The digit for the lower half of each byte. Every request needs them, and `format!` takes many
+/// times as long.
 fn hex_digits(bytes: u64) -> [u8; 8] {
     const ONES: u64 = 0x0101_0101_0101_0101;
     let values = bytes & (ONES * 15);
@@ -70,13 +71,22 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// Begins a span if the request belongs to a sampled trace, and makes it the parent of what follows.
+    /// Begins a span if the request belongs to a sampled trace, and makes it the parent of what
+    /// follows.
     pub(crate) fn begin(of: &mut Parent, headers: &mut HeaderMap) -> Option<Span> {
         let given = TraceParent::parse(of.as_bytes()).filter(|given| given.is_sampled())?;
         let parent = matches!(of, Parent::Given(_)).then_some(given.parent_id);
-        let span = Span { trace: given.trace_id, parent, id: fastrand::u64(1..) };
+        let span = Span {
+            trace: given.trace_id,
+            parent,
+            id: fastrand::u64(1..),
+        };
         // Flags other than "sampled" and "random" are undefined, and must be cleared.
-        let next = TraceParent { parent_id: span.id, flags: given.flags & 0b11, ..given };
+        let next = TraceParent {
+            parent_id: span.id,
+            flags: given.flags & 0b11,
+            ..given
+        };
         let next = HeaderValue::try_from(next.to_string()).ok()?;
         headers.insert(&PARENT, next.clone());
         *of = Parent::Given(next);
@@ -91,15 +101,33 @@ mod tests {
     #[test]
     fn only_a_missing_trace_is_started() {
         let mut headers = HeaderMap::new();
-        let text = |parent: Option<Parent>| String::from_utf8(parent.unwrap().as_bytes().to_vec()).unwrap();
+        let text = |parent: Option<Parent>| {
+            String::from_utf8(parent.unwrap().as_bytes().to_vec()).unwrap()
+        };
         assert!(Parent::of(&mut headers, None).is_none());
         let parent = text(Parent::of(&mut headers, Some(100)));
-        assert!(parent.starts_with("00-") && parent.ends_with("-01"), "{parent}");
+        assert!(
+            parent.starts_with("00-") && parent.ends_with("-01"),
+            "{parent}"
+        );
         let digits: Vec<&str> = parent.split('-').collect();
-        assert_eq!(digits.iter().map(|part| part.len()).collect::<Vec<_>>(), [2, 32, 16, 2], "{parent}");
-        assert!(digits.concat().bytes().all(|digit| digit.is_ascii_hexdigit()), "{parent}");
+        assert_eq!(
+            digits.iter().map(|part| part.len()).collect::<Vec<_>>(),
+            [2, 32, 16, 2],
+            "{parent}"
+        );
+        assert!(
+            digits
+                .concat()
+                .bytes()
+                .all(|digit| digit.is_ascii_hexdigit()),
+            "{parent}"
+        );
         let other = text(Parent::of(&mut headers, Some(0)));
-        assert!(other.ends_with("-00") && other[..35] != parent[..35], "{other}");
+        assert!(
+            other.ends_with("-00") && other[..35] != parent[..35],
+            "{other}"
+        );
         headers.insert(&PARENT, parent.parse().unwrap());
         assert_eq!(text(Parent::of(&mut headers, Some(0))), parent);
     }
@@ -117,7 +145,13 @@ mod tests {
         let given = |flags| Parent::Given(format!("00-{trace}-{parent}-{flags}").parse().unwrap());
         assert!(Span::begin(&mut given("00"), &mut headers).is_none());
         let span = Span::begin(&mut given("01"), &mut headers).unwrap();
-        assert_eq!(format!("{:032x}-{:016x}", span.trace, span.parent.unwrap()), format!("{trace}-{parent}"));
-        assert_eq!(headers[&PARENT], format!("00-{trace}-{:016x}-01", span.id).as_str());
+        assert_eq!(
+            format!("{:032x}-{:016x}", span.trace, span.parent.unwrap()),
+            format!("{trace}-{parent}")
+        );
+        assert_eq!(
+            headers[&PARENT],
+            format!("00-{trace}-{:016x}-01", span.id).as_str()
+        );
     }
 }

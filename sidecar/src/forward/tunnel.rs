@@ -1,7 +1,9 @@
-//! Copies bytes between two connections: raw TCP upstreams, `CONNECT` tunnels, upgraded connections.
+//! Copies bytes between two connections: raw TCP upstreams, `CONNECT` tunnels, upgraded
+//! connections.
 //!
-//! Plain sockets share one buffer per thread, so that an idle connection needs none; streams of HTTP/2 and TLS have
-//! buffers of their own. The end of one direction is forwarded alone, a reset resets the other side.
+//! Plain sockets share one buffer per thread, so that an idle connection needs none; streams of
+//! HTTP/2 and TLS have buffers of their own. The end of one direction is forwarded alone, a reset
+//! resets the other side.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -42,12 +44,17 @@ pub(crate) async fn join(
     client.keep_alive(local.upstream.timeouts.keepalive);
     server.keep_alive(local.upstream.timeouts.keepalive);
     let tunnel = worker.tunnels.add(local, instance, flow.state());
-    let copied = flow.unless_dropped(pin!(both_ways(client, server, &tunnel, flow))).await;
+    let copied = flow
+        .unless_dropped(pin!(both_ways(client, server, &tunnel, flow)))
+        .await;
     match copied {
         Some(Ok(())) => return,
         Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => tunnel.log(Cut::Unreachable),
         Some(Err(error)) => {
-            tracing::debug!(error = &error as &dyn std::error::Error, "tunnel failed; resetting both sides");
+            tracing::debug!(
+                error = &error as &dyn std::error::Error,
+                "tunnel failed; resetting both sides"
+            );
         }
         None => {
             tunnel.log(tunnel.cut());
@@ -62,10 +69,17 @@ pub(crate) async fn join(
 }
 
 /// An error in one direction ends both, because half of an exchange is useless.
-async fn both_ways(client: &mut Link, server: &mut Link, tunnel: &Tunnel, flow: &Flow<'_>) -> io::Result<()> {
+async fn both_ways(
+    client: &mut Link,
+    server: &mut Link,
+    tunnel: &Tunnel,
+    flow: &Flow<'_>,
+) -> io::Result<()> {
     let (from_client, from_server) = (take(&mut client.ahead), take(&mut server.ahead));
     let ended = |()| tunnel.half_closed();
-    if let (Transport::Plain(client), Transport::Plain(server)) = (&mut client.transport, &mut server.transport) {
+    if let (Transport::Plain(client), Transport::Plain(server)) =
+        (&mut client.transport, &mut server.transport)
+    {
         return tokio::try_join!(
             one_way(Side::Client, client, from_client, server, flow).map_ok(ended),
             one_way(Side::Instance, server, from_server, client, flow).map_ok(ended),
@@ -74,20 +88,39 @@ async fn both_ways(client: &mut Link, server: &mut Link, tunnel: &Tunnel, flow: 
     }
     // In a box, so that a plain connection keeps no room for it.
     Box::pin(async move {
-        let is_tcp = [client.stream().socket().is_some(), server.stream().socket().is_some()];
-        let (client, server) = (tokio::io::split(client.stream()), tokio::io::split(server.stream()));
+        let is_tcp = [
+            client.stream().socket().is_some(),
+            server.stream().socket().is_some(),
+        ];
+        let (client, server) = (
+            tokio::io::split(client.stream()),
+            tokio::io::split(server.stream()),
+        );
         tokio::try_join!(
-            one_way_buffered(Side::Client, from_client.as_ref().chain(client.0), is_tcp[0], server.1, flow)
-                .map_ok(ended),
-            one_way_buffered(Side::Instance, from_server.as_ref().chain(server.0), is_tcp[1], client.1, flow)
-                .map_ok(ended),
+            one_way_buffered(
+                Side::Client,
+                from_client.as_ref().chain(client.0),
+                is_tcp[0],
+                server.1,
+                flow
+            )
+            .map_ok(ended),
+            one_way_buffered(
+                Side::Instance,
+                from_server.as_ref().chain(server.0),
+                is_tcp[1],
+                client.1,
+                flow
+            )
+            .map_ok(ended),
         )
         .map(drop)
     })
     .await
 }
 
-/// Reads the next bytes into `ahead`; none at the end of the stream, which a further read finds again.
+/// Reads the next bytes into `ahead`; none at the end of the stream, which a further read finds
+/// again.
 pub(super) async fn read_ahead(link: &mut Link) -> io::Result<()> {
     poll_fn(|cx| {
         SHARED.with_borrow_mut(|buffer| {
@@ -101,8 +134,17 @@ pub(super) async fn read_ahead(link: &mut Link) -> io::Result<()> {
 }
 
 /// Copies what `side` sends.
-async fn one_way(side: Side, from: &Socket, ahead: Bytes, to: &Socket, flow: &Flow<'_>) -> io::Result<()> {
-    let (reading, writing) = (|error| flow.broke(side, error), |error| flow.broke(side.other(), error));
+async fn one_way(
+    side: Side,
+    from: &Socket,
+    ahead: Bytes,
+    to: &Socket,
+    flow: &Flow<'_>,
+) -> io::Result<()> {
+    let (reading, writing) = (
+        |error| flow.broke(side, error),
+        |error| flow.broke(side.other(), error),
+    );
     if !ahead.is_empty() {
         to.write_all(&ahead).await.map_err(writing)?;
         flow.moved(side, ahead.len());
@@ -157,12 +199,27 @@ async fn one_way_buffered(
     mut to: impl AsyncWrite + Unpin,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let (reading, writing) = (|error| flow.broke(side, error), |error| flow.broke(side.other(), error));
+    let (reading, writing) = (
+        |error| flow.broke(side, error),
+        |error| flow.broke(side.other(), error),
+    );
     let mut buffer = Vec::with_capacity(STREAM_BUFFER);
-    // Many peers close TCP without ending TLS. A reset for that would discard the last bytes that they have sent.
-    let closed =
-        |error: io::Error| if is_tcp && error.kind() == io::ErrorKind::UnexpectedEof { Ok(0) } else { Err(error) };
-    while from.read_buf(&mut buffer).await.or_else(closed).map_err(reading)? > 0 {
+    // Many peers close TCP without ending TLS. A reset for that would discard the last bytes that
+    // they have sent.
+    let closed = |error: io::Error| {
+        if is_tcp && error.kind() == io::ErrorKind::UnexpectedEof {
+            Ok(0)
+        } else {
+            Err(error)
+        }
+    };
+    while from
+        .read_buf(&mut buffer)
+        .await
+        .or_else(closed)
+        .map_err(reading)?
+        > 0
+    {
         to.write_all(&buffer).await.map_err(writing)?;
         to.flush().await.map_err(writing)?;
         flow.moved(side, buffer.len());

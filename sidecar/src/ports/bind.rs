@@ -14,8 +14,8 @@ use crate::error::Error;
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 4_096;
 
-/// Binds an address once for each worker, or takes the sockets that another process has bound to it. Returns it with the
-/// port that was chosen for port 0.
+/// Binds an address once for each worker, or takes the sockets that another process has bound to
+/// it. Returns it with the port that was chosen for port 0.
 pub(crate) fn bind(
     what: &str,
     address: &ListenAddress,
@@ -27,25 +27,39 @@ pub(crate) fn bind(
         (_, ListenAddress::Tcp(address)) => bind_tcp(*address, count),
         (_, ListenAddress::Unix(path)) => bind_unix(path, count),
     };
-    bound.map_err(|source| Error::Listen { what: what.to_owned(), address: address.to_string(), source })
+    bound.map_err(|source| Error::Listen {
+        what: what.to_owned(),
+        address: address.to_string(),
+        source,
+    })
 }
 
-/// Adds handles until there is a socket for each worker. Each socket has a queue of its own, so none may be left out: there
-/// may be more of them than workers.
-fn share(mut sockets: Vec<BoundSocket>, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
-    let address = sockets.first().ok_or(io::ErrorKind::AddrNotAvailable)?.address()?;
+/// Adds handles until there is a socket for each worker. Each socket has a queue of its own, so
+/// none may be left out: there may be more of them than workers.
+fn share(
+    mut sockets: Vec<BoundSocket>,
+    count: usize,
+) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
+    let address = sockets
+        .first()
+        .ok_or(io::ErrorKind::AddrNotAvailable)?
+        .address()?;
     for next in 0..count.saturating_sub(sockets.len()) {
         sockets.push(sockets[next].try_clone()?);
     }
     Ok((address, sockets))
 }
 
-fn bind_tcp(mut address: std::net::SocketAddr, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
+fn bind_tcp(
+    mut address: std::net::SocketAddr,
+    count: usize,
+) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
     let mut listeners = Vec::with_capacity(count);
     for _ in 0..count {
         let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_reuse_address(true)?;
-        // Only with several workers: with a single one, a second sidecar could silently share the port.
+        // Only with several workers: with a single one, a second sidecar could silently share the
+        // port.
         socket.set_reuse_port(count > 1)?;
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
@@ -58,9 +72,16 @@ fn bind_tcp(mut address: std::net::SocketAddr, count: usize) -> io::Result<(List
 }
 
 fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
-    // Connections to a regular file are refused too, so the next check would take it for an abandoned socket.
-    if path.metadata().is_ok_and(|found| !found.file_type().is_socket()) {
-        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the path exists and is not a socket"));
+    // Connections to a regular file are refused too, so the next check would take it for an
+    // abandoned socket.
+    if path
+        .metadata()
+        .is_ok_and(|found| !found.file_type().is_socket())
+    {
+        return Err(io::Error::new(
+            io::ErrorKind::AlreadyExists,
+            "the path exists and is not a socket",
+        ));
     }
     // The file stays when a process ends. It is replaced only where no process accepts connections.
     if std::os::unix::net::UnixStream::connect(path)
@@ -68,7 +89,13 @@ fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundS
     {
         std::fs::remove_file(path)?;
     }
-    share(vec![BoundSocket::unix(std::os::unix::net::UnixListener::bind(path)?, false)], count)
+    share(
+        vec![BoundSocket::unix(
+            std::os::unix::net::UnixListener::bind(path)?,
+            false,
+        )],
+        count,
+    )
 }
 
 #[cfg(test)]
@@ -80,7 +107,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("web");
         std::fs::write(&path, "data").unwrap();
-        assert!(bind_unix(&path, 1).is_err_and(|error| error.to_string().contains("is not a socket")));
+        assert!(
+            bind_unix(&path, 1).is_err_and(|error| error.to_string().contains("is not a socket"))
+        );
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "data");
     }
 }

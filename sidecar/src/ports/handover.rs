@@ -1,9 +1,11 @@
-//! Replaces the process without closing a port: the listening sockets go to a new process of the same command.
+//! Replaces the process without closing a port: the listening sockets go to a new process of the
+//! same command.
 //!
-//! A pair of sockets connects the two, at the standard input of the new one. The old process sends its listening sockets.
-//! The new one opens its services, accepts connections, and says so. The old one then accepts no more, gives up the
-//! registration, and sends the ID of the instance, which the new one registers again. If the new process ends before that,
-//! the old one serves on. Used by `server`.
+//! A pair of sockets connects the two, at the standard input of the new one. The old process sends
+//! its listening sockets. The new one opens its services, accepts connections, and says so. The old
+//! one then accepts no more, gives up the registration, and sends the ID of the instance, which the
+//! new one registers again. If the new process ends before that, the old one serves on. Used by
+//! `server`.
 
 use std::future::pending;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -16,8 +18,8 @@ use std::time::Duration;
 use callboard::check::open_files;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
-    SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -34,7 +36,8 @@ const READY_MAX: Duration = Duration::from_secs(60);
 /// The maximum length of a message: a tag byte and the name of a port.
 const MESSAGE_MAX: usize = 1_024;
 
-/// Tag bytes: a socket of this process, a socket that the service manager also holds, and the end of the list.
+/// Tag bytes: a socket of this process, a socket that the service manager also holds, and the end
+/// of the list.
 const OWN: u8 = b'=';
 const SHARED: u8 = b'+';
 const END: u8 = b'.';
@@ -48,23 +51,43 @@ pub(crate) struct Successor {
 
 impl Successor {
     /// Starts the binary again, with the same arguments, and sends it the sockets.
-    pub(crate) fn start<'a>(sockets: impl IntoIterator<Item = (String, &'a BoundSocket)>) -> io::Result<Successor> {
-        let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+    pub(crate) fn start<'a>(
+        sockets: impl IntoIterator<Item = (String, &'a BoundSocket)>,
+    ) -> io::Result<Successor> {
+        let (ours, theirs) = socketpair(
+            AddressFamily::UNIX,
+            SocketType::SEQPACKET,
+            SocketFlags::CLOEXEC,
+            None,
+        )?;
         set_socket_timeout(&ours, Timeout::Send, Some(SEND_MAX))?;
         let mut arguments = std::env::args_os();
-        // Use the path by which this process was started, so that an updated symbolic link selects the new version.
+        // Use the path by which this process was started, so that an updated symbolic link selects
+        // the new version.
         let program = arguments.next().ok_or(io::ErrorKind::NotFound)?;
         let mut command = open_files::command(program);
-        command.args(arguments).env(REPLACES, std::process::id().to_string()).stdin(Stdio::from(theirs));
+        command
+            .args(arguments)
+            .env(REPLACES, std::process::id().to_string())
+            .stdin(Stdio::from(theirs));
         let child = command.spawn()?;
-        // The command holds a copy of the other socket, which would hide the exit of the new process.
+        // The command holds a copy of the other socket, which would hide the exit of the new
+        // process.
         drop(command);
         for (name, socket) in sockets {
             let sign = if socket.is_shared { SHARED } else { OWN };
-            send(&ours, &[&[sign], name.as_bytes()].concat(), Some(socket.as_fd()))?;
+            send(
+                &ours,
+                &[&[sign], name.as_bytes()].concat(),
+                Some(socket.as_fd()),
+            )?;
         }
         send(&ours, &[END], None)?;
-        Ok(Successor { child, link: asynchronous(ours)?, is_ready: false })
+        Ok(Successor {
+            child,
+            link: asynchronous(ours)?,
+            is_ready: false,
+        })
     }
 
     /// The ID of the new process; none when it has ended.
@@ -79,9 +102,12 @@ impl Successor {
 
     /// Waits until the new process accepts connections; never returns if there is no new process.
     pub(crate) async fn ready(successor: &mut Option<Successor>) -> io::Result<()> {
-        let Some(successor) = successor else { return pending().await };
+        let Some(successor) = successor else {
+            return pending().await;
+        };
         let mut message = [0; 1];
-        let failed = match tokio::time::timeout(READY_MAX, successor.link.read(&mut message)).await {
+        let failed = match tokio::time::timeout(READY_MAX, successor.link.read(&mut message)).await
+        {
             Ok(Ok(1..)) => {
                 successor.is_ready = true;
                 return Ok(());
@@ -95,14 +121,17 @@ impl Successor {
 
     /// Lets the new process register the instance. The ID is empty if there is no registration.
     pub(crate) async fn release(mut self, instance: &str) -> io::Result<()> {
-        self.link.write_all(format!("{}{instance}", char::from(END)).as_bytes()).await
+        self.link
+            .write_all(format!("{}{instance}", char::from(END)).as_bytes())
+            .await
     }
 }
 
 impl Drop for Successor {
     fn drop(&mut self) {
         if !self.is_ready {
-            // Otherwise both processes would serve. Killing fails only if the new process has already ended.
+            // Otherwise both processes would serve. Killing fails only if the new process has
+            // already ended.
             let _ = self.child.start_kill();
         }
     }
@@ -117,7 +146,9 @@ pub(crate) struct Predecessor {
 impl Predecessor {
     /// Returns the process that has started this one to replace it, if there is one.
     pub(crate) fn find() -> io::Result<Option<Predecessor>> {
-        let replaced = std::env::var(REPLACES).ok().and_then(|pid| pid.parse().ok());
+        let replaced = std::env::var(REPLACES)
+            .ok()
+            .and_then(|pid| pid.parse().ok());
         let parent = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().get());
         if replaced.is_none() || replaced != parent {
             return Ok(None);
@@ -133,12 +164,15 @@ impl Predecessor {
         let mut sockets = Vec::new();
         loop {
             let (message, socket) = receive(&self.link)?;
-            let Some((sign, name)) = message.split_first() else { return Err(io::ErrorKind::UnexpectedEof.into()) };
+            let Some((sign, name)) = message.split_first() else {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            };
             match (*sign, socket) {
                 (END, _) => return Ok(sockets),
                 (sign, Some(socket)) => {
                     let name = String::from_utf8_lossy(name).into_owned();
-                    let is_tcp = rustix::net::getsockname(&socket)?.address_family() != AddressFamily::UNIX;
+                    let is_tcp =
+                        rustix::net::getsockname(&socket)?.address_family() != AddressFamily::UNIX;
                     let socket = match is_tcp {
                         true => BoundSocket::tcp(socket.into(), sign == SHARED),
                         false => BoundSocket::unix(socket.into(), sign == SHARED),
@@ -150,14 +184,16 @@ impl Predecessor {
         }
     }
 
-    /// Tells the old process that this process accepts connections, and waits until it accepts no more. Returns the ID
-    /// of the instance that it had registered, if there is one.
+    /// Tells the old process that this process accepts connections, and waits until it accepts no
+    /// more. Returns the ID of the instance that it had registered, if there is one.
     pub(crate) async fn take_over(self) -> io::Result<Option<String>> {
         let mut link = asynchronous(self.link)?;
         link.write_all(&[OWN]).await?;
         let mut message = [0; MESSAGE_MAX];
         let length = link.read(&mut message).await?;
-        let instance = message.get(1..length).map(|name| String::from_utf8_lossy(name).into_owned());
+        let instance = message
+            .get(1..length)
+            .map(|name| String::from_utf8_lossy(name).into_owned());
         Ok(instance.filter(|instance| !instance.is_empty()))
     }
 }
@@ -176,7 +212,12 @@ fn send(link: &OwnedFd, message: &[u8], socket: Option<BorrowedFd<'_>>) -> io::R
     if let Some(sockets) = &sockets {
         control.push(SendAncillaryMessage::ScmRights(sockets));
     }
-    sendmsg(link, &[IoSlice::new(message)], &mut control, SendFlags::NOSIGNAL)?;
+    sendmsg(
+        link,
+        &[IoSlice::new(message)],
+        &mut control,
+        SendFlags::NOSIGNAL,
+    )?;
     Ok(())
 }
 
@@ -185,7 +226,12 @@ fn receive(link: &OwnedFd) -> io::Result<(Vec<u8>, Option<OwnedFd>)> {
     let mut message = [0; MESSAGE_MAX];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    let received = recvmsg(link, &mut [IoSliceMut::new(&mut message)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    let received = recvmsg(
+        link,
+        &mut [IoSliceMut::new(&mut message)],
+        &mut control,
+        RecvFlags::CMSG_CLOEXEC,
+    )?;
     let socket = control.drain().find_map(|part| match part {
         RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
         _ => None,
@@ -201,18 +247,30 @@ mod tests {
 
     #[test]
     fn sockets_arrive_with_their_names() {
-        let (ours, theirs) =
-            socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None).unwrap();
+        let (ours, theirs) = socketpair(
+            AddressFamily::UNIX,
+            SocketType::SEQPACKET,
+            SocketFlags::CLOEXEC,
+            None,
+        )
+        .unwrap();
         let sent = BoundSocket::tcp(TcpListener::bind("127.0.0.1:0").unwrap(), true);
         send(&ours, b"+upstream web", Some(sent.as_fd())).unwrap();
         send(&ours, &[END], None).unwrap();
         let received = Predecessor { link: theirs }.sockets().unwrap();
-        let [(name, socket)] = &received[..] else { panic!("{received:?}") };
+        let [(name, socket)] = &received[..] else {
+            panic!("{received:?}")
+        };
         assert_eq!((name.as_str(), socket.is_shared), ("upstream web", true));
         assert_eq!(socket.address().unwrap(), sent.address().unwrap());
 
-        let (ours, theirs) =
-            socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None).unwrap();
+        let (ours, theirs) = socketpair(
+            AddressFamily::UNIX,
+            SocketType::SEQPACKET,
+            SocketFlags::CLOEXEC,
+            None,
+        )
+        .unwrap();
         drop(ours);
         let ended = Predecessor { link: theirs }.sockets().unwrap_err();
         assert_eq!(ended.kind(), io::ErrorKind::UnexpectedEof);

@@ -1,6 +1,8 @@
-//! Listening sockets that another process has bound: the service manager, or the process that this one replaces.
+//! Listening sockets that another process has bound: the service manager, or the process that this
+//! one replaces.
 //!
-//! Each belongs to a port of the settings, by its name or by its address. Used when ports are bound.
+//! Each belongs to a port of the settings, by its name or by its address. Used when ports are
+//! bound.
 
 use std::io;
 
@@ -18,8 +20,8 @@ pub struct Inherited {
 }
 
 impl Inherited {
-    /// Takes the sockets of a systemd socket unit (`LISTEN_FDS`), or those of the process that has started this one to
-    /// replace it.
+    /// Takes the sockets of a systemd socket unit (`LISTEN_FDS`), or those of the process that has
+    /// started this one to replace it.
     ///
     /// # Errors
     /// When that process ends meanwhile.
@@ -39,11 +41,18 @@ impl Inherited {
             let tcp = given.take_tcp_listener(number).ok().flatten();
             let socket = match tcp {
                 Some(listener) => Some(BoundSocket::tcp(listener, true)),
-                None => given.take_unix_listener(number).ok().flatten().map(|unix| BoundSocket::unix(unix, true)),
+                None => given
+                    .take_unix_listener(number)
+                    .ok()
+                    .flatten()
+                    .map(|unix| BoundSocket::unix(unix, true)),
             };
             match socket {
                 Some(socket) => inherited.add(String::new(), socket),
-                None => tracing::warn!(number, "a socket of the service manager is not a listening stream; ignored"),
+                None => tracing::warn!(
+                    number,
+                    "a socket of the service manager is not a listening stream; ignored"
+                ),
             }
         }
         inherited
@@ -54,24 +63,35 @@ impl Inherited {
         self.sockets.push((name, socket));
     }
 
-    /// Takes the sockets of a port: those with its name, unless it has moved, and those with its address.
+    /// Takes the sockets of a port: those with its name, unless it has moved, and those with its
+    /// address.
     pub(crate) fn take(&mut self, name: &str, wanted: &ListenAddress) -> Vec<BoundSocket> {
         let belongs = |(given, socket): &mut (String, BoundSocket)| {
-            socket.address().is_ok_and(|address| is_at(&address, wanted, given == name))
+            socket
+                .address()
+                .is_ok_and(|address| is_at(&address, wanted, given == name))
         };
-        self.sockets.extract_if(.., belongs).map(|(_, socket)| socket).collect()
+        self.sockets
+            .extract_if(.., belongs)
+            .map(|(_, socket)| socket)
+            .collect()
     }
 
     /// Closes the sockets that no port has taken.
     pub(crate) fn close_rest(self) {
         for (name, socket) in self.sockets {
             let address = socket.address().ok().map(|address| address.to_string());
-            tracing::warn!(name, address, "no port of the settings uses an inherited socket; closing it");
+            tracing::warn!(
+                name,
+                address,
+                "no port of the settings uses an inherited socket; closing it"
+            );
         }
     }
 }
 
-/// Returns whether a socket listens where a port is wanted. Port 0 is any port, for a socket that has the port's name.
+/// Returns whether a socket listens where a port is wanted. Port 0 is any port, for a socket that
+/// has the port's name.
 fn is_at(address: &ListenAddress, wanted: &ListenAddress, is_named: bool) -> bool {
     match (address, wanted) {
         (ListenAddress::Tcp(address), ListenAddress::Tcp(wanted)) => {
@@ -101,8 +121,15 @@ mod tests {
         });
         let any = "127.0.0.1:0".parse().unwrap();
         let elsewhere = "127.0.0.2:0".parse().unwrap();
-        assert!(inherited.take("admin", &elsewhere).is_empty(), "the port has moved");
-        let web: Vec<_> = inherited.take("upstream web", &any).iter().map(|socket| socket.address().unwrap()).collect();
+        assert!(
+            inherited.take("admin", &elsewhere).is_empty(),
+            "the port has moved"
+        );
+        let web: Vec<_> = inherited
+            .take("upstream web", &any)
+            .iter()
+            .map(|socket| socket.address().unwrap())
+            .collect();
         assert_eq!(web, [sockets[0].clone(), sockets[3].clone()]);
         assert!(inherited.take("upstream web", &any).is_empty());
         assert_eq!(inherited.take("outbound", &sockets[2]).len(), 1);

@@ -1,7 +1,7 @@
 //! The socket of a client or an instance, and the listener for clients: TCP or Unix.
 //!
-//! A [`Socket`] is read and written through a shared reference, so that both directions of a raw connection need no
-//! lock and no split.
+//! A [`Socket`] is read and written through a shared reference, so that both directions of a raw
+//! connection need no lock and no split.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Shutdown};
@@ -73,7 +73,11 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Socket::Tcp(socket) => Pin::new(socket).poll_read(cx, buf),
             Socket::Unix(socket) => Pin::new(socket).poll_read(cx, buf),
@@ -82,7 +86,11 @@ impl AsyncRead for Socket {
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Socket::Tcp(socket) => Pin::new(socket).poll_write(cx, bytes),
             Socket::Unix(socket) => Pin::new(socket).poll_write(cx, bytes),
@@ -121,8 +129,8 @@ impl AsyncWrite for Socket {
 #[derive(Debug)]
 pub(crate) struct BoundSocket {
     listener: BoundListener,
-    /// Whether the service manager holds the socket as well: connections that this process does not accept wait for the
-    /// next one.
+    /// Whether the service manager holds the socket as well: connections that this process does
+    /// not accept wait for the next one.
     pub(crate) is_shared: bool,
 }
 
@@ -135,12 +143,18 @@ enum BoundListener {
 impl BoundSocket {
     /// Takes a listening TCP socket.
     pub(crate) fn tcp(listener: std::net::TcpListener, is_shared: bool) -> BoundSocket {
-        BoundSocket { listener: BoundListener::Tcp(listener), is_shared }
+        BoundSocket {
+            listener: BoundListener::Tcp(listener),
+            is_shared,
+        }
     }
 
     /// Takes a listening Unix socket.
     pub(crate) fn unix(listener: std::os::unix::net::UnixListener, is_shared: bool) -> BoundSocket {
-        BoundSocket { listener: BoundListener::Unix(listener), is_shared }
+        BoundSocket {
+            listener: BoundListener::Unix(listener),
+            is_shared,
+        }
     }
 
     /// Returns a second handle to the same socket.
@@ -149,7 +163,10 @@ impl BoundSocket {
             BoundListener::Tcp(listener) => BoundListener::Tcp(listener.try_clone()?),
             BoundListener::Unix(listener) => BoundListener::Unix(listener.try_clone()?),
         };
-        Ok(BoundSocket { listener, is_shared: self.is_shared })
+        Ok(BoundSocket {
+            listener,
+            is_shared: self.is_shared,
+        })
     }
 
     /// Returns the address on which it listens.
@@ -158,7 +175,9 @@ impl BoundSocket {
             BoundListener::Tcp(listener) => listener.local_addr().map(ListenAddress::Tcp),
             BoundListener::Unix(listener) => {
                 let address = listener.local_addr()?;
-                let path = address.as_pathname().ok_or(io::ErrorKind::AddrNotAvailable)?;
+                let path = address
+                    .as_pathname()
+                    .ok_or(io::ErrorKind::AddrNotAvailable)?;
                 Ok(ListenAddress::Unix(path.to_owned()))
             }
         }
@@ -201,8 +220,8 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (socket, address) = listener.accept().await?;
-                // Small responses would otherwise wait for acknowledgements. A socket that refuses the option is
-                // already closing.
+                // Small responses would otherwise wait for acknowledgements. A socket that refuses
+                // the option is already closing.
                 let _ = socket.set_nodelay(true);
                 Ok((Socket::Tcp(socket), address.ip()))
             }

@@ -1,8 +1,10 @@
-//! The inbound side: a port in front of the local application, which callers use instead of the application's own.
+//! The inbound side: a port in front of the local application, which callers use instead of the
+//! application's own.
 //!
-//! It limits and counts requests, tells callers the load of the application, with each response and by probes, and lets
-//! requests in flight finish in a drain. With `mesh`, callers present a certificate, and intentions decide about each
-//! request. A request that it cannot deliver is marked, so that its caller tries another instance. Called by `accept`.
+//! It limits and counts requests, tells callers the load of the application, with each response and
+//! by probes, and lets requests in flight finish in a drain. With `mesh`, callers present a
+//! certificate, and intentions decide about each request. A request that it cannot deliver is
+//! marked, so that its caller tries another instance. Called by `accept`.
 
 use std::fmt::Display;
 use std::io;
@@ -47,7 +49,9 @@ pub(crate) fn rate_limiter(
     directory: &Directory,
     service: &ServiceConfig,
 ) -> Result<Option<RateLimiter>, callboard::Error> {
-    let Some(client) = directory.client(None)? else { return Ok(None) };
+    let Some(client) = directory.client(None)? else {
+        return Ok(None);
+    };
     let limiter = client.rate_limiter(&callboard::Service::new(&service.name))?;
     Ok(Some(match &service.check_http {
         Some(path) => limiter.health_path(path),
@@ -64,7 +68,13 @@ impl Inbound {
         mesh: Option<(Mesh, Plaintext)>,
         limiter: Option<RateLimiter>,
     ) -> Inbound {
-        Inbound { application, reporter, requests_max, mesh, limiter }
+        Inbound {
+            application,
+            reporter,
+            requests_max,
+            mesh,
+            limiter,
+        }
     }
 
     /// Returns the application.
@@ -79,9 +89,13 @@ impl Inbound {
 
     /// Verifies a caller, if callers need a certificate. A refused caller is disconnected.
     pub(crate) async fn admit(&self, socket: Socket, worker: &Worker) -> io::Result<ClientStream> {
-        let Some((mesh, plaintext)) = &self.mesh else { return Ok(ClientStream::Plain(socket)) };
+        let Some((mesh, plaintext)) = &self.mesh else {
+            return Ok(ClientStream::Plain(socket));
+        };
         // The port is a TCP port.
-        let Socket::Tcp(socket) = socket else { return Err(io::ErrorKind::Unsupported.into()) };
+        let Socket::Tcp(socket) = socket else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
         let is_tcp = self.application.upstream.is_tcp();
         if plaintext.accepts(&socket, !is_tcp).await? {
             worker.counters.plaintext.fetch_add(is_tcp.into(), Relaxed);
@@ -124,9 +138,20 @@ impl Inbound {
 
     fn deny(&self, caller: &Caller, refusal: Refusal, form: AnswerForm) -> Response<ResponseBody> {
         let label = &self.application.upstream.label;
-        let (caller, service) = (caller.service(), label.strip_prefix(PREFIX).unwrap_or(label));
-        let failure = if refusal == Refusal::Malformed { Failure::BadRequest } else { Failure::Denied };
-        self.answer(failure, form, format_args!("{caller} calling {service}: {refusal}"))
+        let (caller, service) = (
+            caller.service(),
+            label.strip_prefix(PREFIX).unwrap_or(label),
+        );
+        let failure = if refusal == Refusal::Malformed {
+            Failure::BadRequest
+        } else {
+            Failure::Denied
+        };
+        self.answer(
+            failure,
+            form,
+            format_args!("{caller} calling {service}: {refusal}"),
+        )
     }
 
     /// Handles one request.
@@ -138,17 +163,32 @@ impl Inbound {
     ) -> Response<ResponseBody> {
         if let (Some((_, plaintext)), None) = (&self.mesh, &client.caller) {
             if !plaintext.admit(&mut request) {
-                return self.answer(Failure::Denied, AnswerForm::of(request.headers()), Plaintext::REFUSAL);
+                return self.answer(
+                    Failure::Denied,
+                    AnswerForm::of(request.headers()),
+                    Plaintext::REFUSAL,
+                );
             }
-            client.worker.counters.plaintext.fetch_add((!plaintext.exposes(&request)).into(), Relaxed);
+            client
+                .worker
+                .counters
+                .plaintext
+                .fetch_add((!plaintext.exposes(&request)).into(), Relaxed);
         }
         if client.worker.application_ending.load(Relaxed) {
             return self.refuse_closing(AnswerForm::of(request.headers()));
         }
-        if self.limiter.as_ref().is_some_and(|limiter| !limiter.admit(&request)) {
+        if self
+            .limiter
+            .as_ref()
+            .is_some_and(|limiter| !limiter.admit(&request))
+        {
             return self.refuse_rate(AnswerForm::of(request.headers()));
         }
-        let bound = request.headers().get(BOUND_HEADER).and_then(load::read_bound);
+        let bound = request
+            .headers()
+            .get(BOUND_HEADER)
+            .and_then(load::read_bound);
         let max = bound.unwrap_or(u32::MAX).min(self.requests_max);
         let Some(serving) = self.reporter.begin_within(max) else {
             return self.refuse(bound, max, AnswerForm::of(request.headers()));
@@ -157,20 +197,31 @@ impl Inbound {
         let mut response = forward_http::forward(&self.application, client, request, report).await;
         let load = self.reporter.load();
         // This request will have ended when the caller reads the header.
-        let load = Load { in_flight: load.in_flight.saturating_sub(1), ..load };
+        let load = Load {
+            in_flight: load.in_flight.saturating_sub(1),
+            ..load
+        };
         load::report(&mut response, load);
         response
     }
 
     fn refuse_rate(&self, form: AnswerForm) -> Response<ResponseBody> {
-        let text = format_args!("calling {}: rate limit reached", self.application.upstream.label);
+        let text = format_args!(
+            "calling {}: rate limit reached",
+            self.application.upstream.label
+        );
         let mut response = self.answer(Failure::RateLimited, form, text);
-        response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        response
+            .headers_mut()
+            .insert(RETRY_AFTER, HeaderValue::from_static("1"));
         response
     }
 
     fn refuse_closing(&self, form: AnswerForm) -> Response<ResponseBody> {
-        let text = format_args!("calling {}: the application is shutting down", self.application.upstream.label);
+        let text = format_args!(
+            "calling {}: the application is shutting down",
+            self.application.upstream.label
+        );
         let mut response = self.answer(Failure::Closing, form, text);
         Undelivered::Closing.mark(&mut response);
         response
@@ -179,18 +230,30 @@ impl Inbound {
     fn refuse(&self, bound: Option<u32>, max: u32, form: AnswerForm) -> Response<ResponseBody> {
         let service = &self.application.upstream.label;
         let text = format_args!("calling {service}: limit of {max} concurrent requests reached");
-        // A caller that states a bound recognizes the refusal by the HTTP status and headers, also in a gRPC call.
-        let form = if bound.is_some() { AnswerForm::Http } else { form };
+        // A caller that states a bound recognizes the refusal by the HTTP status and headers, also
+        // in a gRPC call.
+        let form = if bound.is_some() {
+            AnswerForm::Http
+        } else {
+            form
+        };
         let mut response = self.answer(Failure::Overloaded, form, text);
         if let Some(bound) = bound {
-            response.headers_mut().insert(BOUND_HEADER, HeaderValue::from(bound));
+            response
+                .headers_mut()
+                .insert(BOUND_HEADER, HeaderValue::from(bound));
         }
         Undelivered::Overloaded.mark(&mut response);
         load::report(&mut response, self.reporter.load());
         response
     }
 
-    fn answer(&self, failure: Failure, form: AnswerForm, text: impl Display) -> Response<ResponseBody> {
+    fn answer(
+        &self,
+        failure: Failure,
+        form: AnswerForm,
+        text: impl Display,
+    ) -> Response<ResponseBody> {
         self.application.counters().failed(failure);
         failure.answer(form, text)
     }

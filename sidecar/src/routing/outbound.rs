@@ -1,7 +1,7 @@
 //! The shared outbound port: selects the service by Host header, absolute URI or `CONNECT` target.
 //!
-//! An application uses it with `http_proxy=http://127.0.0.1:9100`. Each worker parses a name once and caches the
-//! result. Called by `accept`.
+//! An application uses it with `http_proxy=http://127.0.0.1:9100`. Each worker parses a name once
+//! and caches the result. Called by `accept`.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -59,7 +59,9 @@ impl FindError {
 
     fn failure(&self) -> Failure {
         match self {
-            FindError::Route(HostError::Missing { .. }) | FindError::Malformed(_) => Failure::BadRequest,
+            FindError::Route(HostError::Missing { .. }) | FindError::Malformed(_) => {
+                Failure::BadRequest
+            }
             FindError::Route(_) => Failure::NoRoute,
             FindError::Open(_) => Failure::TooManyServices,
         }
@@ -69,14 +71,25 @@ impl FindError {
 impl Outbound {
     /// Creates the part of worker number `worker`.
     pub(crate) fn new(directory: Arc<Directory>, domain: String, worker: usize) -> Outbound {
-        Outbound { directory, domain, worker, names: Mutex::new(HashMap::new()) }
+        Outbound {
+            directory,
+            domain,
+            worker,
+            names: Mutex::new(HashMap::new()),
+        }
     }
 
     /// Finds the upstream that a request names.
-    pub(crate) fn find(&self, request: &Request<RequestBody>) -> Result<Arc<WorkerUpstream>, FindError> {
+    pub(crate) fn find(
+        &self,
+        request: &Request<RequestBody>,
+    ) -> Result<Arc<WorkerUpstream>, FindError> {
         let authority = match request.uri().authority() {
             Some(authority) => authority.as_str().as_bytes(),
-            None => request.headers().get(HOST).map_or(&b""[..], |host| host.as_bytes()),
+            None => request
+                .headers()
+                .get(HOST)
+                .map_or(&b""[..], |host| host.as_bytes()),
         };
         if let Some(local) = self.names.lock().get(authority)
             && !local.upstream.is_retired()
@@ -121,7 +134,8 @@ pub(crate) async fn call(
     forward_http::forward(local, client, request, report).await
 }
 
-/// Opens a tunnel to an instance. It connects before it responds, so that the client learns of a failure.
+/// Opens a tunnel to an instance. It connects before it responds, so that the client learns of a
+/// failure.
 async fn connect(
     local: Arc<WorkerUpstream>,
     client: &Client,
@@ -130,7 +144,12 @@ async fn connect(
 ) -> Response<ResponseBody> {
     let ask = local.upstream.pick_for(client.address);
     let open = |stream, _| std::future::ready(Ok(Link::opened(stream, Bytes::new())));
-    let (mut server, mut picked) = match local.upstream.connector.connect_with(&ask, Some(client.address), open).await {
+    let (mut server, mut picked) = match local
+        .upstream
+        .connector
+        .connect_with(&ask, Some(client.address), open)
+        .await
+    {
         Ok(connected) => connected,
         Err(error) => {
             let failure = tcp::failure_of(&error);
@@ -146,12 +165,28 @@ async fn connect(
     client.worker.tasks.spawn(async move {
         match waiting.await {
             Ok(client) => {
-                let (flow, instance) = (Flow::new(&state, local.counters()), Arc::clone(picked.member()));
+                let (flow, instance) = (
+                    Flow::new(&state, local.counters()),
+                    Arc::clone(picked.member()),
+                );
                 let links = [&mut Link::upgraded(client), &mut server];
-                flow.watch(&mut picked, pin!(tunnel::join(links, &worker, &local, instance.endpoint(), &flow))).await;
+                flow.watch(
+                    &mut picked,
+                    pin!(tunnel::join(
+                        links,
+                        &worker,
+                        &local,
+                        instance.endpoint(),
+                        &flow
+                    )),
+                )
+                .await;
             }
             Err(error) => {
-                tracing::debug!(error = &error as &dyn std::error::Error, "the client did not complete the tunnel");
+                tracing::debug!(
+                    error = &error as &dyn std::error::Error,
+                    "the client did not complete the tunnel"
+                );
             }
         }
     });

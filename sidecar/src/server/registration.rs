@@ -1,8 +1,9 @@
-//! The registration of the local application: it is registered, checked from here, and deregistered in an orderly
-//! shutdown.
+//! The registration of the local application: it is registered, checked from here, and deregistered
+//! in an orderly shutdown.
 //!
-//! Heartbeats and repeated registration are the SDK's (`Registered`). This module converts a [`ServiceConfig`] to the
-//! SDK's description and reports the state for `/ready`. Called by `server`.
+//! Heartbeats and repeated registration are the SDK's (`Registered`). This module converts a
+//! [`ServiceConfig`] to the SDK's description and reports the state for `/ready`. Called by
+//! `server`.
 
 use std::future::{Future, pending};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -22,7 +23,8 @@ use crate::error::Error;
 
 /// The maximum length of a check's output, in bytes.
 const OUTPUT_MAX: usize = 4_096;
-/// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the sidecar and the SDK add.
+/// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the
+/// sidecar and the SDK add.
 const OWN_META_MAX: usize = 59;
 
 /// Whether the application is ready; shared with the admin port.
@@ -83,13 +85,28 @@ impl Registration {
         };
         let service = config.name.clone();
         // Callers must not see the application as critical until its first check.
-        let status = if continued.is_some() { CheckStatus::Passing } else { CheckStatus::Critical };
-        config.id = config.id.or(continued.and_then(|continued| continued.instance));
-        let application = settings.inbound.as_ref().and_then(|inbound| inbound.application.clone());
-        let application = application.unwrap_or(ListenAddress::Tcp((Ipv4Addr::LOCALHOST, config.port).into()));
+        let status = if continued.is_some() {
+            CheckStatus::Passing
+        } else {
+            CheckStatus::Critical
+        };
+        config.id = config
+            .id
+            .or(continued.and_then(|continued| continued.instance));
+        let application = settings
+            .inbound
+            .as_ref()
+            .and_then(|inbound| inbound.application.clone());
+        let application = application.unwrap_or(ListenAddress::Tcp(
+            (Ipv4Addr::LOCALHOST, config.port).into(),
+        ));
         name_admin_port(&mut config, admin);
         let mut described = describe(&config, &application, inbound, status);
-        if settings.inbound.as_ref().is_some_and(|inbound| inbound.mesh) {
+        if settings
+            .inbound
+            .as_ref()
+            .is_some_and(|inbound| inbound.mesh)
+        {
             described = described.connect_native();
         }
         match settings.inbound.as_ref().map(|inbound| inbound.protocol) {
@@ -100,7 +117,10 @@ impl Registration {
         let registered = client
             .register(described)
             .await
-            .map_err(|source| Error::Register { service: service.clone(), source: source.into() })?;
+            .map_err(|source| Error::Register {
+                service: service.clone(),
+                source: source.into(),
+            })?;
         let reason = Some(format!("service {service}: not registered yet"));
         Ok(Registration {
             registered: Some(registered),
@@ -112,62 +132,100 @@ impl Registration {
 
     /// The state for the admin port.
     pub(crate) fn state(&self) -> RegistrationState {
-        RegistrationState { reason: self.reason.subscribe(), is_critical: Arc::clone(&self.is_critical) }
+        RegistrationState {
+            reason: self.reason.subscribe(),
+            is_critical: Arc::clone(&self.is_critical),
+        }
     }
 
-    /// Logs changes of the registration's state. Returns only when the registry refuses the first registration, which a
-    /// retry would not change.
+    /// Logs changes of the registration's state. Returns only when the registry refuses the first
+    /// registration, which a retry would not change.
     pub(crate) async fn refused(&self) -> Error {
-        let Some(registered) = &self.registered else { return pending().await };
+        let Some(registered) = &self.registered else {
+            return pending().await;
+        };
         loop {
             let shown = self.reason.borrow().clone();
             let has_changed = |now: &Standing| {
-                self.is_critical.store(now.status == Some(CheckStatus::Critical), Relaxed);
+                self.is_critical
+                    .store(now.status == Some(CheckStatus::Critical), Relaxed);
                 self.unready(now) != shown || is_refused(now)
             };
             let standing = registered.wait_for(has_changed).await;
             let reason = self.unready(&standing);
             match &reason {
-                None => tracing::info!(service = self.service, id = registered.id(), "application registered"),
-                Some(reason) => tracing::warn!(service = self.service, reason, "application not registered; retrying"),
+                None => tracing::info!(
+                    service = self.service,
+                    id = registered.id(),
+                    "application registered"
+                ),
+                Some(reason) => tracing::warn!(
+                    service = self.service,
+                    reason,
+                    "application not registered; retrying"
+                ),
             }
             self.reason.send_replace(reason);
             if is_refused(&standing)
                 && let Some(source) = standing.error
             {
-                return Error::Register { service: self.service.clone(), source };
+                return Error::Register {
+                    service: self.service.clone(),
+                    source,
+                };
             }
         }
     }
 
     fn unready(&self, standing: &Standing) -> Option<String> {
-        let why = || standing.error.as_ref().map_or_else(String::new, |error| format!(": {error}"));
+        let why = || {
+            standing
+                .error
+                .as_ref()
+                .map_or_else(String::new, |error| format!(": {error}"))
+        };
         match standing.phase {
             Phase::Registered => None,
             // Callers keep an instance while the registry is away.
             Phase::Registering if standing.registrations > 0 => None,
-            Phase::Registering => Some(format!("service {}: not registered yet{}", self.service, why())),
+            Phase::Registering => Some(format!(
+                "service {}: not registered yet{}",
+                self.service,
+                why()
+            )),
             Phase::Refused => Some(format!("service {}: refused{}", self.service, why())),
-            Phase::Gone | Phase::Abandoned => Some(format!("service {}: deregistered", self.service)),
+            Phase::Gone | Phase::Abandoned => {
+                Some(format!("service {}: deregistered", self.service))
+            }
         }
     }
 
-    /// Gives up the registration, which another process continues. Returns the ID of the instance; empty without one.
+    /// Gives up the registration, which another process continues. Returns the ID of the instance;
+    /// empty without one.
     pub(crate) async fn hand_over(self) -> String {
-        let Some(registered) = self.registered else { return String::new() };
+        let Some(registered) = self.registered else {
+            return String::new();
+        };
         let instance = registered.id().to_owned();
         registered.hand_over().await;
         instance
     }
 
-    /// Marks the application critical, waits for the settle time, runs `finish`, then deregisters. Without a
-    /// registration only the waiting and `finish` remain. `finish` takes at most `grace`.
-    pub(crate) async fn leave(self, settle: Duration, grace: Duration, finish: impl Future<Output = ()>) {
+    /// Marks the application critical, waits for the settle time, runs `finish`, then deregisters.
+    /// Without a registration only the waiting and `finish` remain. `finish` takes at most
+    /// `grace`.
+    pub(crate) async fn leave(
+        self,
+        settle: Duration,
+        grace: Duration,
+        finish: impl Future<Output = ()>,
+    ) {
         let Some(registered) = self.registered else {
             tokio::time::sleep(settle).await;
             return finish.await;
         };
-        self.reason.send_replace(Some(format!("service {}: leaving", self.service)));
+        self.reason
+            .send_replace(Some(format!("service {}: leaving", self.service)));
         let drained = registered.drain_with(Drain { settle, grace }, finish).await;
         tracing::info!(
             service = self.service,
@@ -182,15 +240,25 @@ fn is_refused(standing: &Standing) -> bool {
     standing.phase == Phase::Refused && standing.registrations == 0
 }
 
-/// Adds the admin port to the metadata, for Prometheus. Values of the settings win, for a port that is mapped.
+/// Adds the admin port to the metadata, for Prometheus. Values of the settings win, for a port that
+/// is mapped.
 fn name_admin_port(config: &mut ServiceConfig, admin: SocketAddr) {
     if config.meta.len() > OWN_META_MAX {
-        tracing::warn!(service = config.name, "the metadata has no room for the admin port; registering without it");
+        tracing::warn!(
+            service = config.name,
+            "the metadata has no room for the admin port; registering without it"
+        );
         return;
     }
-    config.meta.entry("callboard-admin-port".to_owned()).or_insert_with(|| admin.port().to_string());
+    config
+        .meta
+        .entry("callboard-admin-port".to_owned())
+        .or_insert_with(|| admin.port().to_string());
     if !admin.ip().is_unspecified() {
-        config.meta.entry("callboard-admin-host".to_owned()).or_insert_with(|| admin.ip().to_string());
+        config
+            .meta
+            .entry("callboard-admin-host".to_owned())
+            .or_insert_with(|| admin.ip().to_string());
     }
 }
 
@@ -202,7 +270,10 @@ fn describe(
     status: CheckStatus,
 ) -> Service {
     let port = inbound.map_or(config.port, |ports| ports.requests);
-    let mut service = Service::new(&config.name).port(port).tags(&config.tags).metas(config.meta.clone());
+    let mut service = Service::new(&config.name)
+        .port(port)
+        .tags(&config.tags)
+        .metas(config.meta.clone());
     if let Some(ports) = inbound {
         service = service.probed_on(ports.probes);
     }
@@ -225,19 +296,36 @@ fn describe(
             follow_redirects: true,
             tls: Tls::default(),
         };
-        service = service
-            .probe(in_process(config, context.clone(), format!("http {path}"), Probe::Http(http)).initially(status));
+        service = service.probe(
+            in_process(
+                config,
+                context.clone(),
+                format!("http {path}"),
+                Probe::Http(http),
+            )
+            .initially(status),
+        );
     }
     if config.check_tcp {
         let address = application.to_string().into();
-        let check = in_process(config, context, format!("tcp {application}"), Probe::Tcp { address, tls: None });
+        let check = in_process(
+            config,
+            context,
+            format!("tcp {application}"),
+            Probe::Tcp { address, tls: None },
+        );
         service = service.probe(check.initially(status));
     }
     service.ttl(config.ttl).in_background()
 }
 
 /// A check that runs in this process; its result is sent with the heartbeat.
-fn in_process(config: &ServiceConfig, context: Context, name: String, kind: Probe) -> InProcessCheck {
+fn in_process(
+    config: &ServiceConfig,
+    context: Context,
+    name: String,
+    kind: Probe,
+) -> InProcessCheck {
     let definition = Arc::new(CheckDefinition {
         probe: kind,
         interval: config.check_interval,

@@ -1,7 +1,7 @@
 //! Starts the sidecar from its settings and stops it without losing requests.
 //!
-//! `stop` has the order of a shutdown, and `handover` that of a replacement by a new process. Called by `main` and by
-//! tests.
+//! `stop` has the order of a shutdown, and `handover` that of a replacement by a new process.
+//! Called by `main` and by tests.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -64,9 +64,11 @@ pub struct Lifecycle {
     pub shutdown: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// New settings while it runs.
     pub reloads: mpsc::Receiver<Config>,
-    /// Requests to replace this process by a new one of the same binary, which takes over its ports.
+    /// Requests to replace this process by a new one of the same binary, which takes over its
+    /// ports.
     pub replacements: mpsc::Receiver<()>,
-    /// Ends the application. Awaited in a shutdown after the inbound requests, while the upstreams can still be called.
+    /// Ends the application. Awaited in a shutdown after the inbound requests, while the upstreams
+    /// can still be called.
     pub before_close: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
@@ -74,7 +76,12 @@ impl Lifecycle {
     /// A sidecar that runs with the same settings until `shutdown` resolves.
     pub fn until(shutdown: impl Future<Output = ()> + Send + 'static) -> Lifecycle {
         let ((_, reloads), (_, replacements)) = (mpsc::channel(1), mpsc::channel(1));
-        Lifecycle { shutdown: Box::pin(shutdown), reloads, replacements, before_close: None }
+        Lifecycle {
+            shutdown: Box::pin(shutdown),
+            reloads,
+            replacements,
+            before_close: None,
+        }
     }
 }
 
@@ -113,8 +120,8 @@ impl Server {
         Server::bind_inheriting(config, source, Inherited::default()).await
     }
 
-    /// Takes the sockets that another process has bound, and binds the other ports. Without a `source`, the settings name
-    /// the control nodes.
+    /// Takes the sockets that another process has bound, and binds the other ports. Without a
+    /// `source`, the settings name the control nodes.
     ///
     /// # Errors
     /// The same as for [`Server::bind`].
@@ -123,7 +130,9 @@ impl Server {
         source: impl Into<Option<Source>>,
         mut inherited: Inherited,
     ) -> Result<Server, Error> {
-        let source = source.into().unwrap_or_else(|| Source::Control(Box::new(client_builder(&config))));
+        let source = source
+            .into()
+            .unwrap_or_else(|| Source::Control(Box::new(client_builder(&config))));
         let (mut outbound, mut outbound_address) = (Vec::new(), None);
         if let Some(shared) = &config.outbound {
             let (address, bound) = bind(OUTBOUND, &shared.listen, config.threads, &mut inherited)?;
@@ -131,7 +140,8 @@ impl Server {
         }
         let (mut inbound, mut inbound_address) = (Vec::new(), None);
         if let Some(port) = &config.inbound {
-            let (address, bound) = bind(INBOUND, &port.listen.into(), config.threads, &mut inherited)?;
+            let (address, bound) =
+                bind(INBOUND, &port.listen.into(), config.threads, &mut inherited)?;
             (inbound, inbound_address) = (bound, Some(address));
         }
         let mut upstreams = Vec::with_capacity(config.upstreams.len());
@@ -150,7 +160,16 @@ impl Server {
             inbound: inbound_address,
             upstreams: upstream_addresses,
         };
-        Ok(Server { config, source, addresses, admin, outbound, inbound, upstreams, predecessor })
+        Ok(Server {
+            config,
+            source,
+            addresses,
+            admin,
+            outbound,
+            inbound,
+            upstreams,
+            predecessor,
+        })
     }
 
     /// The addresses it listens on.
@@ -159,13 +178,16 @@ impl Server {
         &self.addresses
     }
 
-    /// Serves until `shutdown` resolves, then drains. The calling runtime carries watches, registration and admin port;
-    /// requests have threads of their own.
+    /// Serves until `shutdown` resolves, then drains. The calling runtime carries watches,
+    /// registration and admin port; requests have threads of their own.
     ///
     /// # Errors
-    /// When it cannot start, when a worker is lost, or when the registration is refused. Everything it started has
-    /// ended when this returns.
-    pub async fn run(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<(), Error> {
+    /// When it cannot start, when a worker is lost, or when the registration is refused. Everything
+    /// it started has ended when this returns.
+    pub async fn run(
+        self,
+        shutdown: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), Error> {
         self.run_with(Lifecycle::until(shutdown)).await
     }
 
@@ -177,42 +199,85 @@ impl Server {
         self.serve_boxed(lifecycle).await
     }
 
-    /// An `async fn` is compiled in the crate that polls it, which would get a second copy of much of the server.
+    /// An `async fn` is compiled in the crate that polls it, which would get a second copy of much
+    /// of the server.
     #[inline(never)]
-    fn serve_boxed(self, lifecycle: Lifecycle) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+    fn serve_boxed(
+        self,
+        lifecycle: Lifecycle,
+    ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
         Box::pin(self.serve(lifecycle))
     }
 
     async fn serve(self, lifecycle: Lifecycle) -> Result<(), Error> {
-        let Server { mut config, source, addresses, admin, outbound, inbound, upstreams, predecessor } = self;
-        let Lifecycle { mut shutdown, mut reloads, mut replacements, mut before_close } = lifecycle;
+        let Server {
+            mut config,
+            source,
+            addresses,
+            admin,
+            outbound,
+            inbound,
+            upstreams,
+            predecessor,
+        } = self;
+        let Lifecycle {
+            mut shutdown,
+            mut reloads,
+            mut replacements,
+            mut before_close,
+        } = lifecycle;
         let shared = config.outbound.as_ref();
         let settings = Settings {
             protocol: Protocol::Auto,
-            policy: shared.map(|shared| shared.policy.clone()).unwrap_or_default(),
+            policy: shared
+                .map(|shared| shared.policy.clone())
+                .unwrap_or_default(),
             // Services opened on demand do not affect readiness.
             start_empty: true,
-            calls: shared.map(|shared| shared.calls.clone()).unwrap_or_default(),
+            calls: shared
+                .map(|shared| shared.calls.clone())
+                .unwrap_or_default(),
         };
         let services_max = shared.map_or(0, |shared| shared.services_max);
-        let directory = Arc::new(Directory::new(source, settings, services_max, config.timeouts, config.threads));
+        let directory = Arc::new(Directory::new(
+            source,
+            settings,
+            services_max,
+            config.timeouts,
+            config.threads,
+        ));
 
         let mesh = match &config.service {
-            Some(service) if config.uses_mesh() => Some(directory.join_mesh(&service.name).await.map_err(Error::Mesh)?),
+            Some(service) if config.uses_mesh() => Some(
+                directory
+                    .join_mesh(&service.name)
+                    .await
+                    .map_err(Error::Mesh)?,
+            ),
             _ => None,
         };
         let log = Arc::new(AccessLog::start(&config.access_log, service_name(&config))?);
         let connections = Arc::new(Semaphore::new(config.connections_max));
         // A process that replaces another one accepts connections once it knows its services.
-        let first_phase = if predecessor.is_some() { ShutdownPhase::Starting } else { ShutdownPhase::Serving };
+        let first_phase = if predecessor.is_some() {
+            ShutdownPhase::Starting
+        } else {
+            ShutdownPhase::Serving
+        };
         let (phase, _) = watch::channel(first_phase);
-        let mut shared_sockets = share_sockets([(ADMIN, &admin), (OUTBOUND, &outbound), (INBOUND, &inbound)])?;
+        let mut shared_sockets =
+            share_sockets([(ADMIN, &admin), (OUTBOUND, &outbound), (INBOUND, &inbound)])?;
         let mut workers = Vec::with_capacity(config.threads);
         let mut listeners = Vec::with_capacity(config.threads);
         let mut running = RunningWorkers::new();
         for index in 0..config.threads {
             let (connections, log) = (Arc::clone(&connections), Arc::clone(&log));
-            let worker = Arc::new(Worker::new(&config.timeouts, connections, log, config.trace_sample));
+            let worker = Arc::new(Worker::new(
+                &config.timeouts,
+                connections,
+                log,
+                config.trace_sample,
+            ));
             workers.push(Arc::clone(&worker));
             let (sender, receiver) = mpsc::unbounded_channel();
             listeners.push(sender);
@@ -220,12 +285,27 @@ impl Server {
         }
         if let Some(shared) = &config.outbound {
             let target = |worker| {
-                ListenerTarget::Outbound(Arc::new(Outbound::new(Arc::clone(&directory), shared.domain.clone(), worker)))
+                ListenerTarget::Outbound(Arc::new(Outbound::new(
+                    Arc::clone(&directory),
+                    shared.domain.clone(),
+                    worker,
+                )))
             };
             open(outbound, (0..config.threads).map(target), false, &listeners);
         }
-        let inbound = open_inbound(&config, &addresses, &directory, mesh.clone(), inbound, &listeners).await?;
-        let inbound_ports = inbound.as_ref().map(|it| InboundPorts { requests: it.port, probes: it.responder.port() });
+        let inbound = open_inbound(
+            &config,
+            &addresses,
+            &directory,
+            mesh.clone(),
+            inbound,
+            &listeners,
+        )
+        .await?;
+        let inbound_ports = inbound.as_ref().map(|it| InboundPorts {
+            requests: it.port,
+            probes: it.responder.port(),
+        });
         let mut ports = Ports::new(Arc::clone(&directory), listeners, config.timeouts);
         ports.start(&config.upstreams, upstreams)?;
 
@@ -239,7 +319,8 @@ impl Server {
         let client = directory.client(None).map_err(Error::Client)?;
         let end = CancellationToken::new();
         let events = Events::new(client.clone(), end.clone());
-        let registration = Registration::start(&config, addresses.admin, inbound_ports, client, continued).await?;
+        let registration =
+            Registration::start(&config, addresses.admin, inbound_ports, client, continued).await?;
         let settings_shown = Arc::new(RwLock::new(config.to_json()));
         let hooks = DrainHooks::default();
         let admin_task = tokio::spawn(
@@ -256,9 +337,16 @@ impl Server {
             .serve(admin_listener(admin)?),
         );
         let ejections = tokio::spawn(ejection_log::run(Arc::clone(&directory)));
-        let closing =
-            tokio::spawn(close_unused(Arc::clone(&directory), workers.first().cloned(), config.timeouts.idle));
-        let listed: Vec<_> = addresses.upstreams.iter().map(|(name, address)| format!("{name}={address}")).collect();
+        let closing = tokio::spawn(close_unused(
+            Arc::clone(&directory),
+            workers.first().cloned(),
+            config.timeouts.idle,
+        ));
+        let listed: Vec<_> = addresses
+            .upstreams
+            .iter()
+            .map(|(name, address)| format!("{name}={address}"))
+            .collect();
         tracing::info!(
             admin = %addresses.admin,
             outbound = addresses.outbound.as_ref().map(tracing::field::display),
@@ -288,7 +376,10 @@ impl Server {
                     let admin_and_shared = shared_sockets.iter().map(|(name, socket)| (name.clone(), socket));
                     match Successor::start(admin_and_shared.chain(ports.sockets())) {
                         Ok(started) => successor = Some(started),
-                        Err(error) => tracing::error!(%error, "could not start a new process; continuing"),
+                        Err(error) => tracing::error!(
+                            %error,
+                            "could not start a new process; continuing"
+                        ),
                     }
                 }
                 ready = Successor::ready(&mut successor) => match ready {
@@ -307,15 +398,28 @@ impl Server {
         // The ports close with the workers' handles.
         shared_sockets.clear();
         ports.release_sockets();
-        let (closed, drain) = (inbound.as_ref().map(|it| it.closed.clone()), config.timeouts.drain);
-        let mut stop =
-            Stop { phase: &phase, workers: &workers, running, directory: &directory, inbound: closed, drain };
+        let (closed, drain) = (
+            inbound.as_ref().map(|it| it.closed.clone()),
+            config.timeouts.drain,
+        );
+        let mut stop = Stop {
+            phase: &phase,
+            workers: &workers,
+            running,
+            directory: &directory,
+            inbound: closed,
+            drain,
+        };
         match successor.filter(Successor::is_ready) {
             Some(successor) => {
                 admin_task.abort();
-                stop.leave_to(successor, registration, config.timeouts.handover, shutdown).await;
+                stop.leave_to(successor, registration, config.timeouts.handover, shutdown)
+                    .await;
             }
-            None => stop.drain(config.timeouts.settle, registration, before_close).await,
+            None => {
+                stop.drain(config.timeouts.settle, registration, before_close)
+                    .await
+            }
         }
         if let Some(spans) = &log.spans {
             spans.flush().await;
@@ -332,35 +436,55 @@ impl Server {
 
 /// The name under which spans are sent.
 fn service_name(config: &Config) -> &str {
-    config.service.as_ref().map_or("callboard-sidecar", |service| &service.name)
+    config
+        .service
+        .as_ref()
+        .map_or("callboard-sidecar", |service| &service.name)
 }
 
 /// Returns further handles to sockets, for a process that replaces this one.
-fn share_sockets<const N: usize>(ports: [(&str, &Vec<BoundSocket>); N]) -> Result<Vec<(String, BoundSocket)>, Error> {
-    let sockets = ports.into_iter().flat_map(|(name, sockets)| sockets.iter().map(move |socket| (name, socket)));
+fn share_sockets<const N: usize>(
+    ports: [(&str, &Vec<BoundSocket>); N],
+) -> Result<Vec<(String, BoundSocket)>, Error> {
+    let sockets = ports
+        .into_iter()
+        .flat_map(|(name, sockets)| sockets.iter().map(move |socket| (name, socket)));
     let cloned = sockets.map(|(name, socket)| Ok((name.to_owned(), socket.try_clone()?)));
     cloned.collect::<io::Result<_>>().map_err(Error::Replace)
 }
 
 fn admin_listener(bound: Vec<BoundSocket>) -> Result<Listener, Error> {
-    let failed = |source| Error::Listen { what: ADMIN.to_owned(), address: String::new(), source };
-    let bound = bound.into_iter().next().ok_or_else(|| failed(io::ErrorKind::AddrNotAvailable.into()))?;
+    let failed = |source| Error::Listen {
+        what: ADMIN.to_owned(),
+        address: String::new(),
+        source,
+    };
+    let bound = bound
+        .into_iter()
+        .next()
+        .ok_or_else(|| failed(io::ErrorKind::AddrNotAvailable.into()))?;
     Listener::open(bound).map_err(failed)
 }
 
-/// Gives the sockets of a port to the workers, of which each has a target. There may be more sockets than workers.
-/// Returns the token that closes the port.
+/// Gives the sockets of a port to the workers, of which each has a target. There may be more
+/// sockets than workers. Returns the token that closes the port.
 fn open(
     bound: Vec<BoundSocket>,
     targets: impl Iterator<Item = ListenerTarget>,
     expects_header: bool,
     workers: &[mpsc::UnboundedSender<OpenListener>],
 ) -> CancellationToken {
-    let (targets, closed): (Vec<_>, _) = (targets.map(Arc::new).collect(), CancellationToken::new());
+    let (targets, closed): (Vec<_>, _) =
+        (targets.map(Arc::new).collect(), CancellationToken::new());
     for (bound, (target, worker)) in bound.into_iter().zip(targets.iter().zip(workers).cycle()) {
         let (target, closed) = (Arc::clone(target), closed.clone());
         // A worker that has ended is noticed by the server.
-        let _ = worker.send(OpenListener { bound, target, closed, expects_header });
+        let _ = worker.send(OpenListener {
+            bound,
+            target,
+            closed,
+            expects_header,
+        });
     }
     closed
 }
@@ -372,7 +496,9 @@ async fn take_over(
     phase: &watch::Sender<ShutdownPhase>,
 ) -> Result<Continued, Error> {
     ports.discovered().await.map_err(|service| {
-        Error::Replace(io::Error::other(format!("no control node has responded to the query for service {service}")))
+        Error::Replace(io::Error::other(format!(
+            "no control node has responded to the query for service {service}"
+        )))
     })?;
     phase.send_replace(ShutdownPhase::Serving);
     let instance = predecessor.take_over().await.unwrap_or_else(|error| {
@@ -398,26 +524,35 @@ async fn open_inbound(
     workers: &[mpsc::UnboundedSender<OpenListener>],
 ) -> Result<Option<OpenInbound>, Error> {
     let address = addresses.inbound.as_ref().and_then(ListenAddress::tcp);
-    let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address) else {
+    let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address)
+    else {
         return Ok(None);
     };
-    let mesh = match (mesh.filter(|_| inbound.mesh), directory.client(None).map_err(Error::Client)?) {
+    let mesh = match (
+        mesh.filter(|_| inbound.mesh),
+        directory.client(None).map_err(Error::Client)?,
+    ) {
         (Some(mesh), Some(client)) => {
             mesh.intentions().await.map_err(Error::Mesh)?;
-            Some((mesh, Plaintext::new(client.declarations(), &service.name, &inbound.expose).await))
+            Some((
+                mesh,
+                Plaintext::new(client.declarations(), &service.name, &inbound.expose).await,
+            ))
         }
         _ => None,
     };
     if !inbound.mesh && inbound.send_proxy_protocol.is_none() && !address.ip().is_loopback() {
         tracing::warn!(
             %address,
-            "callers of the inbound port look local to the application; if it trusts local clients, set inbound.mesh, \
-             or let it read X-Forwarded-For or the PROXY protocol"
+            "callers of the inbound port look local to the application; if it trusts local \
+             clients, set inbound.mesh, or let it read X-Forwarded-For or the PROXY protocol"
         );
     }
     let reporter = LoadReporter::new();
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
-    let locals = directory.application(service, inbound).map_err(Error::Client)?;
+    let locals = directory
+        .application(service, inbound)
+        .map_err(Error::Client)?;
     let target = |local| {
         ListenerTarget::Inbound(Inbound::new(
             local,
@@ -427,32 +562,64 @@ async fn open_inbound(
             limiter.clone(),
         ))
     };
-    let closed = open(bound, locals.into_iter().map(target), inbound.accept_proxy_protocol, workers);
+    let closed = open(
+        bound,
+        locals.into_iter().map(target),
+        inbound.accept_proxy_protocol,
+        workers,
+    );
     let probed = SocketAddr::new(address.ip(), 0);
-    let responder = Responder::bind(reporter, probed).await.map_err(|source| Error::Listen {
-        what: "load probes".to_owned(),
-        address: probed.to_string(),
-        source,
-    })?;
-    Ok(Some(OpenInbound { port: address.port(), responder, closed }))
+    let responder = Responder::bind(reporter, probed)
+        .await
+        .map_err(|source| Error::Listen {
+            what: "load probes".to_owned(),
+            address: probed.to_string(),
+            source,
+        })?;
+    Ok(Some(OpenInbound {
+        port: address.port(),
+        responder,
+        closed,
+    }))
 }
 
 /// Applies all new settings that need no restart, or none of them.
 fn reload(config: &mut Config, new: Config, ports: &mut Ports) {
     let restart = config.needs_restart(&new);
-    let Timeouts { request_header, idle, discover, .. } = config.timeouts;
-    let timeouts = Timeouts { request_header, idle, discover, ..new.timeouts };
-    let next = Config { upstreams: new.upstreams, timeouts, ..config.clone() };
+    let Timeouts {
+        request_header,
+        idle,
+        discover,
+        ..
+    } = config.timeouts;
+    let timeouts = Timeouts {
+        request_header,
+        idle,
+        discover,
+        ..new.timeouts
+    };
+    let next = Config {
+        upstreams: new.upstreams,
+        timeouts,
+        ..config.clone()
+    };
     // The new upstreams must also agree with the settings that stay until a restart.
     if let Err(error) = check(&next).and_then(|()| ports.reload(&next.upstreams, timeouts)) {
         let cause = std::error::Error::source(&error).map(tracing::field::display);
-        tracing::error!(%error, cause, "could not apply the new settings; keeping the earlier ones");
+        tracing::error!(
+            %error,
+            cause,
+            "could not apply the new settings; keeping the earlier ones"
+        );
         return;
     }
     if restart.is_empty() {
         tracing::info!("new settings applied");
     } else {
-        tracing::warn!(settings = restart.join(", "), "new settings applied, except those that need a restart");
+        tracing::warn!(
+            settings = restart.join(", "),
+            "new settings applied, except those that need a restart"
+        );
     }
     *config = next;
 }
@@ -464,24 +631,30 @@ async fn close_unused(directory: Arc<Directory>, worker: Option<Arc<Worker>>, id
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
-        directory.close_unused(worker.ticks.load(std::sync::atomic::Ordering::Relaxed), idle.as_secs());
+        directory.close_unused(
+            worker.ticks.load(std::sync::atomic::Ordering::Relaxed),
+            idle.as_secs(),
+        );
     }
 }
 
 /// Converts the settings to those of the SDK.
 fn client_builder(config: &Config) -> ClientBuilder {
     let (control, ejection) = (&config.control, &config.ejection);
-    let mut builder = ClientBuilder::default().watch_thread(false).servers(control.servers.iter()).ejection(Ejection {
-        failures_max: ejection.failures_max,
-        pause_base: ejection.pause,
-        pause_max: ejection.pause_max,
-        share_max: ejection.share_max,
-        outliers: ejection.outliers.then(|| Outliers {
-            pause_base: ejection.pause.saturating_mul(5).min(ejection.pause_max),
+    let mut builder = ClientBuilder::default()
+        .watch_thread(false)
+        .servers(control.servers.iter())
+        .ejection(Ejection {
+            failures_max: ejection.failures_max,
+            pause_base: ejection.pause,
             pause_max: ejection.pause_max,
-            ..Outliers::default()
-        }),
-    });
+            share_max: ejection.share_max,
+            outliers: ejection.outliers.then(|| Outliers {
+                pause_base: ejection.pause.saturating_mul(5).min(ejection.pause_max),
+                pause_max: ejection.pause_max,
+                ..Outliers::default()
+            }),
+        });
     if let Some(token) = &control.token {
         builder = builder.token(token);
     }
@@ -502,7 +675,10 @@ fn client_builder(config: &Config) -> ClientBuilder {
     if let Some(directory) = &control.cache_dir {
         builder = builder.cache_dir(directory);
     }
-    let scope = config.service.as_ref().and_then(|service| Some((service, service.node.as_ref()?)));
+    let scope = config
+        .service
+        .as_ref()
+        .and_then(|service| Some((service, service.node.as_ref()?)));
     if let Some((service, node)) = scope {
         let address = service.node_address.as_ref().or(service.address.as_ref());
         builder = builder.node(node, address.map_or("127.0.0.1", String::as_str));

@@ -1,9 +1,11 @@
-//! Ends the workers without losing requests: in a shutdown, or when another process has taken the ports.
+//! Ends the workers without losing requests: in a shutdown, or when another process has taken the
+//! ports.
 //!
-//! The order of a shutdown: `/ready` reports it, the local application becomes critical in the registry, and responses
-//! ask their clients to close the connection; after the settle time the inbound port closes and its requests finish; the
-//! application ends, if the sidecar has started it; the other ports close and their requests finish; the application is
-//! deregistered. Used by `server`.
+//! The order of a shutdown: `/ready` reports it, the local application becomes critical in the
+//! registry, and responses ask their clients to close the connection; after the settle time the
+//! inbound port closes and its requests finish; the application ends, if the sidecar has started
+//! it; the other ports close and their requests finish; the application is deregistered. Used by
+//! `server`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -54,16 +56,29 @@ impl Stop<'_> {
         let finish = async {
             let deadline = Instant::now() + self.drain;
             // A stream that never ends must leave the application some time for its own shutdown.
-            let reserve = if end_application.is_some() { self.drain / 6 } else { Duration::ZERO };
-            if timeout_at(deadline - reserve, self.finish_inbound()).await.is_err() {
+            let reserve = if end_application.is_some() {
+                self.drain / 6
+            } else {
+                Duration::ZERO
+            };
+            if timeout_at(deadline - reserve, self.finish_inbound())
+                .await
+                .is_err()
+            {
                 let in_flight = self.directory.inbound_in_flight();
-                tracing::warn!(in_flight, "inbound requests did not finish in time; continuing the shutdown");
+                tracing::warn!(
+                    in_flight,
+                    "inbound requests did not finish in time; continuing the shutdown"
+                );
                 self.refuse_inbound();
             }
             if let Some(ended) = end_application
                 && timeout_at(deadline, ended).await.is_err()
             {
-                tracing::warn!(after = ?self.drain, "drain time exceeded by the application; killing it if it is a child process");
+                tracing::warn!(
+                    after = ?self.drain,
+                    "drain time exceeded by the application; killing it if it is a child process"
+                );
             }
             self.phase.send_replace(ShutdownPhase::Closing);
             self.finish(deadline).await;
@@ -71,11 +86,14 @@ impl Stop<'_> {
         registration.leave(settle, grace, finish).await;
     }
 
-    /// Closes the inbound port, and waits for its requests. Open connections are served until none has a request.
+    /// Closes the inbound port, and waits for its requests. Open connections are served until none
+    /// has a request.
     async fn finish_inbound(&mut self) {
         let Some(port) = &self.inbound else { return };
         port.cancel();
-        self.workers.iter().for_each(|worker| worker.connections.finish_http2());
+        self.workers
+            .iter()
+            .for_each(|worker| worker.connections.finish_http2());
         self.inbound_idle().await;
         self.refuse_inbound();
         // Another thread may have admitted a request meanwhile.
@@ -90,11 +108,14 @@ impl Stop<'_> {
     }
 
     fn refuse_inbound(&self) {
-        self.workers.iter().for_each(|worker| worker.application_ending.store(true, Relaxed));
+        self.workers
+            .iter()
+            .for_each(|worker| worker.application_ending.store(true, Relaxed));
     }
 
-    /// Leaves new connections to another process. The open ones end when their clients close them or have a response,
-    /// or by the time limits of a shutdown once `handover` has passed or this process is told to stop.
+    /// Leaves new connections to another process. The open ones end when their clients close them
+    /// or have a response, or by the time limits of a shutdown once `handover` has passed or
+    /// this process is told to stop.
     pub(crate) async fn leave_to(
         &mut self,
         successor: Successor,
@@ -112,7 +133,10 @@ impl Stop<'_> {
         {
             tracing::warn!(%error, "could not tell the service manager about the new process");
         }
-        tracing::info!(pid = successor.pid(), "replaced by a new process; ending with the last connection");
+        tracing::info!(
+            pid = successor.pid(),
+            "replaced by a new process; ending with the last connection"
+        );
         if let Err(error) = successor.release(&instance).await {
             tracing::error!(%error, "the new process has ended");
         }
@@ -120,7 +144,10 @@ impl Stop<'_> {
             () = ended(&mut self.running) => return,
             () = shutdown => {}
             () = tokio::time::sleep(handover) => {
-                tracing::warn!(after = ?handover, "handover time exceeded; draining the remaining connections");
+                tracing::warn!(
+                    after = ?handover,
+                    "handover time exceeded; draining the remaining connections"
+                );
             }
         }
         for worker in self.workers {
@@ -131,10 +158,16 @@ impl Stop<'_> {
 
     /// Waits for the requests in flight, and aborts those that take too long.
     async fn finish(&mut self, deadline: Instant) {
-        if timeout_at(deadline, ended(&mut self.running)).await.is_err() {
+        if timeout_at(deadline, ended(&mut self.running))
+            .await
+            .is_err()
+        {
             tracing::warn!(after = ?self.drain, "drain time exceeded; aborting requests in flight");
             self.phase.send_replace(ShutdownPhase::Aborting);
-            if tokio::time::timeout(ABORT_MAX, ended(&mut self.running)).await.is_err() {
+            if tokio::time::timeout(ABORT_MAX, ended(&mut self.running))
+                .await
+                .is_err()
+            {
                 tracing::error!("a worker thread did not stop; exiting without it");
             }
         }

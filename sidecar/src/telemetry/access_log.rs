@@ -1,7 +1,7 @@
 //! The access log: a line for each request and raw connection, written by a thread of its own.
 //!
-//! Requests never wait for it. When the writer cannot keep up, lines are dropped and counted. Workers fill in a
-//! [`Record`] per call, and send it at the end.
+//! Requests never wait for it. When the writer cannot keep up, lines are dropped and counted.
+//! Workers fill in a [`Record`] per call, and send it at the end.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -58,25 +58,37 @@ struct Line {
 }
 
 impl AccessLog {
-    /// Opens the file and starts the writer, which ends with the last reference to the log. `service` is the sender of
-    /// spans.
+    /// Opens the file and starts the writer, which ends with the last reference to the log.
+    /// `service` is the sender of spans.
     pub(crate) fn start(config: &LogConfig, service: &str) -> Result<AccessLog, Error> {
         let shared = Arc::<Shared>::default();
         let collector = config.otlp.clone().map(Collector::new).transpose();
-        let collector = collector.map_err(|error| Error::usage(format!("access_log.otlp: {error}")))?;
+        let collector =
+            collector.map_err(|error| Error::usage(format!("access_log.otlp: {error}")))?;
         let spans = collector.map(|collector| Spans::start(collector, service));
-        let mut log = AccessLog { requests: config.requests, sample: config.sample, sender: None, shared, spans };
+        let mut log = AccessLog {
+            requests: config.requests,
+            sample: config.sample,
+            sender: None,
+            shared,
+            spans,
+        };
         if config.requests == LoggedRequests::None {
             return Ok(log);
         }
-        let output = Output::open(config.file.as_deref())
-            .map_err(|source| Error::OpenLog { path: config.file.clone().unwrap_or_default(), source })?;
+        let output = Output::open(config.file.as_deref()).map_err(|source| Error::OpenLog {
+            path: config.file.clone().unwrap_or_default(),
+            source,
+        })?;
         let (sender, lines) = sync_channel(WAITING_MAX);
         let (shared, format, file) = (Arc::clone(&log.shared), config.format, config.file.clone());
         thread::Builder::new()
             .name("access-log".to_owned())
             .spawn(move || write_lines(&lines, output, format, file, &shared))
-            .map_err(|source| Error::OpenLog { path: config.file.clone().unwrap_or_default(), source })?;
+            .map_err(|source| Error::OpenLog {
+                path: config.file.clone().unwrap_or_default(),
+                source,
+            })?;
         log.sender = Some(sender);
         Ok(log)
     }
@@ -104,7 +116,8 @@ impl AccessLog {
             spans.end(span, &record, ending);
         }
         let wanted = ending.is_error()
-            || self.requests == LoggedRequests::All && self.sample.is_none_or(|share| fastrand::u8(..100) < share);
+            || self.requests == LoggedRequests::All
+                && self.sample.is_none_or(|share| fastrand::u8(..100) < share);
         if wanted {
             self.send(record, ending);
         }
@@ -118,11 +131,15 @@ impl AccessLog {
             took: record.begun.elapsed(),
             record,
             service: ending.service.to_owned(),
-            instance: ending.instance.map(|(id, address)| (id.to_owned(), address.to_owned())),
+            instance: ending
+                .instance
+                .map(|(id, address)| (id.to_owned(), address.to_owned())),
             outcome: ending.outcome,
             status: ending.status.map_or(0, |status| status.as_u16()),
             grpc_status: ending.grpc_status,
-            failure: ending.failure.map(|(kind, text)| (kind, text.trim_end().to_owned())),
+            failure: ending
+                .failure
+                .map(|(kind, text)| (kind, text.trim_end().to_owned())),
             bytes: ending.bytes,
             bytes_out: ending.bytes_out,
             complete: ending.complete,
@@ -143,7 +160,9 @@ impl Output {
     fn open(path: Option<&Path>) -> io::Result<Output> {
         Ok(match path {
             None => Output::Stderr(BufWriter::new(io::stderr())),
-            Some(path) => Output::File(BufWriter::new(OpenOptions::new().append(true).create(true).open(path)?)),
+            Some(path) => Output::File(BufWriter::new(
+                OpenOptions::new().append(true).create(true).open(path)?,
+            )),
         })
     }
 
@@ -155,23 +174,36 @@ impl Output {
     }
 }
 
-fn write_lines(lines: &Receiver<Line>, mut output: Output, format: LogFormat, file: Option<PathBuf>, shared: &Shared) {
+fn write_lines(
+    lines: &Receiver<Line>,
+    mut output: Output,
+    format: LogFormat,
+    file: Option<PathBuf>,
+    shared: &Shared,
+) {
     let mut failing = false;
     while let Ok(first) = lines.recv() {
         if shared.reopen.swap(false, Relaxed) {
             match Output::open(file.as_deref()) {
                 Ok(opened) => output = opened,
-                Err(error) => tracing::error!(%error, "could not open the access log again; using the earlier file"),
+                Err(error) => {
+                    tracing::error!(
+                        %error,
+                        "could not open the access log again; using the earlier file"
+                    )
+                }
             }
         }
         // All waiting lines share one flush.
-        let written = std::iter::once(first).chain(lines.try_iter()).try_for_each(|line| {
-            let text = match format {
-                LogFormat::Text => line.text(),
-                LogFormat::Json => line.json(),
-            };
-            output.writer().write_all(text.as_bytes())
-        });
+        let written = std::iter::once(first)
+            .chain(lines.try_iter())
+            .try_for_each(|line| {
+                let text = match format {
+                    LogFormat::Text => line.text(),
+                    LogFormat::Json => line.json(),
+                };
+                output.writer().write_all(text.as_bytes())
+            });
         let written = written.and_then(|()| output.writer().flush());
         if let Err(error) = &written {
             shared.dropped.fetch_add(1, Relaxed);
@@ -189,14 +221,24 @@ impl Line {
     }
 
     fn trace_id(&self) -> Option<&str> {
-        str::from_utf8(self.record.trace.as_ref()?.as_bytes()).ok().filter(|text| text.is_ascii())?.split('-').nth(1)
+        str::from_utf8(self.record.trace.as_ref()?.as_bytes())
+            .ok()
+            .filter(|text| text.is_ascii())?
+            .split('-')
+            .nth(1)
     }
 
     fn text(&self) -> String {
         let time = humantime::format_rfc3339_millis(self.time);
         let (method, target, status) = (self.record.method(), self.target(), self.status);
-        let mut text = format!("{time} {method} {target:?} {status} took={:.1?} bytes={}", self.took, self.bytes);
-        text.push_str(&format!(" client={} service={}", self.record.client, self.service));
+        let mut text = format!(
+            "{time} {method} {target:?} {status} took={:.1?} bytes={}",
+            self.took, self.bytes
+        );
+        text.push_str(&format!(
+            " client={} service={}",
+            self.record.client, self.service
+        ));
         if let Some(caller) = &self.record.caller {
             text.push_str(&format!(" caller={caller}"));
         }

@@ -1,6 +1,7 @@
 //! Logs instances that are ejected, and those that are called again.
 //!
-//! The SDK ejects on the path of a request; this looks at the result a few times per second. Run by `server`.
+//! The SDK ejects on the path of a request; this looks at the result a few times per second. Run by
+//! `server`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,15 +23,25 @@ pub(crate) async fn run(directory: Arc<Directory>) {
         let mut still = HashMap::new();
         for upstream in directory.upstreams() {
             let targets = upstream.targets();
-            if !targets.snapshots().any(|snapshot| snapshot.ejections().any()) {
+            if !targets
+                .snapshots()
+                .any(|snapshot| snapshot.ejections().any())
+            {
                 continue;
             }
             for (target, snapshot, member) in targets.members() {
-                if !member.stats().is_ejected(snapshot.ejections().clock().coarse()) {
+                if !member
+                    .stats()
+                    .is_ejected(snapshot.ejections().clock().coarse())
+                {
                     continue;
                 }
                 let (stats, endpoint) = (member.stats(), member.endpoint());
-                let key = (upstream.label.clone(), Arc::clone(&target.service), stats.key());
+                let key = (
+                    upstream.label.clone(),
+                    Arc::clone(&target.service),
+                    stats.key(),
+                );
                 if !ejected.contains_key(&key) {
                     tracing::warn!(
                         service = upstream.label,
@@ -43,7 +54,8 @@ pub(crate) async fn run(directory: Arc<Directory>) {
                 still.insert(key, endpoint.id().to_owned());
             }
         }
-        for ((service, ..), instance) in ejected.iter().filter(|(key, _)| !still.contains_key(*key)) {
+        for ((service, ..), instance) in ejected.iter().filter(|(key, _)| !still.contains_key(*key))
+        {
             tracing::info!(service, instance, "instance no longer ejected");
         }
         ejected = still;

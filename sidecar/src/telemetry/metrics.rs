@@ -1,7 +1,8 @@
 //! The counters behind the sidecar's metrics.
 //!
-//! They are plain atomics, one set for each upstream and worker, assigned when an upstream is opened: a request writes
-//! only to memory of its own thread, without a lookup, a lock or a label map. `scrape` adds them up.
+//! They are plain atomics, one set for each upstream and worker, assigned when an upstream is
+//! opened: a request writes only to memory of its own thread, without a lookup, a lock or a label
+//! map. `scrape` adds them up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -61,12 +62,20 @@ impl Counters {
 
 /// Adds up the responses of all workers by their duration.
 pub(crate) fn durations(workers: &[Counters]) -> Durations {
-    std::array::from_fn(|bucket| workers.iter().map(|counters| counters.buckets[bucket].load(Relaxed)).sum())
+    std::array::from_fn(|bucket| {
+        workers
+            .iter()
+            .map(|counters| counters.buckets[bucket].load(Relaxed))
+            .sum()
+    })
 }
 
 /// Adds up the failures of one kind of all workers.
 pub(crate) fn failures(workers: &[Counters], failure: Failure) -> u64 {
-    workers.iter().map(|counters| counters.failures[failure as usize].load(Relaxed)).sum()
+    workers
+        .iter()
+        .map(|counters| counters.failures[failure as usize].load(Relaxed))
+        .sum()
 }
 
 /// The counters of one worker for all its connections.

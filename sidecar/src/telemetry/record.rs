@@ -24,7 +24,11 @@ pub(crate) enum CallOutcome {
 }
 
 impl CallOutcome {
-    pub(crate) const ALL: [CallOutcome; 3] = [CallOutcome::Success, CallOutcome::Failure, CallOutcome::Unanswered];
+    pub(crate) const ALL: [CallOutcome; 3] = [
+        CallOutcome::Success,
+        CallOutcome::Failure,
+        CallOutcome::Unanswered,
+    ];
 
     /// The name in metrics, log lines and spans.
     pub(crate) fn name(self) -> &'static str {
@@ -48,7 +52,10 @@ impl From<Outcome> for CallOutcome {
 /// The kind of call.
 pub(crate) enum Subject {
     /// An HTTP request.
-    Request { method: Method, target: Option<PathAndQuery> },
+    Request {
+        method: Method,
+        target: Option<PathAndQuery>,
+    },
     /// A request whose head cannot be parsed.
     Malformed,
     /// A raw connection.
@@ -70,7 +77,14 @@ pub(crate) struct Record {
 impl Record {
     /// Begins the record of a call without a trace.
     pub(crate) fn new(client: IpAddr, caller: Option<Arc<str>>, subject: Subject) -> Record {
-        Record { client, caller, subject, trace: None, begun: Instant::now(), span: None }
+        Record {
+            client,
+            caller,
+            subject,
+            trace: None,
+            begun: Instant::now(),
+            span: None,
+        }
     }
 
     /// The method, or a word in its place.
@@ -94,7 +108,8 @@ impl Record {
 /// The data of a call that is known at its end.
 pub(crate) struct Ending<'a> {
     pub(crate) service: &'a str,
-    /// The id and the address of the instance that responded, or else of the last one that was tried.
+    /// The id and the address of the instance that responded, or else of the last one that was
+    /// tried.
     pub(crate) instance: Option<(&'a str, &'a str)>,
     pub(crate) outcome: CallOutcome,
     /// None for a raw connection.

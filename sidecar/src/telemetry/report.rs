@@ -1,7 +1,8 @@
-//! Follows one HTTP request from its arrival to its end, and then counts and logs it, however it ends.
+//! Follows one HTTP request from its arrival to its end, and then counts and logs it, however it
+//! ends.
 //!
-//! `accept` begins a [`Report`]. The future of the request holds it, and then the body of the response. When a client
-//! abandons its request, hyper drops whichever holds it.
+//! `accept` begins a [`Report`]. The future of the request holds it, and then the body of the
+//! response. When a client abandons its request, hyper drops whichever holds it.
 
 use std::sync::Arc;
 
@@ -59,7 +60,12 @@ impl Report {
     ) -> Box<Report> {
         let log = &client.worker.log;
         let caller = || client.caller.as_ref().map(|caller| caller.service().into());
-        let log = log.is_on().then(|| (Arc::clone(log), Record::new(client.address, caller(), subject())));
+        let log = log.is_on().then(|| {
+            (
+                Arc::clone(log),
+                Record::new(client.address, caller(), subject()),
+            )
+        });
         Box::new(Report {
             service,
             log,
@@ -77,7 +83,11 @@ impl Report {
     }
 
     /// Counts and logs a request whose head hyper could not parse, and has rejected itself.
-    pub(crate) fn malformed(client: &Client, service: Option<Arc<WorkerUpstream>>, error: &hyper::Error) {
+    pub(crate) fn malformed(
+        client: &Client,
+        service: Option<Arc<WorkerUpstream>>,
+        error: &hyper::Error,
+    ) {
         match &service {
             Some(service) => service.counters().failed(Failure::BadRequest),
             None => client.worker.counters.failed(Failure::BadRequest),
@@ -118,14 +128,21 @@ impl Report {
         self.serving = Some(serving);
     }
 
-    /// Reads the head of the response. `own` has the outcome and the text if this sidecar made the response itself.
+    /// Reads the head of the response. `own` has the outcome and the text if this sidecar made the
+    /// response itself.
     #[inline]
     pub(crate) fn respond<B>(&mut self, response: &Response<B>, own: Option<(CallOutcome, Bytes)>) {
         let (headers, (own, text)) = (response.headers(), own.unzip());
         self.status = Some(response.status());
-        let failure = find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
-        let refusal = matches!(failure, Some(Failure::Denied | Failure::RateLimited)).then_some(CallOutcome::Failure);
-        self.outcome = own.or(refusal).or_else(|| ResponseClassifier::Http.head(response).map(CallOutcome::from));
+        let failure =
+            find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
+        let refusal = matches!(failure, Some(Failure::Denied | Failure::RateLimited))
+            .then_some(CallOutcome::Failure);
+        self.outcome = own.or(refusal).or_else(|| {
+            ResponseClassifier::Http
+                .head(response)
+                .map(CallOutcome::from)
+        });
         if let (Some(serving), Some(_)) = (&mut self.serving, own) {
             serving.fail();
         }
@@ -136,7 +153,9 @@ impl Report {
             self.grpc_status = grpc_status(headers);
         }
         if let Some(failure) = failure {
-            let message = headers.get(GRPC_MESSAGE).map(|text| Bytes::copy_from_slice(text.as_bytes()));
+            let message = headers
+                .get(GRPC_MESSAGE)
+                .map(|text| Bytes::copy_from_slice(text.as_bytes()));
             self.failure = Some((failure, message.or(text).unwrap_or_default()));
         }
     }
@@ -152,7 +171,9 @@ impl Report {
     pub(crate) fn ended(&mut self, trailers: Option<&HeaderMap>) {
         self.complete = !self.broken;
         if self.outcome.is_none() {
-            self.outcome = ResponseClassifier::Grpc.end(trailers).map(CallOutcome::from);
+            self.outcome = ResponseClassifier::Grpc
+                .end(trailers)
+                .map(CallOutcome::from);
             self.grpc_status = trailers.and_then(grpc_status);
         }
     }
@@ -171,8 +192,13 @@ impl Report {
     #[inline]
     pub(crate) fn finish(&mut self, answered_by: Option<(&str, &str)>) {
         // A head without any of its body is no response.
-        self.outcome.take_if(|outcome| *outcome == CallOutcome::Success && !self.complete && self.bytes == 0);
-        let (service, outcome) = (self.service.take(), self.outcome.unwrap_or(CallOutcome::Unanswered));
+        self.outcome.take_if(|outcome| {
+            *outcome == CallOutcome::Success && !self.complete && self.bytes == 0
+        });
+        let (service, outcome) = (
+            self.service.take(),
+            self.outcome.unwrap_or(CallOutcome::Unanswered),
+        );
         if let Some(service) = &service {
             service.counters().ended(outcome);
             if self.status.is_none() {
@@ -182,17 +208,31 @@ impl Report {
         if let (Some(serving), CallOutcome::Failure) = (&mut self.serving, outcome) {
             serving.fail();
         }
-        let Some((log, mut record)) = self.log.take() else { return };
+        let Some((log, mut record)) = self.log.take() else {
+            return;
+        };
         record.trace = self.trace.take();
         if self.outcome.is_none() {
-            let text = Bytes::from_static(b"the client's connection or stream ended before the response did");
+            let text = Bytes::from_static(
+                b"the client's connection or stream ended before the response did",
+            );
             self.failure = Some((Failure::Cancelled, text));
         }
-        let tried = self.tried.get_mut().as_ref().map(|member| member.endpoint());
-        let reason = self.failure.as_ref().map(|(failure, text)| (failure.name(), String::from_utf8_lossy(text)));
+        let tried = self
+            .tried
+            .get_mut()
+            .as_ref()
+            .map(|member| member.endpoint());
+        let reason = self
+            .failure
+            .as_ref()
+            .map(|(failure, text)| (failure.name(), String::from_utf8_lossy(text)));
         let ending = Ending {
-            service: service.as_ref().map_or("-", |service| &service.upstream.label),
-            instance: answered_by.or_else(|| tried.map(|endpoint| (endpoint.id(), endpoint.authority()))),
+            service: service
+                .as_ref()
+                .map_or("-", |service| &service.upstream.label),
+            instance: answered_by
+                .or_else(|| tried.map(|endpoint| (endpoint.id(), endpoint.authority()))),
             outcome,
             status: Some(self.status.unwrap_or_else(|| Failure::Cancelled.status())),
             grpc_status: self.grpc_status,

@@ -1,7 +1,9 @@
-//! The page `/metrics`: adds up the counters of all workers and encodes them with `prometheus-client`.
+//! The page `/metrics`: adds up the counters of all workers and encodes them with
+//! `prometheus-client`.
 //!
-//! The format is Prometheus' text format 0.0.4. OpenMetrics would give the gauge `callboard_sidecar_connections` and the
-//! counter `callboard_sidecar_connections_total` the same family name, which it forbids.
+//! The format is Prometheus' text format 0.0.4. OpenMetrics would give the gauge
+//! `callboard_sidecar_connections` and the counter `callboard_sidecar_connections_total` the same
+//! family name, which it forbids.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +18,9 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, MetricEnc
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use super::metrics::{CLASSES, Counters, InstanceView, UpstreamView, WorkerCounters, durations, failures};
+use super::metrics::{
+    CLASSES, Counters, InstanceView, UpstreamView, WorkerCounters, durations, failures,
+};
 use super::record::CallOutcome;
 use crate::forward::failure::Failure;
 
@@ -47,8 +51,13 @@ impl Scrape {
         let (mut registry, mut text) = (Registry::default(), String::new());
         registry.register_collector(Box::new(self));
         encode_registry(&mut text, &registry)?;
-        // The library writes `le="1.0"`. Prometheus 2 compares labels as text, and users' queries select `le="1"`.
-        for bound in BOUNDS_US.map(seconds).into_iter().filter(|bound| bound.fract() == 0.0) {
+        // The library writes `le="1.0"`. Prometheus 2 compares labels as text, and users' queries
+        // select `le="1"`.
+        for bound in BOUNDS_US
+            .map(seconds)
+            .into_iter()
+            .filter(|bound| bound.fract() == 0.0)
+        {
             text = text.replace(&format!("{{le=\"{bound}.0\""), &format!("{{le=\"{bound}\""));
         }
         Ok(text)
@@ -56,91 +65,195 @@ impl Scrape {
 
     fn process(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let total = |of: &dyn Fn(&WorkerCounters) -> &AtomicU64| -> u64 {
-            self.workers.iter().map(|worker| of(worker).load(Relaxed)).sum()
+            self.workers
+                .iter()
+                .map(|worker| of(worker).load(Relaxed))
+                .sum()
         };
         self.family(page, "callboard_build_info", "Version of the sidecar.")?
             .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1_u64)?;
-        self.family(page, "callboard_sidecar_ready", "1 when /ready reports success.")?.single(self.ready.into())?;
-        self.family(page, "callboard_sidecar_connections", "Client connections open.")?
-            .single(total(&|worker| &worker.open))?;
-        self.family(page, "callboard_sidecar_connections_total", "Client connections accepted.")?
-            .single(total(&|worker| &worker.accepted))?;
-        self.family(page, "callboard_sidecar_accept_errors_total", "Failed accept calls.")?
-            .single(total(&|worker| &worker.accept_errors))?;
-        let help = "Requests and TCP connections without a certificate that only permissive mode has admitted.";
-        self.family(page, "callboard_sidecar_plaintext_total", help)?.single(total(&|worker| &worker.plaintext))?;
+        self.family(
+            page,
+            "callboard_sidecar_ready",
+            "1 when /ready reports success.",
+        )?
+        .single(self.ready.into())?;
+        self.family(
+            page,
+            "callboard_sidecar_connections",
+            "Client connections open.",
+        )?
+        .single(total(&|worker| &worker.open))?;
+        self.family(
+            page,
+            "callboard_sidecar_connections_total",
+            "Client connections accepted.",
+        )?
+        .single(total(&|worker| &worker.accepted))?;
+        self.family(
+            page,
+            "callboard_sidecar_accept_errors_total",
+            "Failed accept calls.",
+        )?
+        .single(total(&|worker| &worker.accept_errors))?;
+        let help = "Requests and TCP connections without a certificate that only permissive mode \
+                    has admitted.";
+        self.family(page, "callboard_sidecar_plaintext_total", help)?
+            .single(total(&|worker| &worker.plaintext))?;
         let help = "Requests refused because they named no available service.";
         let mut unrouted = self.family(page, "callboard_sidecar_unrouted_total", help)?;
-        for failure in [Failure::BadRequest, Failure::NoRoute, Failure::TooManyServices] {
-            unrouted.sample(&[("reason", failure.name())], total(&|worker| &worker.failures[failure as usize]))?;
+        for failure in [
+            Failure::BadRequest,
+            Failure::NoRoute,
+            Failure::TooManyServices,
+        ] {
+            unrouted.sample(
+                &[("reason", failure.name())],
+                total(&|worker| &worker.failures[failure as usize]),
+            )?;
         }
         let help = "Lines of the access log and spans that could not be written in time.";
-        self.family(page, "callboard_sidecar_log_dropped_total", help)?.single(self.log_dropped)
+        self.family(page, "callboard_sidecar_log_dropped_total", help)?
+            .single(self.log_dropped)
     }
 
     fn requests(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let help = "Requests by status class; error: no response from an instance.";
-        self.family(page, "callboard_client_requests_total", help)?.by_service_and("class", |view| {
-            CLASSES.into_iter().enumerate().map(move |(class, name)| (name, sum(view, |set| &set.classes[class])))
-        })?;
+        self.family(page, "callboard_client_requests_total", help)?
+            .by_service_and("class", |view| {
+                CLASSES
+                    .into_iter()
+                    .enumerate()
+                    .map(move |(class, name)| (name, sum(view, |set| &set.classes[class])))
+            })?;
         let help = "Ended requests and raw connections by outcome: success, failure or unanswered.";
-        self.family(page, "callboard_client_outcomes_total", help)?.by_service_and("outcome", |view| {
-            CallOutcome::ALL.map(|outcome| (outcome.name(), sum(view, |set| &set.outcomes[outcome as usize])))
-        })?;
-        let (name, help) = ("callboard_client_request_duration_seconds", "Time from a request to its response head.");
+        self.family(page, "callboard_client_outcomes_total", help)?
+            .by_service_and("outcome", |view| {
+                CallOutcome::ALL.map(|outcome| {
+                    (
+                        outcome.name(),
+                        sum(view, |set| &set.outcomes[outcome as usize]),
+                    )
+                })
+            })?;
+        let (name, help) = (
+            "callboard_client_request_duration_seconds",
+            "Time from a request to its response head.",
+        );
         let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for view in &self.upstreams {
-            let (counts, time) = (durations(&view.counters), seconds(sum(view, |set| &set.duration_us)));
-            let buckets: Vec<_> = BOUNDS_US.map(seconds).into_iter().chain([f64::INFINITY]).zip(counts).collect();
+            let (counts, time) = (
+                durations(&view.counters),
+                seconds(sum(view, |set| &set.duration_us)),
+            );
+            let buckets: Vec<_> = BOUNDS_US
+                .map(seconds)
+                .into_iter()
+                .chain([f64::INFINITY])
+                .zip(counts)
+                .collect();
             let labels = [("service", view.service.as_str())];
             let mut series = histogram.encode_family(&labels)?;
             series.encode_histogram::<NoLabelSet>(time, counts.iter().sum(), &buckets, None)?;
         }
         let help = "Requests without a response from an instance, by reason.";
-        self.family(page, "callboard_client_failures_total", help)?.by_service_and("reason", |view| {
-            Failure::ALL.map(|failure| (failure.name(), failures(&view.counters, failure)))
-        })?;
-        self.family(page, "callboard_client_retries_total", "Attempts after the first.")?
-            .of_calls(|calls| calls.retries)?;
+        self.family(page, "callboard_client_failures_total", help)?
+            .by_service_and("reason", |view| {
+                Failure::ALL.map(|failure| (failure.name(), failures(&view.counters, failure)))
+            })?;
+        self.family(
+            page,
+            "callboard_client_retries_total",
+            "Attempts after the first.",
+        )?
+        .of_calls(|calls| calls.retries)?;
         let help = "Additional requests sent to a second instance because the first was slow.";
-        self.family(page, "callboard_client_hedges_total", help)?.of_calls(|calls| calls.hedges)?;
+        self.family(page, "callboard_client_hedges_total", help)?
+            .of_calls(|calls| calls.hedges)?;
         let help = "Hedged requests that got a response before the original.";
-        self.family(page, "callboard_client_hedges_won_total", help)?.of_calls(|calls| calls.hedges_won)?;
-        self.family(page, "callboard_client_retries_refused_total", "Retries refused by the retry budget.")?
-            .of_calls(|calls| calls.refused_by_budget)
+        self.family(page, "callboard_client_hedges_won_total", help)?
+            .of_calls(|calls| calls.hedges_won)?;
+        self.family(
+            page,
+            "callboard_client_retries_refused_total",
+            "Retries refused by the retry budget.",
+        )?
+        .of_calls(|calls| calls.refused_by_budget)
     }
 
     fn services(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        self.family(page, "callboard_client_ejections_total", "Ejections of endpoints by this process.")?
-            .by_service(|view| view.ejections)?;
+        self.family(
+            page,
+            "callboard_client_ejections_total",
+            "Ejections of endpoints by this process.",
+        )?
+        .by_service(|view| view.ejections)?;
         let help = "Endpoints of a service by state; aside: ejected by this process.";
-        self.family(page, "callboard_client_endpoints", help)?.by_service_and("state", |view| {
-            [("healthy", view.healthy), ("unhealthy", view.unhealthy), ("aside", view.aside)]
-        })?;
-        self.family(page, "callboard_client_snapshot_age_seconds", "Time since the catalog was last confirmed.")?
-            .by_service(|view| view.age.as_secs_f64())?;
-        self.family(page, "callboard_sidecar_tunnels_total", "Raw connections and tunnels opened.")?
-            .by_service(|view| sum(view, |set| &set.tunnels))?;
+        self.family(page, "callboard_client_endpoints", help)?
+            .by_service_and("state", |view| {
+                [
+                    ("healthy", view.healthy),
+                    ("unhealthy", view.unhealthy),
+                    ("aside", view.aside),
+                ]
+            })?;
+        self.family(
+            page,
+            "callboard_client_snapshot_age_seconds",
+            "Time since the catalog was last confirmed.",
+        )?
+        .by_service(|view| view.age.as_secs_f64())?;
+        self.family(
+            page,
+            "callboard_sidecar_tunnels_total",
+            "Raw connections and tunnels opened.",
+        )?
+        .by_service(|view| sum(view, |set| &set.tunnels))?;
         let help = "Bytes of raw connections and tunnels; out: to instances.";
-        self.family(page, "callboard_sidecar_tunnel_bytes_total", help)?.by_service_and("direction", |view| {
-            [("out", sum(view, |set| &set.bytes_out)), ("in", sum(view, |set| &set.bytes_in))]
-        })
+        self.family(page, "callboard_sidecar_tunnel_bytes_total", help)?
+            .by_service_and("direction", |view| {
+                [
+                    ("out", sum(view, |set| &set.bytes_out)),
+                    ("in", sum(view, |set| &set.bytes_in)),
+                ]
+            })
     }
 
     fn instances(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        self.family(page, "callboard_client_instance_requests_total", "Requests sent to an instance.")?
-            .by_instance(|instance| instance.requests)?;
-        self.family(page, "callboard_client_instance_failures_total", "Failures of an instance.")?
-            .by_instance(|instance| instance.failures)?;
-        self.family(page, "callboard_client_instance_unanswered_total", "Requests that an instance left unanswered.")?
-            .by_instance(|instance| instance.unanswered)?;
-        self.family(page, "callboard_client_instance_in_flight", "Requests in flight to an instance.")?
-            .by_instance(|instance| instance.in_flight)?;
-        let help = "Moving average of an instance's latency; 0 where the policy does not measure it.";
+        self.family(
+            page,
+            "callboard_client_instance_requests_total",
+            "Requests sent to an instance.",
+        )?
+        .by_instance(|instance| instance.requests)?;
+        self.family(
+            page,
+            "callboard_client_instance_failures_total",
+            "Failures of an instance.",
+        )?
+        .by_instance(|instance| instance.failures)?;
+        self.family(
+            page,
+            "callboard_client_instance_unanswered_total",
+            "Requests that an instance left unanswered.",
+        )?
+        .by_instance(|instance| instance.unanswered)?;
+        self.family(
+            page,
+            "callboard_client_instance_in_flight",
+            "Requests in flight to an instance.",
+        )?
+        .by_instance(|instance| instance.in_flight)?;
+        let help =
+            "Moving average of an instance's latency; 0 where the policy does not measure it.";
         self.family(page, "callboard_client_instance_latency_seconds", help)?
             .by_instance(|instance| instance.latency_ms / 1e3)?;
-        self.family(page, "callboard_client_instance_ejected", "1 while an instance is not called after failures.")?
-            .by_instance(|instance| u64::from(instance.ejected))
+        self.family(
+            page,
+            "callboard_client_instance_ejected",
+            "1 while an instance is not called after failures.",
+        )?
+        .by_instance(|instance| u64::from(instance.ejected))
     }
 
     /// Begins a counter if the name ends with `_total`, and a gauge otherwise.
@@ -150,13 +263,20 @@ impl Scrape {
         name: &'a str,
         help: &str,
     ) -> Result<Family<'a>, fmt::Error> {
-        let kind = if name.ends_with("_total") { MetricType::Counter } else { MetricType::Gauge };
-        Ok(Family { encoder: page.encode_descriptor(name, help, None, kind)?, upstreams: &self.upstreams })
+        let kind = if name.ends_with("_total") {
+            MetricType::Counter
+        } else {
+            MetricType::Gauge
+        };
+        Ok(Family {
+            encoder: page.encode_descriptor(name, help, None, kind)?,
+            upstreams: &self.upstreams,
+        })
     }
 }
 
-/// The samples of a counter or gauge. Both use `encode_gauge`, which appends no suffix: in this format a sample has the
-/// name of its family.
+/// The samples of a counter or gauge. Both use `encode_gauge`, which appends no suffix: in this
+/// format a sample has the name of its family.
 struct Family<'a> {
     encoder: MetricEncoder<'a>,
     upstreams: &'a [UpstreamView],
@@ -171,12 +291,21 @@ impl<'a> Family<'a> {
         self.encoder.encode_family(&labels)?.encode_gauge(&value)
     }
 
-    fn by_service<V: EncodeGaugeValue>(mut self, value: impl Fn(&UpstreamView) -> V) -> fmt::Result {
-        self.upstreams.iter().try_for_each(|view| self.sample(&[("service", &view.service)], value(view)))
+    fn by_service<V: EncodeGaugeValue>(
+        mut self,
+        value: impl Fn(&UpstreamView) -> V,
+    ) -> fmt::Result {
+        self.upstreams
+            .iter()
+            .try_for_each(|view| self.sample(&[("service", &view.service)], value(view)))
     }
 
     /// `samples` returns each value of `label` with its sample.
-    fn by_service_and<V, I>(mut self, label: &str, samples: impl Fn(&'a UpstreamView) -> I) -> fmt::Result
+    fn by_service_and<V, I>(
+        mut self,
+        label: &str,
+        samples: impl Fn(&'a UpstreamView) -> I,
+    ) -> fmt::Result
     where
         V: EncodeGaugeValue,
         I: IntoIterator<Item = (&'a str, V)>,
@@ -191,7 +320,9 @@ impl<'a> Family<'a> {
 
     fn by_instance<V: EncodeGaugeValue>(self, value: fn(&InstanceView) -> V) -> fmt::Result {
         self.by_service_and("instance", |view| {
-            view.instances.iter().map(move |instance| (instance.id.as_str(), value(instance)))
+            view.instances
+                .iter()
+                .map(move |instance| (instance.id.as_str(), value(instance)))
         })
     }
 
@@ -233,9 +364,14 @@ mod tests {
         };
         let worker = WorkerCounters::default();
         worker.failed(Failure::NoRoute);
-        let page = Scrape { upstreams: vec![view], workers: vec![worker.into()], log_dropped: 0, ready: true }
-            .into_text()
-            .unwrap();
+        let page = Scrape {
+            upstreams: vec![view],
+            workers: vec![worker.into()],
+            log_dropped: 0,
+            ready: true,
+        }
+        .into_text()
+        .unwrap();
         for line in [
             r#"callboard_client_requests_total{service="a\"b",class="2xx"} 2"#,
             r#"callboard_client_requests_total{service="a\"b",class="error"} 1"#,

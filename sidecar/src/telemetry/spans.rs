@@ -1,7 +1,7 @@
 //! Sends a span for each sampled request to an OpenTelemetry collector: OTLP over HTTP, as JSON.
 //!
-//! Requests never wait for it: when the collector cannot keep up, spans are dropped and counted. `accept` begins a
-//! span, and the access log ends it with the response.
+//! Requests never wait for it: when the collector cannot keep up, spans are dropped and counted.
+//! `accept` begins a span, and the access log ends it with the response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -43,11 +43,12 @@ enum Message {
 }
 
 impl Spans {
-    /// Starts to send spans to a collector, such as `http://127.0.0.1:4318`, in the name of a service. Ends with the last
-    /// reference.
+    /// Starts to send spans to a collector, such as `http://127.0.0.1:4318`, in the name of a
+    /// service. Ends with the last reference.
     pub(super) fn start(collector: Collector, service: &str) -> Spans {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": service}}]});
+        let resource =
+            json!({"attributes": [{"key": "service.name", "value": {"stringValue": service}}]});
         let shared = Arc::default();
         tokio::spawn(send_all(receiver, collector, resource, Arc::clone(&shared)));
         Spans { sender, shared }
@@ -55,7 +56,11 @@ impl Spans {
 
     /// Ends a span. Never waits.
     pub(crate) fn end(&self, span: &Span, record: &Record, ending: &Ending<'_>) {
-        if self.sender.try_send(Message::Span(describe(span, record, ending))).is_err() {
+        if self
+            .sender
+            .try_send(Message::Span(describe(span, record, ending)))
+            .is_err()
+        {
             self.shared.dropped.fetch_add(1, Relaxed);
         }
     }
@@ -80,7 +85,12 @@ impl Spans {
     }
 }
 
-async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Collector, resource: Value, shared: Arc<Shared>) {
+async fn send_all(
+    mut receiver: mpsc::Receiver<Message>,
+    collector: Collector,
+    resource: Value,
+    shared: Arc<Shared>,
+) {
     let mut failing = false;
     while let Some(first) = receiver.recv().await {
         let (mut spans, mut flushed) = (Vec::new(), None);
@@ -97,7 +107,10 @@ async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Collector, r
             if spans.len() >= BATCH_MAX {
                 break;
             }
-            next = tokio::time::timeout_at(until, receiver.recv()).await.ok().flatten();
+            next = tokio::time::timeout_at(until, receiver.recv())
+                .await
+                .ok()
+                .flatten();
         }
         if !spans.is_empty() {
             let count = spans.len() as u64;
@@ -107,7 +120,12 @@ async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Collector, r
             if let Err(Lost { spans, reason }) = &sent {
                 shared.dropped.fetch_add(*spans, Relaxed);
                 if !failing {
-                    tracing::error!(collector = %collector.uri, error = reason, spans, "could not send spans; they are lost");
+                    tracing::error!(
+                        collector = %collector.uri,
+                        error = reason,
+                        spans,
+                        "could not send spans; they are lost"
+                    );
                 }
             }
             failing = sent.is_err();
@@ -122,33 +140,60 @@ async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Collector, r
 /// Describes a span as OTLP does.
 fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     let now = SystemTime::now();
-    let nanoseconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().to_string();
+    let nanoseconds = |time: SystemTime| {
+        time.duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_nanos()
+            .to_string()
+    };
     let text = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
-    let number = |key: &str, value: u16| json!({"key": key, "value": {"intValue": value.to_string()}});
-    let (path, is_server) =
-        (record.target().map_or("", |target| target.path()), ending.service.starts_with(INBOUND_PREFIX));
+    let number =
+        |key: &str, value: u16| json!({"key": key, "value": {"intValue": value.to_string()}});
+    let (path, is_server) = (
+        record.target().map_or("", |target| target.path()),
+        ending.service.starts_with(INBOUND_PREFIX),
+    );
     let mut attributes = vec![
         text("http.request.method", record.method()),
         text("url.path", path),
         text("peer.service", ending.service),
         text("callboard.outcome", ending.outcome.name()),
     ];
-    attributes.extend(ending.status.map(|status| number("http.response.status_code", status.as_u16())));
-    attributes.extend(ending.grpc_status.map(|status| number("rpc.grpc.status_code", status)));
+    attributes.extend(
+        ending
+            .status
+            .map(|status| number("http.response.status_code", status.as_u16())),
+    );
+    attributes.extend(
+        ending
+            .grpc_status
+            .map(|status| number("rpc.grpc.status_code", status)),
+    );
     if let Some((id, address)) = ending.instance {
-        let socket = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let socket = address
+            .rsplit_once(':')
+            .and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let host = socket.map_or(address, |(host, _)| host.trim_matches(['[', ']']));
         attributes.extend([text("server.address", host), text("callboard.instance", id)]);
         attributes.extend(socket.map(|(_, port)| number("server.port", port)));
     }
     if !is_server {
         // Without the query, which may contain secrets.
-        let address = ending.instance.map(|(_, address)| address).filter(|address| !address.contains('/'));
-        attributes.push(text("url.full", &format!("http://{}{path}", address.unwrap_or(ending.service))));
+        let address = ending
+            .instance
+            .map(|(_, address)| address)
+            .filter(|address| !address.contains('/'));
+        attributes.push(text(
+            "url.full",
+            &format!("http://{}{path}", address.unwrap_or(ending.service)),
+        ));
     }
     if ending.is_error() {
         let status = ending.status.filter(|status| status.as_u16() >= 400);
-        let kind = ending.failure.map(|(kind, _)| kind).or(status.as_ref().map(StatusCode::as_str));
+        let kind = ending
+            .failure
+            .map(|(kind, _)| kind)
+            .or(status.as_ref().map(StatusCode::as_str));
         // OpenTelemetry's value for an error without a more specific name.
         attributes.push(text("error.type", kind.unwrap_or("_OTHER")));
     }
@@ -175,7 +220,10 @@ mod tests {
 
     #[test]
     fn a_span_has_the_attributes_that_opentelemetry_requires() {
-        let subject = Subject::Request { method: http::Method::GET, target: "/a?key=secret".parse().ok() };
+        let subject = Subject::Request {
+            method: http::Method::GET,
+            target: "/a?key=secret".parse().ok(),
+        };
         let record = Record::new([127, 0, 0, 1].into(), None, subject);
         let ending = Ending {
             service: "web",
@@ -188,7 +236,15 @@ mod tests {
             bytes_out: None,
             complete: true,
         };
-        let span = describe(&Span { trace: 1, id: 2, parent: None }, &record, &ending);
+        let span = describe(
+            &Span {
+                trace: 1,
+                id: 2,
+                parent: None,
+            },
+            &record,
+            &ending,
+        );
         for (key, kind, value) in [
             ("server.address", "stringValue", "::1"),
             ("server.port", "intValue", "8080"),
@@ -196,7 +252,10 @@ mod tests {
             ("error.type", "stringValue", "502"),
         ] {
             let attribute = json!({"key": key, "value": {kind: value}});
-            assert!(span["attributes"].as_array().unwrap().contains(&attribute), "{key} in {span}");
+            assert!(
+                span["attributes"].as_array().unwrap().contains(&attribute),
+                "{key} in {span}"
+            );
         }
     }
 }

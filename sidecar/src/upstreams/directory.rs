@@ -1,7 +1,7 @@
 //! The open services: one [`Upstream`] each, opened on first use and closed when unused.
 //!
-//! It limits their number and idle time; the SDK watches the catalog and follows the registry's rules. Called by
-//! `server` for configured upstreams and by `outbound` for names in requests.
+//! It limits their number and idle time; the SDK watches the catalog and follows the registry's
+//! rules. Called by `server` for configured upstreams and by `outbound` for names in requests.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -20,7 +20,8 @@ use tokio::runtime::Handle;
 
 use super::upstream::{Settings, Upstream, WorkerUpstream};
 use crate::config::{
-    CallConfig, InboundConfig, ListenAddress, Policy, Selection, ServiceConfig, Timeouts, UpstreamConfig,
+    CallConfig, InboundConfig, ListenAddress, Policy, Selection, ServiceConfig, Timeouts,
+    UpstreamConfig,
 };
 use crate::routing::inbound;
 
@@ -37,7 +38,9 @@ pub enum Source {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
     /// The limit of open services is reached.
-    #[error("{max} services are open, the limit set by outbound_services_max; {service} was not opened")]
+    #[error(
+        "{max} services are open, the limit set by outbound_services_max; {service} was not opened"
+    )]
     Services {
         /// The limit.
         max: usize,
@@ -99,7 +102,11 @@ impl Directory {
             source,
             runtime: Handle::current(),
             clients: Mutex::default(),
-            open: Mutex::new(Open { configured: Vec::new(), named: HashMap::new(), timeouts }),
+            open: Mutex::new(Open {
+                configured: Vec::new(),
+                named: HashMap::new(),
+                timeouts,
+            }),
             mesh: OnceLock::new(),
             application: Mutex::default(),
             on_demand,
@@ -118,14 +125,19 @@ impl Directory {
 
     /// The client of a datacenter; without a name, the client of the control node's datacenter.
     pub(crate) fn client(&self, datacenter: Option<&str>) -> Result<Option<Client>, SdkError> {
-        let Source::Control(builder) = &self.source else { return Ok(None) };
+        let Source::Control(builder) = &self.source else {
+            return Ok(None);
+        };
         let mut clients = self.clients.lock();
         let key = datacenter.map(str::to_owned);
         if let Some(client) = clients.get(&key) {
             return Ok(Some(client.clone()));
         }
         if clients.len() >= DATACENTERS_MAX {
-            return Err(SdkError::Bound { what: "datacenters", max: DATACENTERS_MAX });
+            return Err(SdkError::Bound {
+                what: "datacenters",
+                max: DATACENTERS_MAX,
+            });
         }
         let builder = ClientBuilder::clone(builder).discover_timeout(self.discover);
         let builder = match datacenter {
@@ -139,37 +151,73 @@ impl Directory {
     }
 
     /// Opens a configured upstream. It is not in the directory before [`Directory::configure`].
-    pub(crate) fn prepare(&self, config: &UpstreamConfig, timeouts: Timeouts) -> Result<Parts, SdkError> {
+    pub(crate) fn prepare(
+        &self,
+        config: &UpstreamConfig,
+        timeouts: Timeouts,
+    ) -> Result<Parts, SdkError> {
         let settings = Settings {
             protocol: config.protocol,
             policy: config.policy.clone(),
             start_empty: config.start_empty,
             calls: config.calls.clone(),
         };
-        self.open_upstream(&config.service, &config.selection, None, config.label(), settings, timeouts)
+        self.open_upstream(
+            &config.service,
+            &config.selection,
+            None,
+            config.label(),
+            settings,
+            timeouts,
+        )
     }
 
-    /// Replaces the configured upstreams. Those of the shared port that this outdates open again on their next use.
+    /// Replaces the configured upstreams. Those of the shared port that this outdates open again on
+    /// their next use.
     pub(crate) fn configure(&self, configured: Vec<Parts>, timeouts: Timeouts) {
         let open = &mut *self.open.lock();
         let is_outdated = |_: &Host, parts: &mut Parts| {
             timeouts != open.timeouts || find(&configured, &parts[0].upstream.label).is_some()
         };
-        open.named.extract_if(is_outdated).for_each(|(_, parts)| parts[0].upstream.retire());
-        for old in open.configured.iter().filter(|old| !configured.iter().any(|new| Arc::ptr_eq(&old[0], &new[0]))) {
+        open.named
+            .extract_if(is_outdated)
+            .for_each(|(_, parts)| parts[0].upstream.retire());
+        for old in open
+            .configured
+            .iter()
+            .filter(|old| !configured.iter().any(|new| Arc::ptr_eq(&old[0], &new[0])))
+        {
             old[0].upstream.retire();
         }
         (open.configured, open.timeouts) = (configured, timeouts);
     }
 
     /// Opens the local application behind the inbound port. Returns its parts, one for each worker.
-    pub(crate) fn application(&self, service: &ServiceConfig, inbound: &InboundConfig) -> Result<Parts, SdkError> {
+    pub(crate) fn application(
+        &self,
+        service: &ServiceConfig,
+        inbound: &InboundConfig,
+    ) -> Result<Parts, SdkError> {
         let send_proxy_protocol = inbound.send_proxy_protocol;
-        let calls = CallConfig { attempts: 1, send_proxy_protocol, ..CallConfig::default() };
-        let settings = Settings { protocol: inbound.protocol, policy: Policy::RoundRobin, start_empty: true, calls };
+        let calls = CallConfig {
+            attempts: 1,
+            send_proxy_protocol,
+            ..CallConfig::default()
+        };
+        let settings = Settings {
+            protocol: inbound.protocol,
+            policy: Policy::RoundRobin,
+            start_empty: true,
+            calls,
+        };
         // There is no other instance to call, so the application is tried again at once.
         let pause = Duration::from_millis(1);
-        let ejection = Ejection { pause_base: pause, pause_max: pause, outliers: None, ..Ejection::default() };
+        let ejection = Ejection {
+            pause_base: pause,
+            pause_max: pause,
+            outliers: None,
+            ..Ejection::default()
+        };
         let label = format!("{}{}", inbound::PREFIX, service.name);
         let endpoint = match &inbound.application {
             None => Endpoint::new(&service.name, "127.0.0.1", service.port),
@@ -186,34 +234,74 @@ impl Directory {
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
         let make = |settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget));
-        let (declarations, timeouts) =
-            (self.client(None)?.as_ref().map(Client::declarations), self.open.lock().timeouts);
-        let upstream = Upstream::new(label, watch, declarations, settings, timeouts, self.workers, &make)?;
+        let (declarations, timeouts) = (
+            self.client(None)?.as_ref().map(Client::declarations),
+            self.open.lock().timeouts,
+        );
+        let upstream = Upstream::new(
+            label,
+            watch,
+            declarations,
+            settings,
+            timeouts,
+            self.workers,
+            &make,
+        )?;
         let upstream = Arc::new(upstream.into_application());
         *self.application.lock() = Some(Arc::clone(&upstream));
         Ok(upstream.parts())
     }
 
-    /// Returns the number of requests and connections that the inbound port has open at the application.
+    /// Returns the number of requests and connections that the inbound port has open at the
+    /// application.
     pub(crate) fn inbound_in_flight(&self) -> u64 {
-        self.application.lock().as_ref().map_or(0, |application| application.in_flight())
+        self.application
+            .lock()
+            .as_ref()
+            .map_or(0, |application| application.in_flight())
     }
 
     /// Returns one worker's part of the upstream for a host, and opens the upstream if needed.
-    pub(crate) fn local(&self, host: &Host, worker: usize) -> Result<Arc<WorkerUpstream>, OpenError> {
+    pub(crate) fn local(
+        &self,
+        host: &Host,
+        worker: usize,
+    ) -> Result<Arc<WorkerUpstream>, OpenError> {
         let (mut open, label) = (self.open.lock(), label(host));
-        if let Some(parts) = open.named.get(host).or_else(|| find(&open.configured, &label)) {
+        if let Some(parts) = open
+            .named
+            .get(host)
+            .or_else(|| find(&open.configured, &label))
+        {
             return Ok(Arc::clone(&parts[worker]));
         }
         if open.named.len() >= self.on_demand_max {
-            return Err(OpenError::Services { max: self.on_demand_max, service: label });
+            return Err(OpenError::Services {
+                max: self.on_demand_max,
+                service: label,
+            });
         }
         let (service, datacenter) = (host.service.as_str(), host.datacenter.as_deref());
-        let selection = Selection { tag: host.tag.clone(), ..Selection::default() };
+        let selection = Selection {
+            tag: host.tag.clone(),
+            ..Selection::default()
+        };
         let parts = self
-            .open_upstream(service, &selection, datacenter, label.clone(), self.on_demand.clone(), open.timeouts)
-            .map_err(|error| OpenError::Watch { service: label, error })?;
-        Ok(Arc::clone(&open.named.entry(host.clone()).or_insert(parts)[worker]))
+            .open_upstream(
+                service,
+                &selection,
+                datacenter,
+                label.clone(),
+                self.on_demand.clone(),
+                open.timeouts,
+            )
+            .map_err(|error| OpenError::Watch {
+                service: label,
+                error,
+            })?;
+        Ok(Arc::clone(
+            &open.named.entry(host.clone()).or_insert(parts)[worker],
+        ))
     }
 
     fn open_upstream(
@@ -225,7 +313,12 @@ impl Directory {
         settings: Settings,
         timeouts: Timeouts,
     ) -> Result<Parts, SdkError> {
-        let only = selection.condition(service).map_err(|reason| SdkError::Config { setting: "filter", reason })?;
+        let only = selection
+            .condition(service)
+            .map_err(|reason| SdkError::Config {
+                setting: "filter",
+                reason,
+            })?;
         let selector = Selector::parse(&service.to_ascii_lowercase())?;
         let (balancing, service) = (selector.narrow(settings.balancing(only)), selector.service);
         let in_mesh = settings.calls.mesh;
@@ -234,7 +327,10 @@ impl Directory {
             (true, Some(mesh)) => Some(mesh.calls_to(&service)?),
             (true, None) => {
                 let reason = "needs a restart of the sidecar, and a control node".to_owned();
-                return Err(SdkError::Config { setting: "mesh", reason });
+                return Err(SdkError::Config {
+                    setting: "mesh",
+                    reason,
+                });
             }
         };
         let service = &*selection.source(&service);
@@ -243,33 +339,55 @@ impl Directory {
             Source::Fixed(catalog) => {
                 let watch = catalog.watch(service);
                 if watch.snapshot().generation() == 0 {
-                    // A fixed catalog does not report unknown services, so an empty list is published.
+                    // A fixed catalog does not report unknown services, so an empty list is
+                    // published.
                     catalog.set(service, []);
                 }
                 (watch, None)
             }
             Source::Control(_) => {
                 let client = self.client(datacenter)?.ok_or(SdkError::Closed)?;
-                let watch = if tls.is_some() { client.watch_mesh(service) } else { client.watch(service) };
+                let watch = if tls.is_some() {
+                    client.watch_mesh(service)
+                } else {
+                    client.watch(service)
+                };
                 (watch?, Some(client))
             }
         };
         let make = |settings: HttpSettings, budget| match (&client, &tls) {
-            (Some(client), Some(tls)) => {
-                client.http_with(service, balancing.clone(), settings.tls(tls.clone()), budget)
-            }
-            (Some(client), None) if in_mesh == Some(false) => {
-                Ok(HttpService::with(client.plaintext_balancer(service, balancing.clone())?, settings, budget))
-            }
+            (Some(client), Some(tls)) => client.http_with(
+                service,
+                balancing.clone(),
+                settings.tls(tls.clone()),
+                budget,
+            ),
+            (Some(client), None) if in_mesh == Some(false) => Ok(HttpService::with(
+                client.plaintext_balancer(service, balancing.clone())?,
+                settings,
+                budget,
+            )),
             (Some(client), None) => client.http_with(service, balancing.clone(), settings, budget),
-            (None, _) => Ok(HttpService::with(watch.balancer(balancing.clone()), settings, budget)),
+            (None, _) => Ok(HttpService::with(
+                watch.balancer(balancing.clone()),
+                settings,
+                budget,
+            )),
         };
         let declarations = client.as_ref().map(Client::declarations);
-        let upstream =
-            Arc::new(Upstream::new(label, watch.clone(), declarations, settings, timeouts, self.workers, &make)?);
+        let upstream = Arc::new(Upstream::new(
+            label,
+            watch.clone(),
+            declarations,
+            settings,
+            timeouts,
+            self.workers,
+            &make,
+        )?);
         if let Some(client) = &client {
             client.summarize(service, Arc::downgrade(&upstream) as _);
-            // From here on the service is watched as long as the upstream exists, not as long as the client.
+            // From here on the service is watched as long as the upstream exists, not as long as
+            // the client.
             client.forget(service);
         }
         Ok(upstream.parts())
@@ -285,13 +403,17 @@ impl Directory {
         all
     }
 
-    /// Closes upstreams that were unused for `idle` ticks. Those without instances close earlier, so that misspelt
-    /// names do not fill the directory.
+    /// Closes upstreams that were unused for `idle` ticks. Those without instances close earlier,
+    /// so that misspelt names do not fill the directory.
     pub(crate) fn close_unused(&self, now: u64, idle: u64) {
         const EMPTY_IDLE: u64 = 60;
         self.open.lock().named.retain(|_, parts| {
             let upstream = &parts[0].upstream;
-            let idle_max = if upstream.targets().members().next().is_none() { idle.min(EMPTY_IDLE) } else { idle };
+            let idle_max = if upstream.targets().members().next().is_none() {
+                idle.min(EMPTY_IDLE)
+            } else {
+                idle
+            };
             let keep = now.saturating_sub(upstream.used()) <= idle_max;
             if !keep {
                 upstream.retire();
@@ -302,8 +424,15 @@ impl Directory {
 
     /// Ends every watch and its task.
     pub(crate) async fn shutdown(&self) {
-        self.upstreams().iter().for_each(|upstream| upstream.retire());
-        let clients: Vec<Client> = self.clients.lock().drain().map(|(_, client)| client).collect();
+        self.upstreams()
+            .iter()
+            .for_each(|upstream| upstream.retire());
+        let clients: Vec<Client> = self
+            .clients
+            .lock()
+            .drain()
+            .map(|(_, client)| client)
+            .collect();
         for client in clients {
             client.shutdown().await;
         }
@@ -311,7 +440,9 @@ impl Directory {
 }
 
 fn find<'a>(upstreams: &'a [Parts], label: &str) -> Option<&'a Parts> {
-    upstreams.iter().find(|parts| parts[0].upstream.label.eq_ignore_ascii_case(label))
+    upstreams
+        .iter()
+        .find(|parts| parts[0].upstream.label.eq_ignore_ascii_case(label))
 }
 
 fn label(host: &Host) -> String {

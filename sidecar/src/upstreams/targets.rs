@@ -1,4 +1,5 @@
-//! The instances of an upstream at one moment: those that its selection and the registry's rules lead to.
+//! The instances of an upstream at one moment: those that its selection and the registry's rules
+//! lead to.
 //!
 //! Status pages, metrics and the choice of the protocol go by them.
 
@@ -38,50 +39,74 @@ impl Targets {
         views.sort_by_key(|view| !view.is_active);
         let snapshots: Vec<_> = views.iter().map(|view| view.balancer.snapshot()).collect();
         let all: Vec<_> = views.into_iter().zip(snapshots).collect();
-        let is_known = has_rules && all.iter().all(|(view, snapshot)| !view.is_active || snapshot.generation() > 0);
+        let is_known = has_rules
+            && all
+                .iter()
+                .all(|(view, snapshot)| !view.is_active || snapshot.generation() > 0);
         Targets { all, is_known }
     }
 
     /// Returns every selected instance once, with the first target that has it.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&TargetView, &Snapshot, &Arc<Member>)> {
         let mut seen = HashSet::new();
-        let listed = self
-            .all
-            .iter()
-            .flat_map(|(view, snapshot)| snapshot.members().iter().map(move |member| (view, &**snapshot, member)));
+        let listed = self.all.iter().flat_map(|(view, snapshot)| {
+            snapshot
+                .members()
+                .iter()
+                .map(move |member| (view, &**snapshot, member))
+        });
         listed.filter(move |&(view, _, member)| {
-            view.contains(member.endpoint()) && seen.insert((&view.service, member.endpoint().identity()))
+            view.contains(member.endpoint())
+                && seen.insert((&view.service, member.endpoint().identity()))
         })
     }
 
     /// Returns the instances of the targets that get calls now.
     pub(super) fn active(&self) -> impl Iterator<Item = &Arc<Member>> {
-        self.members().filter(|(view, ..)| view.is_active).map(|(.., member)| member)
+        self.members()
+            .filter(|(view, ..)| view.is_active)
+            .map(|(.., member)| member)
     }
 
     /// Returns the snapshot of each service once.
     pub(crate) fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
         let mut seen = HashSet::new();
-        self.all.iter().map(|(_, snapshot)| &**snapshot).filter(move |&snapshot| seen.insert(snapshot.service()))
+        self.all
+            .iter()
+            .map(|(_, snapshot)| &**snapshot)
+            .filter(move |&snapshot| seen.insert(snapshot.service()))
     }
 
     /// Returns the registry's index of the latest change.
     pub(crate) fn index(&self) -> u64 {
-        self.snapshots().map(Snapshot::index).max().unwrap_or_default()
+        self.snapshots()
+            .map(Snapshot::index)
+            .max()
+            .unwrap_or_default()
     }
 
-    /// Returns the protocol that every instance declares, by its metadata or else by its service; otherwise HTTP/1.1.
+    /// Returns the protocol that every instance declares, by its metadata or else by its service;
+    /// otherwise HTTP/1.1.
     pub(super) fn protocol(&self, declarations: Option<&Declarations>) -> Protocol {
-        let mut declared = self.members().filter(|(view, ..)| view.is_active).map(|(view, _, member)| {
-            let service = view.service.strip_prefix(INBOUND_PREFIX).unwrap_or(&view.service);
-            let own = member.endpoint().meta().get("protocol").cloned();
-            match own.or_else(|| declarations?.protocol(service)).as_deref() {
-                Some("h2" | "http2" | "h2c" | "grpc") => Protocol::Http2,
-                Some("tcp") => Protocol::Tcp,
-                _ => Protocol::Http1,
-            }
-        });
-        declared.next().filter(|first| declared.all(|other| other == *first)).unwrap_or(Protocol::Http1)
+        let mut declared =
+            self.members()
+                .filter(|(view, ..)| view.is_active)
+                .map(|(view, _, member)| {
+                    let service = view
+                        .service
+                        .strip_prefix(INBOUND_PREFIX)
+                        .unwrap_or(&view.service);
+                    let own = member.endpoint().meta().get("protocol").cloned();
+                    match own.or_else(|| declarations?.protocol(service)).as_deref() {
+                        Some("h2" | "http2" | "h2c" | "grpc") => Protocol::Http2,
+                        Some("tcp") => Protocol::Tcp,
+                        _ => Protocol::Http1,
+                    }
+                });
+        declared
+            .next()
+            .filter(|first| declared.all(|other| other == *first))
+            .unwrap_or(Protocol::Http1)
     }
 
     /// Describes every target.

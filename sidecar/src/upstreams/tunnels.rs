@@ -1,4 +1,5 @@
-//! Ends the TCP connections and tunnels of a worker that are idle, or whose instance has left their upstream.
+//! Ends the TCP connections and tunnels of a worker that are idle, or whose instance has left their
+//! upstream.
 //!
 //! The worker checks them once a second, so that the copying needs no timer.
 
@@ -55,7 +56,8 @@ impl Tunnel {
         tracing::warn!(service, instance, address, reason, "closed a connection");
     }
 
-    /// A tunnel that one side has closed always has a limit, or a forgetful client could hold it for ever.
+    /// A tunnel that one side has closed always has a limit, or a forgetful client could hold it
+    /// for ever.
     fn idle_max(&self, timeouts: &Timeouts) -> Option<Duration> {
         let set = Some(timeouts.tunnel_idle).filter(|time| !time.is_zero());
         set.or_else(|| self.is_half_closed.load(Relaxed).then_some(timeouts.idle))
@@ -102,16 +104,24 @@ impl Tunnels {
     pub(crate) fn sweep(&self) {
         let (now, mut upstreams) = (Instant::now(), HashMap::new());
         self.0.lock().retain_mut(|row| {
-            let Some(tunnel) = row.tunnel.upgrade() else { return false };
-            let (timeouts, targets) = upstreams.entry(Arc::as_ptr(&tunnel.local)).or_insert_with(|| {
-                let upstream = tunnel.local.current();
-                (upstream.timeouts, upstream.connector.known_targets())
-            });
+            let Some(tunnel) = row.tunnel.upgrade() else {
+                return false;
+            };
+            let (timeouts, targets) =
+                upstreams
+                    .entry(Arc::as_ptr(&tunnel.local))
+                    .or_insert_with(|| {
+                        let upstream = tunnel.local.current();
+                        (upstream.timeouts, upstream.connector.known_targets())
+                    });
             if row.activity != tunnel.state.activity() {
                 (row.activity, row.idle_since) = (tunnel.state.activity(), now);
             }
             let cut = match tunnel.idle_max(timeouts) {
-                _ if row.removal.is_due(targets.as_deref(), timeouts.removed_grace) => {
+                _ if row
+                    .removal
+                    .is_due(targets.as_deref(), timeouts.removed_grace) =>
+                {
                     Cut::Removed(timeouts.removed_grace)
                 }
                 Some(max) if now - row.idle_since >= max => Cut::Idle(max),

@@ -1,8 +1,8 @@
 //! One service as the sidecar calls it: the SDK's balancer and HTTP service, with metrics.
 //!
-//! [`Upstream`] is shared by all workers; [`WorkerUpstream`] is one worker's part, with connections on that worker's
-//! runtime. This module selects the protocol and the hash key; selection, pooling and retries are the SDK's. Opened by
-//! `directory`.
+//! [`Upstream`] is shared by all workers; [`WorkerUpstream`] is one worker's part, with connections
+//! on that worker's runtime. This module selects the protocol and the hash key; selection, pooling
+//! and retries are the SDK's. Opened by `directory`.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use callboard::balance::{self, BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
 use callboard::call::{
-    BreakerSettings, CallTotals, Declarations, HedgeSettings, HttpService, HttpSettings, LimitSettings, ResponseBody,
-    RetryBudget, RetryPolicy, RulesState,
+    BreakerSettings, CallTotals, Declarations, HedgeSettings, HttpService, HttpSettings,
+    LimitSettings, ResponseBody, RetryBudget, RetryPolicy, RulesState,
 };
 use callboard::catalog::Member;
 use callboard::connect::Connector;
@@ -51,13 +51,17 @@ impl Settings {
             Some(share) => policy.bounded(share),
             None => policy,
         };
-        let mut settings = BalancerSettings::new(policy).panic_threshold(self.calls.panic_threshold.into());
+        let mut settings =
+            BalancerSettings::new(policy).panic_threshold(self.calls.panic_threshold.into());
         settings.zone.clone_from(&self.calls.zone);
         if let Some(size) = self.calls.subset {
             settings = settings.subset(size);
         }
         if let Some(window) = self.calls.slow_start {
-            settings = settings.slow_start(SlowStart { window, ..SlowStart::default() });
+            settings = settings.slow_start(SlowStart {
+                window,
+                ..SlowStart::default()
+            });
         }
         settings.only = only;
         settings
@@ -97,8 +101,8 @@ impl Settings {
 }
 
 /// Makes the client of a service: one that follows the registry's rules, where there is a registry.
-pub(crate) type MakeService<'a> =
-    dyn Fn(HttpSettings, Arc<RetryBudget>) -> Result<HttpService<RequestBody>, callboard::Error> + 'a;
+pub(crate) type MakeService<'a> = dyn Fn(HttpSettings, Arc<RetryBudget>) -> Result<HttpService<RequestBody>, callboard::Error>
+    + 'a;
 
 /// One service, shared by all workers.
 pub(crate) struct Upstream {
@@ -142,9 +146,13 @@ impl Upstream {
             removed_grace: calls.removed_grace.unwrap_or(timeouts.removed_grace),
             ..timeouts
         };
-        let budget = Arc::new(RetryBudget::new(f64::from(calls.retry_share) / 100.0, calls.retries_per_second));
+        let budget = Arc::new(RetryBudget::new(
+            f64::from(calls.retry_share) / 100.0,
+            calls.retries_per_second,
+        ));
         let service = |protocol| make(settings.calling(protocol, &timeouts), Arc::clone(&budget));
-        let services = (0..workers.max(1)).map(|_| Ok([service(PoolProtocol::Http1)?, service(PoolProtocol::Http2)?]));
+        let services = (0..workers.max(1))
+            .map(|_| Ok([service(PoolProtocol::Http1)?, service(PoolProtocol::Http2)?]));
         let services: Vec<_> = services.collect::<Result<_, callboard::Error>>()?;
         Ok(Upstream {
             label,
@@ -175,7 +183,10 @@ impl Upstream {
 
     /// Declares that this is the local application behind the inbound port.
     pub(crate) fn into_application(self) -> Upstream {
-        Upstream { is_application: true, ..self }
+        Upstream {
+            is_application: true,
+            ..self
+        }
     }
 
     /// Returns whether this is the local application behind the inbound port.
@@ -201,12 +212,18 @@ impl Upstream {
     /// Returns the instances that the selection and the rules lead to.
     pub(crate) fn targets(&self) -> Targets {
         let service = &self.services[0][0];
-        Targets::new(!matches!(service.rules(), Some(RulesState::Unknown)), service.targets())
+        Targets::new(
+            !matches!(service.rules(), Some(RulesState::Unknown)),
+            service.targets(),
+        )
     }
 
     /// Returns the number of requests and connections that its instances are serving.
     pub(crate) fn in_flight(&self) -> u64 {
-        self.targets().members().map(|(.., member)| member.stats().in_flight()).sum()
+        self.targets()
+            .members()
+            .map(|(.., member)| member.stats().in_flight())
+            .sum()
     }
 
     /// The reason why this upstream is not ready, if it is not.
@@ -216,19 +233,34 @@ impl Upstream {
         }
         let (targets, label) = (self.targets(), &self.label);
         if targets.active().any(|member| is_healthy(member)) {
-            return (!targets.is_known).then(|| format!("upstream {label}: waiting for the registry's rules"));
+            return (!targets.is_known)
+                .then(|| format!("upstream {label}: waiting for the registry's rules"));
         }
         let (known, index) = (targets.members().count(), targets.index());
-        let cause = self.watch.error().map(|error| format!(": {error}")).unwrap_or_default();
-        Some(format!("upstream {label}: no healthy instance ({known} known, index {index}){cause}"))
+        let cause = self
+            .watch
+            .error()
+            .map(|error| format!(": {error}"))
+            .unwrap_or_default();
+        Some(format!(
+            "upstream {label}: no healthy instance ({known} known, index {index}){cause}"
+        ))
     }
 
     /// The values for `/metrics`.
     pub(crate) fn view(&self) -> UpstreamView {
         let targets = self.targets();
-        let (instances, healthy) = (targets.instances(), targets.members().filter(|(.., it)| is_healthy(it)).count());
+        let (instances, healthy) = (
+            targets.instances(),
+            targets.members().filter(|(.., it)| is_healthy(it)).count(),
+        );
         // The SDK may count the calls of one service together.
-        let mut calls: Vec<_> = self.services.iter().flatten().map(HttpService::stats).collect();
+        let mut calls: Vec<_> = self
+            .services
+            .iter()
+            .flatten()
+            .map(HttpService::stats)
+            .collect();
         calls.dedup_by(|a, b| Arc::ptr_eq(a, b));
         UpstreamView {
             service: self.label.clone(),
@@ -236,13 +268,19 @@ impl Upstream {
             healthy: healthy as u64,
             unhealthy: (instances.len() - healthy) as u64,
             aside: instances.iter().filter(|instance| instance.ejected).count() as u64,
-            ejections: targets.snapshots().map(|snapshot| snapshot.ejections().ejections()).sum(),
+            ejections: targets
+                .snapshots()
+                .map(|snapshot| snapshot.ejections().ejections())
+                .sum(),
             instances,
             calls: calls.iter().map(|calls| calls.counts()).collect(),
             age: match self.is_application {
                 // Its address comes from the settings.
                 true => Duration::ZERO,
-                false => self.watch.age().unwrap_or_else(|| self.connector.balancer().age()),
+                false => self
+                    .watch
+                    .age()
+                    .unwrap_or_else(|| self.connector.balancer().age()),
             },
         }
     }
@@ -272,15 +310,21 @@ impl Upstream {
 
     /// Returns the hash for a policy that needs one.
     pub(crate) fn hash_of<B>(&self, request: &Request<B>, client: IpAddr) -> Option<u64> {
-        let Policy::Hash(_, by) = &self.settings.policy else { return None };
+        let Policy::Hash(_, by) = &self.settings.policy else {
+            return None;
+        };
         match by {
-            HashBy::Header(name) => request.headers().get(name).map(|value| hash::key(value.as_bytes())),
+            HashBy::Header(name) => request
+                .headers()
+                .get(name)
+                .map(|value| hash::key(value.as_bytes())),
             HashBy::Path => Some(hash::key(request.uri().path().as_bytes())),
             HashBy::Source => Some(source_hash(client)),
         }
     }
 
-    /// Returns what the balancer is asked for a raw connection, of which only the client address is known.
+    /// Returns what the balancer is asked for a raw connection, of which only the client address is
+    /// known.
     pub(crate) fn pick_for(&self, client: IpAddr) -> PickRequest<'static> {
         match self.settings.policy {
             Policy::Hash(..) => PickRequest::hash(source_hash(client)),
@@ -339,8 +383,8 @@ pub(crate) struct WorkerUpstream {
     knows_protocol: AtomicBool,
 }
 
-/// Idle connections are closed earlier than most servers would close them: usually after 60 s or more. The SDK's
-/// transparent retry covers Node.js, which closes after 5 s.
+/// Idle connections are closed earlier than most servers would close them: usually after 60 s or
+/// more. The SDK's transparent retry covers Node.js, which closes after 5 s.
 const POOL_IDLE: Duration = Duration::from_secs(20);
 
 impl WorkerUpstream {
@@ -357,15 +401,18 @@ impl WorkerUpstream {
         }
     }
 
-    /// Waits for the instances if their metadata selects the protocol. Otherwise the SDK's call waits for them.
+    /// Waits for the instances if their metadata selects the protocol. Otherwise the SDK's call
+    /// waits for them.
     #[inline]
     pub(crate) async fn wait_for_protocol(&self) {
         if !self.knows_protocol.load(Relaxed) {
-            self.knows_protocol.store(Box::pin(self.discover()).await, Relaxed);
+            self.knows_protocol
+                .store(Box::pin(self.discover()).await, Relaxed);
         }
     }
 
-    /// Waits for the instances and the rules, at most for `timeouts.discover`. Returns whether the instances are known.
+    /// Waits for the instances and the rules, at most for `timeouts.discover`. Returns whether the
+    /// instances are known.
     pub(crate) async fn discover(&self) -> bool {
         let [service, _] = &self.upstream.services[self.worker];
         let rules = || service.rules_known(self.upstream.timeouts.discover);
@@ -389,25 +436,34 @@ impl WorkerUpstream {
             Protocol::Http2 => true,
             // An upgrade needs HTTP/1.1; an instance with HTTP/2 only will refuse it.
             Protocol::Http1 | Protocol::Tcp => false,
-            Protocol::Auto | Protocol::Http => is_grpc || (!upgrades && self.declared() == Protocol::Http2),
+            Protocol::Auto | Protocol::Http => {
+                is_grpc || (!upgrades && self.declared() == Protocol::Http2)
+            }
         };
-        (&self.upstream.services[self.worker][usize::from(is_http2)], is_http2)
+        (
+            &self.upstream.services[self.worker][usize::from(is_http2)],
+            is_http2,
+        )
     }
 
-    /// Returns whether connections are forwarded as they are, by the settings or by the service's declaration.
+    /// Returns whether connections are forwarded as they are, by the settings or by the service's
+    /// declaration.
     pub(crate) fn is_tcp(&self) -> bool {
         self.upstream.is_tcp()
-            || (self.upstream.settings.protocol == Protocol::Auto && self.declared() == Protocol::Tcp)
+            || (self.upstream.settings.protocol == Protocol::Auto
+                && self.declared() == Protocol::Tcp)
     }
 
-    /// The protocol that the service declares; recomputed when the declarations, the targets or their snapshots change.
+    /// The protocol that the service declares; recomputed when the declarations, the targets or
+    /// their snapshots change.
     fn declared(&self) -> Protocol {
         let declarations = self.upstream.declarations.as_ref();
         let mut seen = declarations.map_or(0, Declarations::version) << 32;
         self.upstream.services[self.worker][0].visit_active(|balancer| {
             let (snapshot, only) = (balancer.snapshot(), balancer.settings().only.as_ref());
             let selection = only.map_or(0, |only| hash::key(only.name().as_bytes()));
-            let target = hash::key(snapshot.service().as_bytes()) ^ selection ^ snapshot.generation();
+            let target =
+                hash::key(snapshot.service().as_bytes()) ^ selection ^ snapshot.generation();
             seen = hash::key(&u64::to_le_bytes(seen ^ target));
         });
         let mut declared = self.declared.lock();
@@ -419,6 +475,8 @@ impl WorkerUpstream {
 
     /// Closes unused HTTP connections to removed instances.
     pub(crate) fn close_stale_connections(&self) {
-        self.upstream.services[self.worker].iter().for_each(HttpService::close_stale_connections);
+        self.upstream.services[self.worker]
+            .iter()
+            .for_each(HttpService::close_stale_connections);
     }
 }

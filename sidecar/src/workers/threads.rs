@@ -26,16 +26,23 @@ pub(crate) fn start_worker(
 ) -> Result<WorkerExit, Error> {
     let failed = move |source| Error::Worker { index, source };
     let (sender, receiver) = oneshot::channel();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(failed)?;
     thread::Builder::new()
         .name(format!("worker-{index}"))
         .spawn(move || {
-            let ended = runtime.block_on(worker.run(listeners, phase)).map_err(failed);
+            let ended = runtime
+                .block_on(worker.run(listeners, phase))
+                .map_err(failed);
             // Pooled connections are closed before the end is reported.
             drop(runtime);
             // The receiver is gone when the server was dropped.
             let _ = sender.send(ended);
         })
         .map_err(failed)?;
-    Ok(Box::pin(async move { receiver.await.unwrap_or(Err(Error::WorkerLost)) }))
+    Ok(Box::pin(async move {
+        receiver.await.unwrap_or(Err(Error::WorkerLost))
+    }))
 }

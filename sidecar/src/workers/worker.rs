@@ -1,4 +1,5 @@
-//! One worker: a thread with a runtime of its own, and the state that its connections and requests share.
+//! One worker: a thread with a runtime of its own, and the state that its connections and requests
+//! share.
 //!
 //! Nothing on the path of a request crosses to another worker. `accept` runs it.
 
@@ -46,7 +47,8 @@ pub(crate) struct Worker {
     pub(crate) permits: Arc<Semaphore>,
     /// Whether responses ask their clients to close the connection.
     pub(crate) draining: AtomicBool,
-    /// Whether the inbound port delivers no further requests, because the application or its upstreams are about to end.
+    /// Whether the inbound port delivers no further requests, because the application or its
+    /// upstreams are about to end.
     pub(crate) application_ending: AtomicBool,
     /// Whether another process accepts the connections.
     pub(crate) replaced: AtomicBool,

@@ -1,5 +1,5 @@
-//! The reference pages are made from the code. `UPDATE_DOCS=1 cargo test -p callboard-sidecar --test sidecar` writes them,
-//! and the page about forwarding.
+//! The reference pages are made from the code. `UPDATE_DOCS=1 cargo test -p callboard-sidecar
+//! --test sidecar` writes them, and the page about forwarding.
 
 use std::fmt::Write as _;
 
@@ -9,22 +9,42 @@ use serde_json::Value;
 
 /// Describes the type of a setting.
 fn kind(setting: &Value, schema: &Value) -> String {
-    if let Some(name) = setting["$ref"].as_str().and_then(|path| path.rsplit('/').next()) {
+    if let Some(name) = setting["$ref"]
+        .as_str()
+        .and_then(|path| path.rsplit('/').next())
+    {
         let named = &schema["$defs"][name];
-        return if named["properties"].is_object() { "table".into() } else { "text".into() };
+        return if named["properties"].is_object() {
+            "table".into()
+        } else {
+            "text".into()
+        };
     }
     if let Some(forms) = setting["anyOf"].as_array() {
-        return forms.iter().map(|form| kind(form, schema)).find(|kind| kind != "null").unwrap();
+        return forms
+            .iter()
+            .map(|form| kind(form, schema))
+            .find(|kind| kind != "null")
+            .unwrap();
     }
     let kinds: Vec<&str> = match &setting["type"] {
-        Value::Array(kinds) => kinds.iter().filter_map(Value::as_str).filter(|kind| *kind != "null").collect(),
+        Value::Array(kinds) => kinds
+            .iter()
+            .filter_map(Value::as_str)
+            .filter(|kind| *kind != "null")
+            .collect(),
         kind => kind.as_str().into_iter().collect(),
     };
     match kinds.first().copied().unwrap_or("text") {
         "string" => "text".into(),
         "integer" | "number" => "number".into(),
         "array" => {
-            format!("list of {}", kind(&setting["items"], schema).replace("text", "texts").replace("number", "numbers"))
+            format!(
+                "list of {}",
+                kind(&setting["items"], schema)
+                    .replace("text", "texts")
+                    .replace("number", "numbers")
+            )
         }
         "object" => "table".into(),
         other => other.into(),
@@ -35,7 +55,9 @@ fn kind(setting: &Value, schema: &Value) -> String {
 fn table(page: &mut String, object: &Value, schema: &Value) {
     page.push_str("| Key | Type | Meaning |\n| --- | --- | --- |\n");
     for (key, setting) in object["properties"].as_object().unwrap() {
-        let meaning = setting["description"].as_str().unwrap_or_else(|| panic!("{key} has no description"));
+        let meaning = setting["description"]
+            .as_str()
+            .unwrap_or_else(|| panic!("{key} has no description"));
         let meaning = meaning.replace('\n', " ").replace('|', "\\|");
         writeln!(page, "| `{key}` | {} | {meaning} |", kind(setting, schema)).unwrap();
     }
@@ -75,13 +97,17 @@ async fn the_metrics_reference_is_up_to_date() {
     let sidecar = Sidecar::of("web", Vec::new()).await;
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
     let mut page = String::from(
-        "# Metrics\n\nThe admin port serves these metrics at `/metrics`, in Prometheus' text format. `service` is the name of the called\n\
-         service, with tag and datacenter where the shared port was asked for them.\n\n| Name | Type | Meaning |\n| --- | --- | --- |\n",
+        "# Metrics\n\nThe admin port serves these metrics at `/metrics`, in Prometheus' text \
+         format. `service` is the name of the called\nservice, with tag and datacenter where the \
+         shared port was asked for them.\n\n| Name | Type | Meaning |\n| --- | --- | --- |\n",
     );
     for line in metrics.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             let (name, help) = rest.split_once(' ').unwrap();
-            let kind = metrics.lines().find_map(|line| line.strip_prefix(&format!("# TYPE {name} "))).unwrap();
+            let kind = metrics
+                .lines()
+                .find_map(|line| line.strip_prefix(&format!("# TYPE {name} ")))
+                .unwrap();
             writeln!(page, "| `{name}` | {kind} | {help} |").unwrap();
         }
     }

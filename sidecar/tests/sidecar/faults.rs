@@ -1,5 +1,5 @@
-//! Who is at fault: an instance is ejected only for its own failures, bodies are limited by pauses and not by their
-//! length, and resets arrive as resets.
+//! Who is at fault: an instance is ejected only for its own failures, bodies are limited by pauses
+//! and not by their length, and resets arrive as resets.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -23,7 +23,11 @@ async fn reading(response_header: Duration) -> (Instance, Sidecar) {
     .await;
     let mut config: Config = config(vec![upstream("web")]);
     config.timeouts.response_header = response_header;
-    let sidecar = Sidecar::start(config, Source::Fixed(Catalog::fixed([("web", [instance.endpoint("web-1")])]))).await;
+    let sidecar = Sidecar::start(
+        config,
+        Source::Fixed(Catalog::fixed([("web", [instance.endpoint("web-1")])])),
+    )
+    .await;
     (instance, sidecar)
 }
 
@@ -31,16 +35,32 @@ async fn reading(response_header: Duration) -> (Instance, Sidecar) {
 async fn clients_that_fail_do_not_eject_an_instance() {
     let (_instance, sidecar) = reading(Duration::from_secs(60)).await;
     for round in 0..12 {
-        let (length, body) =
-            [("content-length: 9", "ab"), ("transfer-encoding: chunked", "2\r\nab\r\nzz\r\n")][round % 2];
+        let (length, body) = [
+            ("content-length: 9", "ab"),
+            ("transfer-encoding: chunked", "2\r\nab\r\nzz\r\n"),
+        ][round % 2];
         let mut client = Raw::connect(sidecar.port("web")).await;
-        client.write(&format!("POST / HTTP/1.1\r\nhost: x\r\n{length}\r\n\r\n{body}")).await;
+        client
+            .write(&format!(
+                "POST / HTTP/1.1\r\nhost: x\r\n{length}\r\n\r\n{body}"
+            ))
+            .await;
         client.socket.shutdown().await.unwrap();
         client.rest().await;
     }
     let reason = "callboard_client_failures_total{service=\"web\",reason=\"bad-request\"}";
-    assert_eq!((sidecar.metric(EJECTIONS).await, sidecar.metric(reason).await >= 6), (0, true));
-    let (head, _) = ask(sidecar.port("web"), "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\nab").await;
+    assert_eq!(
+        (
+            sidecar.metric(EJECTIONS).await,
+            sidecar.metric(reason).await >= 6
+        ),
+        (0, true)
+    );
+    let (head, _) = ask(
+        sidecar.port("web"),
+        "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\nab",
+    )
+    .await;
     assert_eq!(status(&head), 200);
     sidecar.end().await.unwrap();
 }
@@ -51,7 +71,9 @@ async fn an_answer_with_too_many_headers_does_not_eject_its_instance() {
         let mut response = reply("x");
         for number in 0..1_100 {
             let name = http::HeaderName::from_bytes(format!("x-{number}").as_bytes()).unwrap();
-            response.headers_mut().insert(name, http::HeaderValue::from(number));
+            response
+                .headers_mut()
+                .insert(name, http::HeaderValue::from(number));
         }
         Some(response)
     })
@@ -59,8 +81,14 @@ async fn an_answer_with_too_many_headers_does_not_eject_its_instance() {
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     for _ in 0..8 {
         let (head, body) = ask(sidecar.port("web"), "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
-        assert!(head.starts_with("HTTP/1.1 502 ") && head.contains("x-callboard-error: bad-answer"), "{head}");
-        assert!(body.contains("calling web") && body.contains("too large"), "{body}");
+        assert!(
+            head.starts_with("HTTP/1.1 502 ") && head.contains("x-callboard-error: bad-answer"),
+            "{head}"
+        );
+        assert!(
+            body.contains("calling web") && body.contains("too large"),
+            "{body}"
+        );
     }
     assert_eq!(instance.requests(), 8, "the same answer would come again");
     assert_eq!(sidecar.metric(EJECTIONS).await, 0);
@@ -73,7 +101,11 @@ async fn an_upload_may_last_as_long_as_it_moves() {
     let (_instance, sidecar) = reading(limit).await;
     for method in ["POST", "PUT"] {
         let mut client = Raw::connect(sidecar.port("web")).await;
-        client.write(&format!("{method} / HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n")).await;
+        client
+            .write(&format!(
+                "{method} / HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n"
+            ))
+            .await;
         let begun = Instant::now();
         for _ in 0..99 {
             client.write("x").await;
@@ -95,7 +127,10 @@ async fn an_upload_that_stops_is_ended_without_blame() {
         let request = format!("{method} / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\nab");
         let (head, body) = ask(sidecar.port("web"), &request).await;
         assert_eq!(status(&head), 408, "{body}");
-        assert!(body.contains("calling web") && body.contains("the request body stopped"), "{body}");
+        assert!(
+            body.contains("calling web") && body.contains("the request body stopped"),
+            "{body}"
+        );
     }
     assert_eq!(sidecar.metric(EJECTIONS).await, 0);
     sidecar.end().await.unwrap();
@@ -110,7 +145,10 @@ async fn an_answer_that_stops_is_ended() {
         let mut request = Raw::from(socket);
         request.until("\r\n\r\n").await;
         let mut socket = request.socket;
-        socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nab").await.unwrap();
+        socket
+            .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nab")
+            .await
+            .unwrap();
         let mut rest = Vec::new();
         // Ends when the sidecar gives up.
         let _ = socket.read_to_end(&mut rest).await;
@@ -121,7 +159,10 @@ async fn an_answer_that_stops_is_ended() {
     let sidecar = Sidecar::start(config, Source::Fixed(catalog)).await;
     let mut client = Raw::connect(sidecar.port("web")).await;
     client.write("GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
-    assert!(client.rest().await.ends_with("\r\n\r\nab"), "the connection is closed before the end");
+    assert!(
+        client.rest().await.ends_with("\r\n\r\nab"),
+        "the connection is closed before the end"
+    );
     instance.await.unwrap();
     sidecar.end().await.unwrap();
 }
@@ -141,7 +182,10 @@ async fn raw() -> (mpsc::UnboundedReceiver<TcpStream>, Sidecar) {
     let mut db = upstream("db");
     db.protocol = Protocol::Tcp;
     let catalog = Catalog::fixed([("db", [crate::common::endpoint("db-1", address)])]);
-    (connections, Sidecar::start(config(vec![db]), Source::Fixed(catalog)).await)
+    (
+        connections,
+        Sidecar::start(config(vec![db]), Source::Fixed(catalog)).await,
+    )
 }
 
 #[tokio::test]
@@ -152,11 +196,19 @@ async fn a_reset_of_one_side_resets_the_other() {
         client.write_all(b"a").await.unwrap();
         let mut server = connections.recv().await.unwrap();
         server.read_exact(&mut [0]).await.unwrap();
-        let (resetting, mut other) = if client_resets { (client, server) } else { (server, client) };
+        let (resetting, mut other) = if client_resets {
+            (client, server)
+        } else {
+            (server, client)
+        };
         resetting.set_zero_linger().unwrap();
         drop(resetting);
         let error = other.read(&mut [0]).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::ConnectionReset, "client resets: {client_resets}");
+        assert_eq!(
+            error.kind(),
+            ErrorKind::ConnectionReset,
+            "client resets: {client_resets}"
+        );
     }
     sidecar.end().await.unwrap();
 }

@@ -1,6 +1,8 @@
 //! HTTP requests through the sidecar to an instance and back.
 
-use crate::common::{Instance, Raw, Sidecar, ask, config, endpoint, get, reply, status, unused_address, upstream};
+use crate::common::{
+    Instance, Raw, Sidecar, ask, config, endpoint, get, reply, status, unused_address, upstream,
+};
 use bytes::Bytes;
 use callboard::catalog::Catalog;
 use callboard_sidecar::{Protocol, Source};
@@ -21,7 +23,9 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let socket = TcpStream::connect(address).await.unwrap();
-    let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(socket)).await.unwrap();
+    let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(socket))
+        .await
+        .unwrap();
     tokio::spawn(connection);
     sender
 }
@@ -32,20 +36,38 @@ async fn hop_by_hop_headers_do_not_reach_the_instance() {
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     let (head, body) = ask(
         sidecar.port("web"),
-        "POST /path?q=1 HTTP/1.1\r\nHost: my.host\r\nConnection: x-hop\r\nX-Hop: 1\r\nX-Kept: 2\r\nKeep-Alive: 5\r\n\
-         Proxy-Authorization: Basic x\r\nTE: trailers, gzip\r\nContent-Length: 5\r\n\r\nhello",
+        "POST /path?q=1 HTTP/1.1\r\nHost: my.host\r\nConnection: x-hop\r\nX-Hop: 1\r\nX-Kept: \
+         2\r\nKeep-Alive: 5\r\nProxy-Authorization: Basic x\r\nTE: trailers, \
+         gzip\r\nContent-Length: 5\r\n\r\nhello",
     )
     .await;
     assert_eq!(status(&head), 200);
     assert!(body.starts_with("web-1\nPOST /path?q=1\n"), "{body}");
     assert!(body.ends_with("hello"), "{body}");
-    for kept in ["host: my.host\n", "x-kept: 2\n", "te: trailers\n", "content-length: 5\n"] {
+    for kept in [
+        "host: my.host\n",
+        "x-kept: 2\n",
+        "te: trailers\n",
+        "content-length: 5\n",
+    ] {
         assert!(body.contains(kept), "{kept} in {body}");
     }
-    for gone in ["x-hop", "keep-alive", "proxy-authorization", "gzip", "via", "x-forwarded", "x-callboard"] {
+    for gone in [
+        "x-hop",
+        "keep-alive",
+        "proxy-authorization",
+        "gzip",
+        "via",
+        "x-forwarded",
+        "x-callboard",
+    ] {
         assert!(!body.contains(gone), "{gone} in {body}");
     }
-    assert_eq!(head.to_lowercase().matches("date:").count(), 1, "the date of the instance: {head}");
+    assert_eq!(
+        head.to_lowercase().matches("date:").count(),
+        1,
+        "the date of the instance: {head}"
+    );
     sidecar.end().await.unwrap();
 }
 
@@ -55,7 +77,9 @@ async fn one_connection_carries_many_requests() {
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     let mut client = Raw::connect(sidecar.port("web")).await;
     // Two requests at once: pipelining must not lose one.
-    client.write(&"GET /a HTTP/1.1\r\nhost: x\r\n\r\n".repeat(2)).await;
+    client
+        .write(&"GET /a HTTP/1.1\r\nhost: x\r\n\r\n".repeat(2))
+        .await;
     for _ in 0..2 {
         assert_eq!(status(&client.answer().await.0), 200);
     }
@@ -72,12 +96,28 @@ async fn http2_clients_reach_http1_instances() {
     let instance = Instance::named("web-1").await;
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     let mut client = http2_client(sidecar.port("web")).await;
-    let request = Request::post("http://my.host/path").body(Full::new(Bytes::from("hello"))).unwrap();
+    let request = Request::post("http://my.host/path")
+        .body(Full::new(Bytes::from("hello")))
+        .unwrap();
     let response = client.send_request(request).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
     assert_eq!(response.version(), Version::HTTP_2);
-    let body = String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap();
-    assert!(body.contains("POST /path\n") && body.contains("host: my.host\n") && body.ends_with("hello"), "{body}");
+    let body = String::from_utf8(
+        response
+            .into_body()
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes()
+            .to_vec(),
+    )
+    .unwrap();
+    assert!(
+        body.contains("POST /path\n")
+            && body.contains("host: my.host\n")
+            && body.ends_with("hello"),
+        "{body}"
+    );
     drop(client);
     sidecar.end().await.unwrap();
 }
@@ -91,7 +131,9 @@ async fn instances_that_declare_http2_receive_http2_and_trailers() {
         trailers.insert("grpc-status", "0".parse().unwrap());
         trailers.insert("heard", body.trailers()?["sent"].clone());
         let frames = [Frame::data(body.to_bytes()), Frame::trailers(trailers)];
-        Some(Response::new(BodyExt::boxed(StreamBody::new(futures_util::stream::iter(frames.map(Ok))))))
+        Some(Response::new(BodyExt::boxed(StreamBody::new(
+            futures_util::stream::iter(frames.map(Ok)),
+        ))))
     })
     .await;
     let meta = [("protocol".to_owned(), "grpc".to_owned())].into();
@@ -99,13 +141,22 @@ async fn instances_that_declare_http2_receive_http2_and_trailers() {
     let mut client = http2_client(sidecar.port("web")).await;
     let mut trailers = HeaderMap::new();
     trailers.insert("sent", "yes".parse().unwrap());
-    let frames = [Ok::<_, hyper::Error>(Frame::data(Bytes::from("hello"))), Ok(Frame::trailers(trailers))];
+    let frames = [
+        Ok::<_, hyper::Error>(Frame::data(Bytes::from("hello"))),
+        Ok(Frame::trailers(trailers)),
+    ];
     let body = BodyExt::boxed(StreamBody::new(futures_util::stream::iter(frames)));
-    let request = Request::post("http://web/rpc").header("te", "trailers").body(body).unwrap();
+    let request = Request::post("http://web/rpc")
+        .header("te", "trailers")
+        .body(body)
+        .unwrap();
     let response = client.send_request(request).await.unwrap();
     let body = response.into_body().collect().await.unwrap();
     let trailers = body.trailers().unwrap().clone();
-    assert_eq!((&trailers["grpc-status"], &trailers["heard"]), (&"0".parse().unwrap(), &"yes".parse().unwrap()));
+    assert_eq!(
+        (&trailers["grpc-status"], &trailers["heard"]),
+        (&"0".parse().unwrap(), &"yes".parse().unwrap())
+    );
     assert_eq!(body.to_bytes(), "hello");
     drop(client);
     sidecar.end().await.unwrap();
@@ -122,9 +173,16 @@ async fn bodies_stream_both_ways_in_http1() {
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     let mut client = Raw::connect(sidecar.port("web")).await;
     // A GET has a body only when a header says so.
-    client.write("GET / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n5\r\nfirst\r\n").await;
+    client
+        .write("GET / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n5\r\nfirst\r\n")
+        .await;
     // Each chunk is returned before the next is sent: nothing waits for the end of the body.
-    assert!(client.until("5\r\nfirst\r\n").await.contains("transfer-encoding: chunked"));
+    assert!(
+        client
+            .until("5\r\nfirst\r\n")
+            .await
+            .contains("transfer-encoding: chunked")
+    );
     client.write("6\r\nsecond\r\n").await;
     client.until("6\r\nsecond\r\n").await;
     client.write("0\r\n\r\n").await;
@@ -141,13 +199,20 @@ async fn bodies_stream_both_ways_in_http2() {
     let sidecar = Sidecar::start(config(vec![web]), Source::Fixed(catalog)).await;
     let mut client = http2_client(sidecar.port("web")).await;
     let (sender, receiver) = mpsc::channel::<Result<Frame<Bytes>, hyper::Error>>(1);
-    let body = StreamBody::new(Box::pin(futures_util::stream::unfold(receiver, async |mut receiver| {
-        receiver.recv().await.map(|frame| (frame, receiver))
-    })));
-    let response = client.send_request(Request::post("http://web/").body(body).unwrap()).await.unwrap();
+    let body = StreamBody::new(Box::pin(futures_util::stream::unfold(
+        receiver,
+        async |mut receiver| receiver.recv().await.map(|frame| (frame, receiver)),
+    )));
+    let response = client
+        .send_request(Request::post("http://web/").body(body).unwrap())
+        .await
+        .unwrap();
     let mut frames = response.into_body().into_data_stream();
     for piece in ["first", "second"] {
-        sender.send(Ok(Frame::data(Bytes::from(piece)))).await.unwrap();
+        sender
+            .send(Ok(Frame::data(Bytes::from(piece))))
+            .await
+            .unwrap();
         assert_eq!(frames.next().await.unwrap().unwrap(), piece);
     }
     drop(sender);
@@ -169,24 +234,36 @@ async fn an_upgrade_joins_both_connections() {
             let mut io = TokioIo::new(waiting.await.unwrap());
             let mut heard = [0; 4];
             io.read_exact(&mut heard).await.unwrap();
-            io.write_all(&heard.map(|byte| byte.to_ascii_uppercase())).await.unwrap();
+            io.write_all(&heard.map(|byte| byte.to_ascii_uppercase()))
+                .await
+                .unwrap();
             io.shutdown().await.unwrap();
         });
         let mut response = reply("");
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        response.headers_mut().insert("connection", "Upgrade".parse().unwrap());
-        response.headers_mut().insert("upgrade", "websocket".parse().unwrap());
+        response
+            .headers_mut()
+            .insert("connection", "Upgrade".parse().unwrap());
+        response
+            .headers_mut()
+            .insert("upgrade", "websocket".parse().unwrap());
         Some(response)
     })
     .await;
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     let mut client = Raw::connect(sidecar.port("web")).await;
     client
-        .write("GET /chat HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-key: k\r\n\r\n")
+        .write(
+            "GET /chat HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: \
+             websocket\r\nsec-websocket-key: k\r\n\r\n",
+        )
         .await;
     let head = client.until("\r\n\r\n").await.to_lowercase();
     assert!(head.starts_with("http/1.1 101 "), "{head}");
-    assert!(head.contains("connection: upgrade\r\n") && head.contains("upgrade: websocket\r\n"), "{head}");
+    assert!(
+        head.contains("connection: upgrade\r\n") && head.contains("upgrade: websocket\r\n"),
+        "{head}"
+    );
     client.write("ping").await;
     assert_eq!(client.until("PING").await, "PING");
     drop(client);
@@ -197,8 +274,11 @@ async fn an_upgrade_joins_both_connections() {
 async fn an_upgrade_that_is_refused_is_an_answer() {
     let instance = Instance::named("web-1").await;
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
-    let (head, _) =
-        ask(sidecar.port("web"), "GET / HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: foo\r\n\r\n").await;
+    let (head, _) = ask(
+        sidecar.port("web"),
+        "GET / HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: foo\r\n\r\n",
+    )
+    .await;
     assert_eq!(status(&head), 200);
     sidecar.end().await.unwrap();
 }
@@ -206,12 +286,19 @@ async fn an_upgrade_that_is_refused_is_an_answer() {
 #[tokio::test]
 async fn a_refused_connection_is_retried_on_another_instance_for_any_method() {
     let instance = Instance::named("web-1").await;
-    let endpoints = vec![endpoint("web-0", unused_address()), instance.endpoint("web-1")];
+    let endpoints = vec![
+        endpoint("web-0", unused_address()),
+        instance.endpoint("web-1"),
+    ];
     let sidecar = Sidecar::of("web", endpoints).await;
     for round in 0..6 {
         let request = "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 4\r\n\r\nbody";
         let (head, body) = ask(sidecar.port("web"), request).await;
-        assert_eq!((status(&head), body.ends_with("body")), (200, true), "round {round}");
+        assert_eq!(
+            (status(&head), body.ends_with("body")),
+            (200, true),
+            "round {round}"
+        );
     }
     assert_eq!(instance.requests(), 6);
     sidecar.end().await.unwrap();
@@ -221,7 +308,11 @@ async fn a_refused_connection_is_retried_on_another_instance_for_any_method() {
 async fn an_idempotent_request_is_retried_when_the_connection_breaks() {
     let broken = Instance::http1(|_| async { None }).await;
     let good = Instance::named("web-1").await;
-    let sidecar = Sidecar::of("web", vec![broken.endpoint("web-0"), good.endpoint("web-1")]).await;
+    let sidecar = Sidecar::of(
+        "web",
+        vec![broken.endpoint("web-0"), good.endpoint("web-1")],
+    )
+    .await;
     for _ in 0..4 {
         assert_eq!(get(sidecar.port("web"), "x", "/").await.0, 200);
     }
@@ -239,7 +330,11 @@ async fn a_request_with_a_body_is_retried_only_when_that_is_safe() {
         })
     };
     let (first, second) = (breaking().await, breaking().await);
-    let sidecar = Sidecar::of("web", vec![first.endpoint("web-0"), second.endpoint("web-1")]).await;
+    let sidecar = Sidecar::of(
+        "web",
+        vec![first.endpoint("web-0"), second.endpoint("web-1")],
+    )
+    .await;
     let small = "content-length: 4\r\n\r\nbody";
     let stream = "transfer-encoding: chunked\r\n\r\n4\r\nbody\r\n";
     // A POST must not be repeated; a PUT may, if its whole body is known.
@@ -249,8 +344,15 @@ async fn a_request_with_a_body_is_retried_only_when_that_is_safe() {
         let (head, body) = ask(sidecar.port("web"), &request).await;
         assert_eq!(status(&head), 502, "{body}");
         assert!(head.contains("x-callboard-error: reset"), "{head}");
-        assert!(body.contains("web") && body.contains("127.0.0.1:"), "{body}");
-        assert_eq!(first.requests() + second.requests(), before + tries, "{method} {rest}");
+        assert!(
+            body.contains("web") && body.contains("127.0.0.1:"),
+            "{body}"
+        );
+        assert_eq!(
+            first.requests() + second.requests(),
+            before + tries,
+            "{method} {rest}"
+        );
     }
     sidecar.end().await.unwrap();
 }
@@ -259,17 +361,27 @@ async fn a_request_with_a_body_is_retried_only_when_that_is_safe() {
 async fn a_service_without_instances_is_reported() {
     let gone = unused_address();
     let catalog = Catalog::fixed([("empty", vec![]), ("gone", vec![endpoint("gone-1", gone)])]);
-    let sidecar = Sidecar::start(config(vec![upstream("empty"), upstream("gone")]), Source::Fixed(catalog)).await;
+    let sidecar = Sidecar::start(
+        config(vec![upstream("empty"), upstream("gone")]),
+        Source::Fixed(catalog),
+    )
+    .await;
 
     let (head, body) = ask(sidecar.port("empty"), "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert_eq!(status(&head), 503);
     assert!(head.contains("x-callboard-error: no-endpoint"), "{head}");
-    assert!(body.contains("empty") && body.contains("0 endpoints known"), "{body}");
+    assert!(
+        body.contains("empty") && body.contains("0 endpoints known"),
+        "{body}"
+    );
 
     let (head, body) = ask(sidecar.port("gone"), "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert_eq!(status(&head), 502);
     assert!(head.contains("x-callboard-error: connect"), "{head}");
-    assert!(body.contains("gone-1") && body.contains(&gone.to_string()), "{body}");
+    assert!(
+        body.contains("gone-1") && body.contains(&gone.to_string()),
+        "{body}"
+    );
     sidecar.end().await.unwrap();
 }
 
@@ -304,12 +416,18 @@ async fn malformed_requests_get_a_400_and_the_next_client_an_answer() {
         client.write(request).await;
         assert_eq!(status(&client.until("\r\n").await), 400, "{request:?}");
     }
-    let long = format!("GET / HTTP/1.1\r\nhost: x\r\nlong: {}\r\n\r\n", "x".repeat(1 << 20));
+    let long = format!(
+        "GET / HTTP/1.1\r\nhost: x\r\nlong: {}\r\n\r\n",
+        "x".repeat(1 << 20)
+    );
     let mut client = Raw::connect(sidecar.port("web")).await;
     // The sidecar may refuse the request before it was sent completely.
     let _ = client.socket.write_all(long.as_bytes()).await;
     let answer = client.rest().await;
-    assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431 "), "{answer}");
+    assert!(
+        answer.is_empty() || answer.starts_with("HTTP/1.1 431 "),
+        "{answer}"
+    );
     assert_eq!(instance.requests(), 0);
     assert_eq!(get(sidecar.port("web"), "x", "/").await.0, 200);
     sidecar.end().await.unwrap();
@@ -320,14 +438,22 @@ async fn a_request_with_two_lengths_smuggles_no_second_request() {
     let instance = Instance::named("web-1").await;
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     let smuggled = "GET /smuggled HTTP/1.1\r\nhost: x\r\n\r\n";
-    for lengths in
-        ["content-length: 60\r\ntransfer-encoding: chunked", "transfer-encoding: chunked\r\ncontent-length: 60"]
-    {
+    for lengths in [
+        "content-length: 60\r\ntransfer-encoding: chunked",
+        "transfer-encoding: chunked\r\ncontent-length: 60",
+    ] {
         let mut client = Raw::connect(sidecar.port("web")).await;
-        client.write(&format!("POST / HTTP/1.1\r\nhost: x\r\n{lengths}\r\n\r\n2\r\nab\r\n0\r\n\r\n{smuggled}")).await;
+        client
+            .write(&format!(
+                "POST / HTTP/1.1\r\nhost: x\r\n{lengths}\r\n\r\n2\r\nab\r\n0\r\n\r\n{smuggled}"
+            ))
+            .await;
         let (head, body) = client.answer().await;
         assert_eq!(status(&head), 200);
-        assert!(body.contains("transfer-encoding: chunked\n") && !body.contains("content-length"), "{body}");
+        assert!(
+            body.contains("transfer-encoding: chunked\n") && !body.contains("content-length"),
+            "{body}"
+        );
         assert!(body.ends_with("ab"), "{body}");
         // RFC 9112 section 6.1: such a connection is closed after the response.
         assert_eq!(client.rest().await, "");
@@ -340,9 +466,13 @@ async fn a_request_with_two_lengths_smuggles_no_second_request() {
 async fn incomplete_requests_leave_the_sidecar_working() {
     let instance = Instance::named("web-1").await;
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
-    for piece in
-        ["", "G", "PRI * HTTP", "GET / HTTP/1.1\r\nhost", "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\nab"]
-    {
+    for piece in [
+        "",
+        "G",
+        "PRI * HTTP",
+        "GET / HTTP/1.1\r\nhost",
+        "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\nab",
+    ] {
         let mut client = Raw::connect(sidecar.port("web")).await;
         client.write(piece).await;
         drop(client);
@@ -356,9 +486,14 @@ async fn a_head_answer_has_a_length_and_no_body() {
     let instance = Instance::named("web-1").await;
     let sidecar = Sidecar::of("web", vec![instance.endpoint("web-1")]).await;
     let mut client = Raw::connect(sidecar.port("web")).await;
-    client.write("HEAD / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await;
+    client
+        .write("HEAD / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
+        .await;
     let answer = client.rest().await;
-    assert!(answer.contains("content-length: ") && answer.ends_with("\r\n\r\n"), "{answer}");
+    assert!(
+        answer.contains("content-length: ") && answer.ends_with("\r\n\r\n"),
+        "{answer}"
+    );
     drop(http2_client::<Empty<Bytes>>(sidecar.port("web")).await);
     sidecar.end().await.unwrap();
 }

@@ -1,5 +1,5 @@
-//! HTTP/2 to instances: refused streams, connections that are closed, more requests than a connection takes, and
-//! readers that stop.
+//! HTTP/2 to instances: refused streams, connections that are closed, more requests than a
+//! connection takes, and readers that stop.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,7 +35,11 @@ async fn instance(streams_max: u32, handler: Handler) -> Instance {
             let number = counted.fetch_add(1, SeqCst);
             tokio::spawn(async move {
                 let mut builder = h2::server::Builder::new();
-                let mut connection = builder.max_concurrent_streams(streams_max).handshake(socket).await.unwrap();
+                let mut connection = builder
+                    .max_concurrent_streams(streams_max)
+                    .handshake(socket)
+                    .await
+                    .unwrap();
                 let mut request_number = 0;
                 while let Some(Ok((request, respond))) = connection.accept().await {
                     handler(number, request_number, request, respond);
@@ -44,7 +48,10 @@ async fn instance(streams_max: u32, handler: Handler) -> Instance {
             });
         }
     });
-    Instance { address, connections }
+    Instance {
+        address,
+        connections,
+    }
 }
 
 async fn sidecar(instance: &Instance) -> Sidecar {
@@ -89,14 +96,20 @@ async fn a_refused_stream_is_repeated_whatever_its_method() {
         client.until("body").await;
     }
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
-    assert!(metrics.contains("callboard_client_ejections_total{service=\"web\"} 0"), "{metrics}");
+    assert!(
+        metrics.contains("callboard_client_ejections_total{service=\"web\"} 0"),
+        "{metrics}"
+    );
     sidecar.end().await.unwrap();
 }
 
 /// Plays a server that closes its connection without having processed any request.
 async fn go_away(mut socket: TcpStream) {
     // An empty SETTINGS frame.
-    socket.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
+    socket
+        .write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0])
+        .await
+        .unwrap();
     socket.read_exact(&mut [0; 24]).await.unwrap();
     loop {
         let mut head = [0; 9];
@@ -106,7 +119,10 @@ async fn go_away(mut socket: TcpStream) {
         const HEADERS: u8 = 1;
         if head[3] == HEADERS {
             // GOAWAY: the last processed stream is 0, the reason NO_ERROR.
-            socket.write_all(&[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]).await.unwrap();
+            socket
+                .write_all(&[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0])
+                .await
+                .unwrap();
             // Until the client closes.
             let _ = socket.read_to_end(&mut Vec::new()).await;
             return;
@@ -126,7 +142,13 @@ async fn a_request_after_the_last_processed_one_is_repeated() {
     });
     let mut web = upstream("web");
     (web.protocol, web.policy) = (Protocol::Http2, callboard_sidecar::Policy::RoundRobin);
-    let catalog = Catalog::fixed([("web", [endpoint("web-0", address), endpoint("web-1", instance.address)])]);
+    let catalog = Catalog::fixed([(
+        "web",
+        [
+            endpoint("web-0", address),
+            endpoint("web-1", instance.address),
+        ],
+    )]);
     let sidecar = Sidecar::start(config(vec![web]), Source::Fixed(catalog)).await;
     for _ in 0..4 {
         let mut client = crate::common::Raw::connect(sidecar.port("web")).await;
@@ -135,7 +157,10 @@ async fn a_request_after_the_last_processed_one_is_repeated() {
         client.until("body").await;
     }
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
-    assert!(metrics.contains("callboard_client_ejections_total{service=\"web\"} 0"), "{metrics}");
+    assert!(
+        metrics.contains("callboard_client_ejections_total{service=\"web\"} 0"),
+        "{metrics}"
+    );
     sidecar.end().await.unwrap();
 }
 
@@ -162,7 +187,11 @@ async fn requests_beyond_the_limit_of_a_connection_use_another() {
     let mut client = crate::common::Raw::connect(sidecar.port("web")).await;
     client.write(POST).await;
     client.until("body").await;
-    assert_eq!(instance.connections.load(SeqCst), 4, "14 requests, 4 for each connection");
+    assert_eq!(
+        instance.connections.load(SeqCst),
+        4,
+        "14 requests, 4 for each connection"
+    );
     drop(long);
     sidecar.end().await.unwrap();
 }
@@ -182,7 +211,10 @@ async fn clients_that_stop_reading_do_not_block_others() {
     let mut stalled = Vec::new();
     for _ in 0..40 {
         let mut client = TcpStream::connect(sidecar.port("web")).await.unwrap();
-        client.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+        client
+            .write_all(b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n")
+            .await
+            .unwrap();
         client.read_exact(&mut [0; 64]).await.unwrap();
         stalled.push(client);
     }
@@ -199,7 +231,8 @@ async fn a_grpc_client_reads_the_failure_in_its_own_form() {
     let sidecar = Sidecar::of("web", Vec::new()).await;
     let (head, _) = ask(
         sidecar.port("web"),
-        "POST /a.B/C HTTP/1.1\r\nhost: x\r\ncontent-type: application/grpc\r\ncontent-length: 0\r\n\r\n",
+        "POST /a.B/C HTTP/1.1\r\nhost: x\r\ncontent-type: application/grpc\r\ncontent-length: \
+         0\r\n\r\n",
     )
     .await;
     for part in [
@@ -218,7 +251,10 @@ async fn a_grpc_client_reads_the_failure_in_its_own_form() {
 async fn a_quiet_grpc_stream_has_no_limit_but_its_own() {
     let instance = instance(100, |_, _, _, mut respond| {
         tokio::spawn(async move {
-            let head = Response::builder().header("content-type", "application/grpc").body(()).unwrap();
+            let head = Response::builder()
+                .header("content-type", "application/grpc")
+                .body(())
+                .unwrap();
             let mut send = respond.send_response(head, false).unwrap();
             tokio::time::sleep(Duration::from_millis(1_500)).await;
             // Fails where the sidecar has ended the stream.
@@ -233,7 +269,9 @@ async fn a_quiet_grpc_stream_has_no_limit_but_its_own() {
         let catalog = Catalog::fixed([("web", [endpoint("web-1", instance.address)])]);
         let sidecar = Sidecar::start(config, Source::Fixed(catalog)).await;
         let mut client = crate::common::Raw::connect(sidecar.port("web")).await;
-        client.write("GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await;
+        client
+            .write("GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
+            .await;
         assert_eq!(client.rest().await.contains("late"), limit.is_none());
         sidecar.end().await.unwrap();
     }

@@ -1,4 +1,5 @@
-//! Tests of the sidecar, as a library and as a process, with instances and a control node in this process.
+//! Tests of the sidecar, as a library and as a process, with instances and a control node in this
+//! process.
 //!
 //! Tests with a real control node are in `tests/data_plane` of the workspace.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

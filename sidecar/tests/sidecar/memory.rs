@@ -1,4 +1,5 @@
-//! The memory of the program while bodies pass: it depends neither on their size nor on how slowly they are read.
+//! The memory of the program while bodies pass: it depends neither on their size nor on how slowly
+//! they are read.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -30,13 +31,21 @@ fn body(length: usize) -> Body {
 
 /// Memory that is the program's own, without its code, in KB.
 fn memory(program: &Program) -> u64 {
-    callboard_tests::usage::resident(program.process.pid()).unwrap().own / 1024
+    callboard_tests::usage::resident(program.process.pid())
+        .unwrap()
+        .own
+        / 1024
 }
 
 /// Sends a request on a connection of its own.
 async fn send(port: SocketAddr, is_http2: bool, body: Body) -> Response<Incoming> {
     let io = TokioIo::new(TcpStream::connect(port).await.unwrap());
-    let request = |target: &str| Request::post(target).header("host", "web").body(body).unwrap();
+    let request = |target: &str| {
+        Request::post(target)
+            .header("host", "web")
+            .body(body)
+            .unwrap()
+    };
     if is_http2 {
         let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
         tokio::spawn(connection);
@@ -52,13 +61,22 @@ async fn send(port: SocketAddr, is_http2: bool, body: Body) -> Response<Incoming
 async fn program(instance: &Instance, is_http2: bool) -> (Program, Instance) {
     let control = control(instance.address).await;
     let protocol = if is_http2 { "http2" } else { "http1" };
-    let program = start(&control, &["--upstream", &format!("web=127.0.0.1:0,protocol={protocol}")]).await;
+    let program = start(
+        &control,
+        &[
+            "--upstream",
+            &format!("web=127.0.0.1:0,protocol={protocol}"),
+        ],
+    )
+    .await;
     (program, control)
 }
 
 /// Sends a body, reads it back, and returns the most memory that the program had meanwhile.
 async fn exchange(program: &Program, is_http2: bool, length: usize) -> u64 {
-    let mut answer = send(program.port("web"), is_http2, body(length)).await.into_body();
+    let mut answer = send(program.port("web"), is_http2, body(length))
+        .await
+        .into_body();
     let (mut received, mut most) = (0, memory(program));
     while let Some(frame) = answer.frame().await {
         let before = received / LARGE.div_ceil(100);
@@ -74,8 +92,14 @@ async fn exchange(program: &Program, is_http2: bool, length: usize) -> u64 {
 #[tokio::test]
 async fn a_large_body_takes_no_more_memory_than_a_small_one() {
     for is_http2 in [false, true] {
-        let echo = |request: Request<Incoming>| std::future::ready(Some(Response::new(request.into_body().boxed())));
-        let instance = if is_http2 { Instance::http2(echo).await } else { Instance::http1(echo).await };
+        let echo = |request: Request<Incoming>| {
+            std::future::ready(Some(Response::new(request.into_body().boxed())))
+        };
+        let instance = if is_http2 {
+            Instance::http2(echo).await
+        } else {
+            Instance::http1(echo).await
+        };
         let (program, _control) = program(&instance, is_http2).await;
         let before = exchange(&program, is_http2, PIECE).await;
         let begun = std::time::Instant::now();
@@ -89,7 +113,8 @@ async fn a_large_body_takes_no_more_memory_than_a_small_one() {
     }
 }
 
-/// Waits until the memory no longer grows, because the program has read from the instances as much as it will.
+/// Waits until the memory no longer grows, because the program has read from the instances as much
+/// as it will.
 async fn settled(program: &Program) -> u64 {
     let mut held = 0;
     loop {
@@ -110,13 +135,21 @@ async fn a_client_that_hardly_reads_holds_little_memory() {
             let body = body(LARGE).map_err(|never| match never {}).boxed();
             std::future::ready(Some(Response::new(body)))
         };
-        let instance = if is_http2 { Instance::http2(endless).await } else { Instance::http1(endless).await };
+        let instance = if is_http2 {
+            Instance::http2(endless).await
+        } else {
+            Instance::http1(endless).await
+        };
         let (program, _control) = program(&instance, is_http2).await;
         drop(send(program.port("web"), is_http2, Empty::new().boxed()).await);
         let before = settled(&program).await;
         let mut slow = Vec::new();
         for _ in 0..CLIENTS {
-            slow.push(send(program.port("web"), is_http2, Empty::new().boxed()).await.into_body());
+            slow.push(
+                send(program.port("web"), is_http2, Empty::new().boxed())
+                    .await
+                    .into_body(),
+            );
         }
         let mut held = settled(&program).await;
         for _ in 0..3 {

@@ -4,7 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use crate::common::{Instance, Raw, Sidecar, ask, config, endpoint, get, reply, status, unused_address, upstream};
+use crate::common::{
+    Instance, Raw, Sidecar, ask, config, endpoint, get, reply, status, unused_address, upstream,
+};
 use callboard::catalog::Catalog;
 use callboard::endpoint::Endpoint;
 use callboard_sidecar::{Hash, HashBy, OutboundConfig, Policy, Protocol, Source};
@@ -30,29 +32,59 @@ async fn shared_port(catalog: Catalog) -> Sidecar {
 
 #[tokio::test]
 async fn the_shared_port_routes_by_name() {
-    let (web, ads, old) = (Instance::named("web").await, Instance::named("ads").await, Instance::named("old").await);
+    let (web, ads, old) = (
+        Instance::named("web").await,
+        Instance::named("ads").await,
+        Instance::named("old").await,
+    );
     let web_endpoint = web.endpoint("web-2").tagged(vec!["v2".to_owned()]);
     let catalog = Catalog::fixed([
-        ("web", vec![web_endpoint, old.endpoint("web-1").tagged(vec!["v1".to_owned()])]),
+        (
+            "web",
+            vec![
+                web_endpoint,
+                old.endpoint("web-1").tagged(vec!["v1".to_owned()]),
+            ],
+        ),
         ("ads", vec![ads.endpoint("ads-1")]),
     ]);
     let sidecar = shared_port(catalog.clone()).await;
     let port = sidecar.outbound();
 
-    let named = async |host: &str| get(port, host, "/x").await.1.lines().next().unwrap_or_default().to_owned();
+    let named = async |host: &str| {
+        get(port, host, "/x")
+            .await
+            .1
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .to_owned()
+    };
     assert_eq!(named("ads.service.consul").await, "ads");
     assert_eq!(named("ADS.Service.Consul:8080").await, "ads");
-    let both: HashSet<String> = [named("web.service.consul").await, named("web.service.consul").await].into();
+    let both: HashSet<String> = [
+        named("web.service.consul").await,
+        named("web.service.consul").await,
+    ]
+    .into();
     assert_eq!(both, HashSet::from(["web".to_owned(), "old".to_owned()]));
     for _ in 0..3 {
-        assert_eq!(named("v2.web.service.consul").await, "web", "only instances with the tag");
+        assert_eq!(
+            named("v2.web.service.consul").await,
+            "web",
+            "only instances with the tag"
+        );
     }
 
     // The form of a request through `http_proxy`: an absolute target, which overrides Host.
-    let request = "GET http://ads.service.consul/y?z=1 HTTP/1.1\r\nhost: other\r\nproxy-connection: keep-alive\r\n\r\n";
+    let request = "GET http://ads.service.consul/y?z=1 HTTP/1.1\r\nhost: \
+                   other\r\nproxy-connection: keep-alive\r\n\r\n";
     let (head, body) = ask(port, request).await;
     assert_eq!(status(&head), 200);
-    assert!(body.contains("GET /y?z=1\n") && body.contains("host: ads.service.consul\n"), "{body}");
+    assert!(
+        body.contains("GET /y?z=1\n") && body.contains("host: ads.service.consul\n"),
+        "{body}"
+    );
     assert!(!body.contains("proxy-connection"), "{body}");
     sidecar.end().await.unwrap();
 }
@@ -64,22 +96,64 @@ async fn unknown_names_are_refused_with_a_reason() {
     for (request, expected, kind) in [
         ("GET / HTTP/1.1\r\n\r\n", 400, "bad-request"),
         ("GET / HTTP/1.1\r\nhost: \r\n\r\n", 400, "bad-request"),
-        ("GET / HTTP/1.1\r\nhost: example.com\r\n\r\n", 404, "no-route"),
-        ("GET / HTTP/1.1\r\nhost: 127.0.0.1:1\r\n\r\n", 404, "no-route"),
-        ("GET / HTTP/1.1\r\nhost: a.b.c.service.consul\r\n\r\n", 404, "no-route"),
-        ("CONNECT example.com:443 HTTP/1.1\r\nhost: example.com\r\n\r\n", 404, "no-route"),
-        ("GET / HTTP/1.1\r\nhost: absent.service.consul\r\n\r\n", 503, "no-endpoint"),
-        ("CONNECT absent.service.consul:1 HTTP/1.1\r\nhost: x\r\n\r\n", 503, "no-endpoint"),
-        ("GET / HTTP/1.1\r\nhost: v9.ads.service.consul\r\n\r\n", 503, "no-endpoint"),
-        ("GET / HTTP/1.1\r\nhost: third.service.consul\r\n\r\n", 503, "no-endpoint"),
-        ("GET / HTTP/1.1\r\nhost: fourth.service.consul\r\n\r\n", 503, "too-many-services"),
+        (
+            "GET / HTTP/1.1\r\nhost: example.com\r\n\r\n",
+            404,
+            "no-route",
+        ),
+        (
+            "GET / HTTP/1.1\r\nhost: 127.0.0.1:1\r\n\r\n",
+            404,
+            "no-route",
+        ),
+        (
+            "GET / HTTP/1.1\r\nhost: a.b.c.service.consul\r\n\r\n",
+            404,
+            "no-route",
+        ),
+        (
+            "CONNECT example.com:443 HTTP/1.1\r\nhost: example.com\r\n\r\n",
+            404,
+            "no-route",
+        ),
+        (
+            "GET / HTTP/1.1\r\nhost: absent.service.consul\r\n\r\n",
+            503,
+            "no-endpoint",
+        ),
+        (
+            "CONNECT absent.service.consul:1 HTTP/1.1\r\nhost: x\r\n\r\n",
+            503,
+            "no-endpoint",
+        ),
+        (
+            "GET / HTTP/1.1\r\nhost: v9.ads.service.consul\r\n\r\n",
+            503,
+            "no-endpoint",
+        ),
+        (
+            "GET / HTTP/1.1\r\nhost: third.service.consul\r\n\r\n",
+            503,
+            "no-endpoint",
+        ),
+        (
+            "GET / HTTP/1.1\r\nhost: fourth.service.consul\r\n\r\n",
+            503,
+            "too-many-services",
+        ),
     ] {
         let (head, body) = ask(sidecar.outbound(), request).await;
         assert_eq!(status(&head), expected, "{request}: {body}");
-        assert!(head.contains(&format!("x-callboard-error: {kind}\r\n")), "{request}: {head}");
+        assert!(
+            head.contains(&format!("x-callboard-error: {kind}\r\n")),
+            "{request}: {head}"
+        );
     }
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
-    assert!(metrics.contains("callboard_sidecar_unrouted_total{reason=\"no-route\"} 4"), "{metrics}");
+    assert!(
+        metrics.contains("callboard_sidecar_unrouted_total{reason=\"no-route\"} 4"),
+        "{metrics}"
+    );
     sidecar.end().await.unwrap();
 }
 
@@ -110,12 +184,22 @@ async fn shouting() -> (std::net::SocketAddr, tokio::task::JoinHandle<()>) {
 #[tokio::test]
 async fn connect_opens_a_tunnel() {
     let (address, server) = shouting().await;
-    let catalog = Catalog::fixed([("db", [endpoint("db-0", unused_address()), endpoint("db-1", address)])]);
+    let catalog = Catalog::fixed([(
+        "db",
+        [
+            endpoint("db-0", unused_address()),
+            endpoint("db-1", address),
+        ],
+    )]);
     let sidecar = shared_port(catalog).await;
     for _ in 0..2 {
         let mut client = Raw::connect(sidecar.outbound()).await;
         // The first bytes arrive together with the request, as from an eager client.
-        client.write("CONNECT db.service.consul:5432 HTTP/1.1\r\nhost: db.service.consul:5432\r\n\r\nhe").await;
+        client
+            .write(
+                "CONNECT db.service.consul:5432 HTTP/1.1\r\nhost: db.service.consul:5432\r\n\r\nhe",
+            )
+            .await;
         let head = client.until("\r\n\r\n").await;
         assert_eq!(status(&head), 200);
         client.write("llo").await;
@@ -133,10 +217,18 @@ async fn raw_tcp_copies_both_ways_and_forwards_the_end() {
     let mut db = upstream("db");
     db.protocol = Protocol::Tcp;
     db.policy = Policy::Hash(Hash::Ring, HashBy::Source);
-    let catalog = Catalog::fixed([("db", [endpoint("db-0", unused_address()), endpoint("db-1", address)])]);
+    let catalog = Catalog::fixed([(
+        "db",
+        [
+            endpoint("db-0", unused_address()),
+            endpoint("db-1", address),
+        ],
+    )]);
     let sidecar = Sidecar::start(config(vec![db]), Source::Fixed(catalog)).await;
     let mut client = TcpStream::connect(sidecar.port("db")).await.unwrap();
-    let sent: Vec<u8> = (0..1_000_000_u32).map(|number| b'a' + (number % 26) as u8).collect();
+    let sent: Vec<u8> = (0..1_000_000_u32)
+        .map(|number| b'a' + (number % 26) as u8)
+        .collect();
     let (mut read, mut write) = client.split();
     let mut heard = Vec::new();
     let (_, written) = tokio::join!(read.read_to_end(&mut heard), async {
@@ -146,10 +238,17 @@ async fn raw_tcp_copies_both_ways_and_forwards_the_end() {
     written.unwrap();
     let mut expected = sent.to_ascii_uppercase();
     expected.extend_from_slice(b" BYE");
-    assert!(heard == expected, "{} of {} bytes", heard.len(), expected.len());
+    assert!(
+        heard == expected,
+        "{} of {} bytes",
+        heard.len(),
+        expected.len()
+    );
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
     assert!(
-        metrics.contains("callboard_sidecar_tunnel_bytes_total{service=\"db\",direction=\"out\"} 1000000"),
+        metrics.contains(
+            "callboard_sidecar_tunnel_bytes_total{service=\"db\",direction=\"out\"} 1000000"
+        ),
         "{metrics}"
     );
     sidecar.end().await.unwrap();
@@ -158,18 +257,37 @@ async fn raw_tcp_copies_both_ways_and_forwards_the_end() {
 
 #[tokio::test]
 async fn the_same_key_goes_to_the_same_instance() {
-    let instances = [Instance::named("a").await, Instance::named("b").await, Instance::named("c").await];
-    let endpoints: Vec<Endpoint> =
-        instances.iter().enumerate().map(|(number, one)| one.endpoint(&format!("web-{number}"))).collect();
+    let instances = [
+        Instance::named("a").await,
+        Instance::named("b").await,
+        Instance::named("c").await,
+    ];
+    let endpoints: Vec<Endpoint> = instances
+        .iter()
+        .enumerate()
+        .map(|(number, one)| one.endpoint(&format!("web-{number}")))
+        .collect();
     let mut web = upstream("web");
     web.policy = Policy::Hash(Hash::Ring, HashBy::Header("x-user".parse().unwrap()));
-    let sidecar = Sidecar::start(config(vec![web]), Source::Fixed(Catalog::fixed([("web", endpoints)]))).await;
+    let sidecar = Sidecar::start(
+        config(vec![web]),
+        Source::Fixed(Catalog::fixed([("web", endpoints)])),
+    )
+    .await;
     let mut met = HashSet::new();
     for user in 0..16 {
         let mut seen = HashSet::new();
         for _ in 0..3 {
             let request = format!("GET / HTTP/1.1\r\nhost: x\r\nx-user: {user}\r\n\r\n");
-            seen.insert(ask(sidecar.port("web"), &request).await.1.lines().next().unwrap().to_owned());
+            seen.insert(
+                ask(sidecar.port("web"), &request)
+                    .await
+                    .1
+                    .lines()
+                    .next()
+                    .unwrap()
+                    .to_owned(),
+            );
         }
         assert_eq!(seen.len(), 1, "user {user}");
         met.extend(seen);
@@ -184,12 +302,19 @@ async fn ready_follows_the_catalog() {
     let catalog = Catalog::fixed([("web", [])]);
     let mut later = upstream("later");
     later.start_empty = true;
-    let sidecar = Sidecar::start(config(vec![upstream("web"), later]), Source::Fixed(catalog.clone())).await;
+    let sidecar = Sidecar::start(
+        config(vec![upstream("web"), later]),
+        Source::Fixed(catalog.clone()),
+    )
+    .await;
     let admin = sidecar.addresses.admin;
     assert_eq!(get(admin, "x", "/live").await, (200, "live\n".to_owned()));
     let (code, reason) = get(admin, "x", "/ready").await;
     assert_eq!(code, 503);
-    assert!(reason.contains("upstream web: no healthy instance") && !reason.contains("later"), "{reason}");
+    assert!(
+        reason.contains("upstream web: no healthy instance") && !reason.contains("later"),
+        "{reason}"
+    );
     catalog.set("web", [web.endpoint("web-1")]);
     assert_eq!(get(admin, "x", "/ready").await, (200, "ready\n".to_owned()));
     assert_eq!(get(sidecar.port("web"), "x", "/").await.0, 200);
@@ -200,7 +325,10 @@ async fn ready_follows_the_catalog() {
         "callboard_client_endpoints{service=\"later\",state=\"healthy\"} 0",
         "callboard_sidecar_ready 1",
     ] {
-        assert!(metrics.lines().any(|given| given == line), "{line}\n{metrics}");
+        assert!(
+            metrics.lines().any(|given| given == line),
+            "{line}\n{metrics}"
+        );
     }
     assert_eq!(get(admin, "x", "/other").await.0, 404);
     sidecar.end().await.unwrap();
@@ -254,14 +382,20 @@ async fn a_drain_under_load_loses_no_request() {
     let clients: Vec<_> = (0..8)
         .map(|_| {
             let (sender, leaving) = (sender.clone(), Arc::clone(&leaving));
-            // Each client keeps its connection until it is asked to close it, then reconnects until it is refused.
+            // Each client keeps its connection until it is asked to close it, then reconnects until
+            // it is refused.
             tokio::spawn(async move {
                 'connection: while let Ok(socket) = TcpStream::connect(port).await {
                     drop(socket);
-                    let Ok(socket) = TcpStream::connect(port).await else { break };
+                    let Ok(socket) = TcpStream::connect(port).await else {
+                        break;
+                    };
                     let mut client = Raw::from(socket);
                     if !client.try_first_request(REQUEST).await {
-                        assert!(leaving.load(SeqCst), "no connection is refused before the shutdown");
+                        assert!(
+                            leaving.load(SeqCst),
+                            "no connection is refused before the shutdown"
+                        );
                         break;
                     }
                     for asked in 0.. {

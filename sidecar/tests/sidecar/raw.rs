@@ -1,4 +1,5 @@
-//! Connections that are not HTTP: found by their first bytes, with the client's address, to Unix sockets.
+//! Connections that are not HTTP: found by their first bytes, with the client's address, to Unix
+//! sockets.
 
 use crate::common::{Raw, Sidecar, config, endpoint, get, upstream};
 use callboard::catalog::Catalog;
@@ -11,11 +12,16 @@ use tokio::net::{TcpListener, UnixListener};
 async fn echo(mut socket: impl AsyncReadExt + AsyncWriteExt + Unpin, end: &[u8]) {
     let mut seen = Vec::new();
     while seen.is_empty() || !seen.ends_with(end) {
-        assert!(socket.read_buf(&mut seen).await.unwrap() > 0, "the client stopped sending");
+        assert!(
+            socket.read_buf(&mut seen).await.unwrap() > 0,
+            "the client stopped sending"
+        );
     }
     let (text, length) = (String::from_utf8_lossy(&seen).into_owned(), seen.len());
     let answer = match text.starts_with("GET ") {
-        true => format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{text}"),
+        true => format!(
+            "HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{text}"
+        ),
         false => format!("seen: {text}"),
     };
     socket.write_all(answer.as_bytes()).await.unwrap();
@@ -60,10 +66,19 @@ async fn an_instance_learns_the_address_of_the_client() {
         client.write("hello").await;
         let seen = client.rest().await;
         drop(client);
-        let begin = format!("seen: PROXY TCP4 127.0.0.1 127.0.0.1 {own} {}\r\n", sidecar.port("a").port());
-        let begin =
-            if version == ProxyProtocol::V1 { &begin } else { "seen: \r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x7f\0\0\x01" };
-        assert!(seen.starts_with(begin) && seen.ends_with("hello"), "{seen:?}");
+        let begin = format!(
+            "seen: PROXY TCP4 127.0.0.1 127.0.0.1 {own} {}\r\n",
+            sidecar.port("a").port()
+        );
+        let begin = if version == ProxyProtocol::V1 {
+            &begin
+        } else {
+            "seen: \r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x7f\0\0\x01"
+        };
+        assert!(
+            seen.starts_with(begin) && seen.ends_with("hello"),
+            "{seen:?}"
+        );
         sidecar.end().await.unwrap();
     }
 }
@@ -82,6 +97,9 @@ async fn an_instance_may_listen_on_a_unix_socket() {
     let sidecar = Sidecar::of("a", vec![instance]).await;
     assert_eq!(ask(&sidecar, "\0hello").await, "seen: \0hello");
     let (status, seen) = get(sidecar.port("a"), "x", "/path").await;
-    assert!(status == 200 && seen.starts_with("GET /path HTTP/1.1\r\n"), "{status} {seen}");
+    assert!(
+        status == 200 && seen.starts_with("GET /path HTTP/1.1\r\n"),
+        "{status} {seen}"
+    );
     sidecar.end().await.unwrap();
 }

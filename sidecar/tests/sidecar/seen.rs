@@ -1,4 +1,5 @@
-//! What operators see: the access log, started traces, and the state of instances on the admin port.
+//! What operators see: the access log, started traces, and the state of instances on the admin
+//! port.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +15,10 @@ async fn lines(path: &Path, count: usize) -> Vec<Value> {
     for _ in 0..1_000 {
         let text = std::fs::read_to_string(path).unwrap();
         if text.lines().count() >= count {
-            return text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+            return text
+                .lines()
+                .map(|line| serde_json::from_str(line).unwrap())
+                .collect();
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -28,8 +32,12 @@ async fn the_log_has_every_wanted_request() {
     for requests in [LoggedRequests::All, LoggedRequests::Errors] {
         let path = folder.path().join(format!("{requests:?}"));
         let mut config = config(vec![upstream("web"), upstream("gone")]);
-        config.access_log =
-            LogConfig { requests, format: LogFormat::Json, file: Some(path.clone()), ..LogConfig::default() };
+        config.access_log = LogConfig {
+            requests,
+            format: LogFormat::Json,
+            file: Some(path.clone()),
+            ..LogConfig::default()
+        };
         config.trace_sample = Some(100);
         let gone = crate::common::endpoint("gone-1", unused_address());
         let catalog = Catalog::fixed([("web", [instance.endpoint("web-1")]), ("gone", [gone])]);
@@ -48,14 +56,23 @@ async fn the_log_has_every_wanted_request() {
                 (&line["status"], &line["bytes"], &line["cut_off"]),
                 (&200.into(), &seen.len().into(), &false.into())
             );
-            assert!(seen.contains(&format!("traceparent: 00-{}-", line["trace"].as_str().unwrap())), "{seen}");
+            assert!(
+                seen.contains(&format!(
+                    "traceparent: 00-{}-",
+                    line["trace"].as_str().unwrap()
+                )),
+                "{seen}"
+            );
         }
         let line = logged.last().unwrap();
         assert_eq!(
             (&line["service"], &line["error"], &line["status"]),
             (&"gone".into(), &"connect".into(), &502.into())
         );
-        assert!(line["reason"].as_str().unwrap().contains("gone-1"), "{line}");
+        assert!(
+            line["reason"].as_str().unwrap().contains("gone-1"),
+            "{line}"
+        );
         sidecar.end().await.unwrap();
     }
 }
@@ -68,7 +85,9 @@ async fn a_collector_gets_a_span_for_each_sampled_request() {
         async move {
             assert_eq!(request.uri().path(), "/v1/traces");
             let body = request.into_body().collect().await.ok()?.to_bytes();
-            sender.send(serde_json::from_slice::<Value>(&body).ok()?).ok()?;
+            sender
+                .send(serde_json::from_slice::<Value>(&body).ok()?)
+                .ok()?;
             Some(reply("{}"))
         }
     })
@@ -76,21 +95,48 @@ async fn a_collector_gets_a_span_for_each_sampled_request() {
     let instance = Instance::named("one").await;
     let mut config = config(vec![upstream("web")]);
     config.access_log.otlp = Some(format!("http://{}", collector.address).parse().unwrap());
-    let sidecar = Sidecar::start(config, Source::Fixed(Catalog::fixed([("web", [instance.endpoint("web-1")])]))).await;
+    let sidecar = Sidecar::start(
+        config,
+        Source::Fixed(Catalog::fixed([("web", [instance.endpoint("web-1")])])),
+    )
+    .await;
     let trace = "0af7651916cd43dd8448eb211c80319c";
-    let ask =
-        |flags: &str| format!("GET /a HTTP/1.1\r\nhost: x\r\ntraceparent: 00-{trace}-b7ad6b7169203331-{flags}\r\n\r\n");
+    let ask = |flags: &str| {
+        format!(
+            "GET /a HTTP/1.1\r\nhost: x\r\ntraceparent: \
+             00-{trace}-b7ad6b7169203331-{flags}\r\n\r\n"
+        )
+    };
     crate::common::ask(sidecar.port("web"), &ask("00")).await;
     let (_, seen) = crate::common::ask(sidecar.port("web"), &ask("01")).await;
     // The last spans are sent before the process ends.
     sidecar.end().await.unwrap();
     let sent = spans.recv().await.unwrap();
-    let spans = sent["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap();
-    assert_eq!((spans.len(), &spans[0]["traceId"]), (1, &trace.into()), "{sent}");
+    let spans = sent["resourceSpans"][0]["scopeSpans"][0]["spans"]
+        .as_array()
+        .unwrap();
+    assert_eq!(
+        (spans.len(), &spans[0]["traceId"]),
+        (1, &trace.into()),
+        "{sent}"
+    );
     assert_eq!(spans[0]["parentSpanId"], "b7ad6b7169203331");
-    let outcome = serde_json::json!({"key": "callboard.outcome", "value": {"stringValue": "success"}});
-    assert!(spans[0]["attributes"].as_array().unwrap().contains(&outcome), "{sent}");
-    assert!(seen.contains(&format!("traceparent: 00-{trace}-{}-01", spans[0]["spanId"].as_str().unwrap())), "{seen}");
+    let outcome =
+        serde_json::json!({"key": "callboard.outcome", "value": {"stringValue": "success"}});
+    assert!(
+        spans[0]["attributes"]
+            .as_array()
+            .unwrap()
+            .contains(&outcome),
+        "{sent}"
+    );
+    assert!(
+        seen.contains(&format!(
+            "traceparent: 00-{trace}-{}-01",
+            spans[0]["spanId"].as_str().unwrap()
+        )),
+        "{seen}"
+    );
 }
 
 #[tokio::test]
@@ -101,15 +147,29 @@ async fn the_admin_port_shows_why_an_instance_is_not_called() {
     let (_, state) = get(sidecar.addresses.admin, "x", "/upstreams").await;
     let state: Value = serde_json::from_str(&state).unwrap();
     let instance = &state[0]["instances"][0];
-    assert_eq!((&instance["id"], &instance["ejected"]), (&"gone-1".into(), &true.into()), "{state}");
+    assert_eq!(
+        (&instance["id"], &instance["ejected"]),
+        (&"gone-1".into(), &true.into()),
+        "{state}"
+    );
     let (_, page) = get(sidecar.addresses.admin, "x", "/").await;
-    assert!(page.contains("<h2>gone</h2>") && page.contains("ejected after "), "{page}");
+    assert!(
+        page.contains("<h2>gone</h2>") && page.contains("ejected after "),
+        "{page}"
+    );
     assert!(page.contains("Settings in effect"), "{page}");
     let (_, settings) = get(sidecar.addresses.admin, "x", "/config").await;
     let settings: Value = serde_json::from_str(&settings).unwrap();
     assert_eq!(settings["upstreams"][0]["service"], "gone", "{settings}");
-    assert_eq!(get(sidecar.addresses.admin, "x", "/certificates").await.1, "[]");
+    assert_eq!(
+        get(sidecar.addresses.admin, "x", "/certificates").await.1,
+        "[]"
+    );
     let (_, metrics) = get(sidecar.addresses.admin, "x", "/metrics").await;
-    assert!(metrics.contains("callboard_client_instance_ejected{service=\"gone\",instance=\"gone-1\"} 1"), "{metrics}");
+    assert!(
+        metrics
+            .contains("callboard_client_instance_ejected{service=\"gone\",instance=\"gone-1\"} 1"),
+        "{metrics}"
+    );
     sidecar.end().await.unwrap();
 }

@@ -30,11 +30,22 @@ impl Traced {
             let received = Arc::clone(&received);
             async move {
                 let batch: Value =
-                    serde_json::from_slice(&request.into_body().collect().await.ok()?.to_bytes()).ok()?;
-                let (status, text) = if received.lock().is_empty() { (status, text) } else { (200, "{}") };
+                    serde_json::from_slice(&request.into_body().collect().await.ok()?.to_bytes())
+                        .ok()?;
+                let (status, text) = if received.lock().is_empty() {
+                    (status, text)
+                } else {
+                    (200, "{}")
+                };
                 let spans = batch["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array()?;
-                received.lock().extend(spans.iter().map(|span| (Instant::now(), span.clone())));
-                http::Response::builder().status(status).header("retry-after", "1").body(reply(text).into_body()).ok()
+                received
+                    .lock()
+                    .extend(spans.iter().map(|span| (Instant::now(), span.clone())));
+                http::Response::builder()
+                    .status(status)
+                    .header("retry-after", "1")
+                    .body(reply(text).into_body())
+                    .ok()
             }
         })
         .await;
@@ -42,12 +53,21 @@ impl Traced {
         config.trace_sample = Some(100);
         config.access_log.otlp = Some(format!("http://{}", collector.address).parse().unwrap());
         let catalog = Catalog::fixed([("web", [instance.endpoint("web-1")])]);
-        Traced { sidecar: Sidecar::start(config, Source::Fixed(catalog)).await, spans, _servers: [collector, instance] }
+        Traced {
+            sidecar: Sidecar::start(config, Source::Fixed(catalog)).await,
+            spans,
+            _servers: [collector, instance],
+        }
     }
 
     /// Returns the request as the instance saw it.
     async fn call(&self, headers: &str) -> String {
-        ask(self.sidecar.port("web"), &format!("GET / HTTP/1.1\r\nhost: x\r\n{headers}\r\n")).await.1
+        ask(
+            self.sidecar.port("web"),
+            &format!("GET / HTTP/1.1\r\nhost: x\r\n{headers}\r\n"),
+        )
+        .await
+        .1
     }
 
     async fn end(self) -> Vec<(Instant, Value)> {
@@ -69,7 +89,10 @@ async fn a_batch_is_sent_again_when_the_collector_asks_for_it() {
 
 #[tokio::test]
 async fn refused_spans_are_counted_and_not_sent_again() {
-    for (status, text) in [(400, ""), (200, r#"{"partialSuccess": {"rejectedSpans": "1"}}"#)] {
+    for (status, text) in [
+        (400, ""),
+        (200, r#"{"partialSuccess": {"rejectedSpans": "1"}}"#),
+    ] {
         let traced = Traced::start(status, text).await;
         traced.call("").await;
         until(async || traced.sidecar.metric(DROPPED).await == 1).await;
@@ -93,17 +116,32 @@ async fn a_missing_or_invalid_parent_starts_a_trace_with_a_root_span() {
     for header in &invalid {
         requests.push(traced.call(&format!("{header}tracestate: a=1\r\n")).await);
     }
-    let later = traced.call(&format!("traceparent: 01-{trace}-{parent}-81-more\r\ntracestate: a=1\r\n")).await;
+    let later = traced
+        .call(&format!(
+            "traceparent: 01-{trace}-{parent}-81-more\r\ntracestate: a=1\r\n"
+        ))
+        .await;
     let spans = traced.end().await;
     let span_of = |request: &str| {
-        let header =
-            |span: &Value| format!("traceparent: 00-{}-{}-01", span["traceId"], span["spanId"]).replace('"', "");
-        spans.iter().map(|(_, span)| span).find(|span| request.contains(&header(span))).expect(request)
+        let header = |span: &Value| {
+            format!("traceparent: 00-{}-{}-01", span["traceId"], span["spanId"]).replace('"', "")
+        };
+        spans
+            .iter()
+            .map(|(_, span)| span)
+            .find(|span| request.contains(&header(span)))
+            .expect(request)
     };
     for request in requests {
         let span = span_of(&request);
-        assert!(span.get("parentSpanId").is_none() && !request.contains(&trace[4..]), "{span} {request}");
+        assert!(
+            span.get("parentSpanId").is_none() && !request.contains(&trace[4..]),
+            "{span} {request}"
+        );
         assert!(!request.contains("tracestate"), "{request}");
     }
-    assert!(span_of(&later)["parentSpanId"] == parent && later.contains("tracestate: a=1"), "{later}");
+    assert!(
+        span_of(&later)["parentSpanId"] == parent && later.contains("tracestate: a=1"),
+        "{later}"
+    );
 }

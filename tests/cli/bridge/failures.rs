@@ -22,7 +22,11 @@ fn restarts_invent_no_conflict_and_forget_none() {
         pair.ask(command, 0);
         for restart in 0..4 {
             for write in 0..60 {
-                set(leader, &format!("k{}", write % 20), &format!("{command} {restart} {write}"));
+                set(
+                    leader,
+                    &format!("k{}", write % 20),
+                    &format!("{command} {restart} {write}"),
+                );
             }
             stop(bridge);
             bridge = pair.bridge();
@@ -38,7 +42,10 @@ fn restarts_invent_no_conflict_and_forget_none() {
     let second = pair.bridge();
     stop(first);
     says(&second, "Callboard leads");
-    assert!(pair.ask("status", 8).contains("conflict: key k1: written in Consul"));
+    assert!(
+        pair.ask("status", 8)
+            .contains("conflict: key k1: written in Consul")
+    );
     assert_eq!([get(pair.old, "k1"), get(pair.old, "k2")], ["theirs", ""]);
     pair.ask("finish", 5);
     pair.ask("overwrite", 0);
@@ -65,7 +72,10 @@ fn a_restarted_bridge_completes_a_cutover() {
     stop(bridge);
     let _bridge = pair.bridge();
     assert!(cutover.wait(LIMIT).success());
-    assert_eq!(pair.new.get("/v1/kv/a?bridge=Callboard").json()[0]["Session"], holder);
+    assert_eq!(
+        pair.new.get("/v1/kv/a?bridge=Callboard").json()[0]["Session"],
+        holder
+    );
 }
 
 #[test]
@@ -80,14 +90,27 @@ fn a_write_to_a_mirrored_node_reaches_its_original_or_is_reported() {
     external(pair.old, "cache", 2);
     let status = pair.ask("status", 0);
     assert!(
-        status.contains("node cache: a write to its mirror in Consul was undone") && !status.contains("node db"),
+        status.contains("node cache: a write to its mirror in Consul was undone")
+            && !status.contains("node db"),
         "{status}"
     );
     assert_eq!([port(pair.old, "db"), port(pair.new, "db")], [Some(2); 2]);
-    let both = ["db", "cache"].map(|node| json!({"Node": {"Verb": "delete", "Node": {"Node": node}}}));
-    assert!(pair.new.put("/v1/txn", json!(both).to_string()).text().contains("split it"));
-    assert!(pair.new.put("/v1/agent/service/register?node=db", r#"{"Name": "a"}"#).text().contains("has not moved"));
-    pair.new.put_json("/v1/catalog/deregister", &json!({"Node": "db"}));
+    let both =
+        ["db", "cache"].map(|node| json!({"Node": {"Verb": "delete", "Node": {"Node": node}}}));
+    assert!(
+        pair.new
+            .put("/v1/txn", json!(both).to_string())
+            .text()
+            .contains("split it")
+    );
+    assert!(
+        pair.new
+            .put("/v1/agent/service/register?node=db", r#"{"Name": "a"}"#)
+            .text()
+            .contains("has not moved")
+    );
+    pair.new
+        .put_json("/v1/catalog/deregister", &json!({"Node": "db"}));
     wait::until_true("the mirror to go", LIMIT, || port(pair.new, "db").is_none());
 }
 
@@ -106,19 +129,35 @@ fn abort_needs_no_bridge_and_a_second_move_knows_what_was_revoked() {
     pair.ask("reset", 5);
     assert!(pair.ask("abort", 5).contains("cutover -to consul"));
     pair.ask("abort -force", 0);
-    for path in ["internal/ui/nodes", "kv/?keys", "session/list", "agent/checks"] {
+    for path in [
+        "internal/ui/nodes",
+        "kv/?keys",
+        "session/list",
+        "agent/checks",
+    ] {
         let left = pair.old.get(&format!("/v1/{path}")).ok().text();
         assert!(!left.contains("callboard-bridge"), "{path}: {left}");
     }
-    assert!(set(pair.old, &format!("lock?acquire={}", session(pair.old)), ""));
+    assert!(set(
+        pair.old,
+        &format!("lock?acquire={}", session(pair.old)),
+        ""
+    ));
     assert!(!get(pair.new, "callboard-bridge/state/move").contains(THEIRS));
     _ = pair.old.delete(&revoked.path).ok();
-    assert!(finish(&mut pair.copying("bridge")).stderr.contains("given up"));
+    assert!(
+        finish(&mut pair.copying("bridge"))
+            .stderr
+            .contains("given up")
+    );
 
     pair.ask("reset", 0);
     let bridge = Process::start(&mut pair.copying("bridge"));
     says(&bridge, "key lock is locked in Callboard");
-    _ = pair.new.put(&format!("/v1/session/destroy/{holder}"), "").ok();
+    _ = pair
+        .new
+        .put(&format!("/v1/session/destroy/{holder}"), "")
+        .ok();
     says(&bridge, "bridge is active");
     pair.ask("status", 0);
     assert_eq!(pair.accept(&revoked), [false; 2]);
@@ -138,7 +177,10 @@ fn a_forced_finish_goes_on_with_the_copy_when_consul_is_lost() {
     pair.ask("finish", 5);
     assert!(pair.ask("finish -force", 0).contains("not removed"));
     assert!(bridge.wait(LIMIT).success());
-    assert_eq!((get(pair.new, "a").as_str(), port(pair.new, "db")), ("1", Some(9)));
+    assert_eq!(
+        (get(pair.new, "a").as_str(), port(pair.new, "db")),
+        ("1", Some(9))
+    );
 }
 
 #[test]
@@ -147,11 +189,18 @@ fn servers_that_cannot_reach_consul_serve_the_copy_and_refuse_writes() {
     let mut pair = Pair::start();
     // After the bridge has written this key, only a server asks for it without `raw`.
     let is_written = AtomicBool::new(false);
-    let is_of_server =
-        move |target: &str| target.trim_end_matches('?').ends_with("pairing") && is_written.swap(true, Relaxed);
-    pair.from = Relay::start(pair.from, move |target| is_of_server(target).then(|| (403, "no".to_owned()))).address;
+    let is_of_server = move |target: &str| {
+        target.trim_end_matches('?').ends_with("pairing") && is_written.swap(true, Relaxed)
+    };
+    pair.from = Relay::start(pair.from, move |target| {
+        is_of_server(target).then(|| (403, "no".to_owned()))
+    })
+    .address;
     let _bridge = pair.bridge();
-    assert!(pair.ask("status", 0).contains("Callboard refuses the writes"));
+    assert!(
+        pair.ask("status", 0)
+            .contains("Callboard refuses the writes")
+    );
     set(pair.old, "a", "1");
     wait::until_true("the copy", LIMIT, || get(pair.new, "a") == "1");
     for path in ["/v1/kv/a", "/v1/session/create"] {
@@ -164,7 +213,10 @@ fn servers_that_cannot_reach_consul_serve_the_copy_and_refuse_writes() {
 #[test]
 fn a_callboard_can_take_the_place_of_consul() {
     let [old, new] = [Node::dev(), Node::dev()];
-    let line = format!("bridge consul -from {} -http-addr {}", old.http.address, new.http.address);
+    let line = format!(
+        "bridge consul -from {} -http-addr {}",
+        old.http.address, new.http.address
+    );
     let _bridge = Process::start(Command::new(binaries::control()).args(line.split(' ')));
     for command in ["status", "cutover"] {
         let done = run(&new, &format!("bridge {command}"));
@@ -183,7 +235,10 @@ fn a_mirror_that_consul_removes_between_two_writes_is_completed() {
     let was_removed = AtomicBool::new(false);
     let relay = Relay::start(pair.from, move |target| {
         let has_node = || !old.get("/v1/catalog/node/db").json().is_null();
-        if target.starts_with("/v1/catalog/register") && has_node() && !was_removed.swap(true, Relaxed) {
+        if target.starts_with("/v1/catalog/register")
+            && has_node()
+            && !was_removed.swap(true, Relaxed)
+        {
             old.put_json("/v1/catalog/deregister", &json!({"Node": "db"}));
         }
         None
@@ -202,7 +257,11 @@ fn long_a_move_that_the_last_release_began_goes_on() {
         let pair = Pair::start();
         let released = |present: Command| {
             let mut command = Command::new(binaries::released("ed799add"));
-            command.args(present.get_args()).envs(present.get_envs().map(|(name, value)| (name, value.unwrap())));
+            command.args(present.get_args()).envs(
+                present
+                    .get_envs()
+                    .map(|(name, value)| (name, value.unwrap())),
+            );
             command
         };
         external(pair.old, "db", 9);
@@ -212,18 +271,34 @@ fn long_a_move_that_the_last_release_began_goes_on() {
         let own = token(pair.new, &json!({}));
         let revoked = token(pair.old, &json!({}));
         let bridge = Process::start(&mut released(pair.copying("bridge")));
-        assert_eq!(finish(&mut released(pair.command(&format!("bridge {command}")))).code, 0);
+        assert_eq!(
+            finish(&mut released(pair.command(&format!("bridge {command}")))).code,
+            0
+        );
         stop(bridge);
         // That release copies Callboard's own tokens at its cutover.
         let before = pair.accept(&own);
         _ = pair.old.delete(&revoked.path).ok();
         let _bridge = pair.bridge();
-        assert_eq!(pair.ask("status", 0).contains("Callboard leads"), command == "cutover");
-        assert_eq!([pair.accept(&own), pair.accept(&revoked)], [before, [false; 2]]);
+        assert_eq!(
+            pair.ask("status", 0).contains("Callboard leads"),
+            command == "cutover"
+        );
+        assert_eq!(
+            [pair.accept(&own), pair.accept(&revoked)],
+            [before, [false; 2]]
+        );
         set(pair.new, "a", "2");
-        assert!(!set(pair.new, &format!("lock?acquire={}", session(pair.new)), ""));
+        assert!(!set(
+            pair.new,
+            &format!("lock?acquire={}", session(pair.new)),
+            ""
+        ));
         pair.ask("cutover", 0);
         pair.ask("finish", 0);
-        assert_eq!((get(pair.old, "a").as_str(), port(pair.new, "db")), ("2", Some(9)));
+        assert_eq!(
+            (get(pair.old, "a").as_str(), port(pair.new, "db")),
+            ("2", Some(9))
+        );
     }
 }

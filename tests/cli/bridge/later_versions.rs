@@ -1,4 +1,5 @@
-//! Config entries in the form that the documentation gives them for versions after 1.7.3, from a relay.
+//! Config entries in the form that the documentation gives them for versions after 1.7.3, from a
+//! relay.
 
 use callboard_tests::member::text;
 use serde_json::{Value, json};
@@ -8,7 +9,12 @@ use super::relay::Relay;
 
 fn with_entries(lists: Value) -> Pair {
     let mut pair = Pair::start();
-    let replace = move |target: &str| Some((200, lists.get(target.strip_prefix("/v1/config/")?)?.to_string()));
+    let replace = move |target: &str| {
+        Some((
+            200,
+            lists.get(target.strip_prefix("/v1/config/")?)?.to_string(),
+        ))
+    };
     pair.from = Relay::start(pair.from, replace).address;
     pair
 }
@@ -24,25 +30,47 @@ fn intentions_that_cannot_be_carried_over_allow_nothing_more() {
             json!([all, {"Name": "a", "Action": "deny"}, {"Name": "a", "Peer": "east", "Action": "allow"}]),
             json!({"*": "allow", "a": "deny"}),
         ),
-        (json!([{"Name": "*", "Namespace": "team", "Action": "allow"}]), json!({})),
-        (json!([{"Name": "a", "Partition": "team", "Action": "allow"}]), json!({})),
+        (
+            json!([{"Name": "*", "Namespace": "team", "Action": "allow"}]),
+            json!({}),
+        ),
+        (
+            json!([{"Name": "a", "Partition": "team", "Action": "allow"}]),
+            json!({}),
+        ),
         (
             json!([{"Name": "*", "Namespace": "*", "Action": "allow"}, {"Name": "*", "Namespace": "default", "Action": "deny"}]),
             json!({"*": "deny"}),
         ),
-        (json!([all, {"Name": "a", "SamenessGroup": "group", "Action": "allow"}]), json!({"*": "allow", "a": "deny"})),
-        (json!([all, {"Name": "a", "Permissions": permission}]), json!({"*": "allow", "a": "deny"})),
-        (json!([all, {"Name": "a", "Action": "allow", "UnknownCondition": "x"}]), json!({"*": "allow", "a": "deny"})),
+        (
+            json!([all, {"Name": "a", "SamenessGroup": "group", "Action": "allow"}]),
+            json!({"*": "allow", "a": "deny"}),
+        ),
+        (
+            json!([all, {"Name": "a", "Permissions": permission}]),
+            json!({"*": "allow", "a": "deny"}),
+        ),
+        (
+            json!([all, {"Name": "a", "Action": "allow", "UnknownCondition": "x"}]),
+            json!({"*": "allow", "a": "deny"}),
+        ),
     ];
     let entries = cases.iter().enumerate();
     let entries = entries
         .map(|(at, (sources, _))| json!({"Kind": "service-intentions", "Name": format!("s{at}"), "Sources": sources}));
     let pair = with_entries(json!({"service-intentions": Value::from_iter(entries)}));
     let done = pair.import();
-    assert!(done.code == 9 && done.stderr.contains("4 not imported, 2 refused, 0 changed"), "{done:?}");
+    assert!(
+        done.code == 9 && done.stderr.contains("4 not imported, 2 refused, 0 changed"),
+        "{done:?}"
+    );
     let copied = pair.new.get("/v1/connect/intentions").json();
     for (at, (sources, expected)) in cases.iter().enumerate() {
-        let own = copied.as_array().unwrap().iter().filter(|row| row["DestinationName"] == format!("s{at}"));
+        let own = copied
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|row| row["DestinationName"] == format!("s{at}"));
         assert_eq!(
             Value::from_iter(own.map(|row| (text(&row["SourceName"]), row["Action"].clone()))),
             *expected,
@@ -53,7 +81,10 @@ fn intentions_that_cannot_be_carried_over_allow_nothing_more() {
     assert!(pair.ask("status", 8).contains("0 conflicts, 2 refused"));
     pair.ask("cutover -force", 0);
     _ = pair.new.delete("/v1/config/service-intentions/s0").ok();
-    assert!(pair.ask("status", 8).contains("s0 in Consul: it has sources of peers"));
+    assert!(
+        pair.ask("status", 8)
+            .contains("s0 in Consul: it has sources of peers")
+    );
 }
 
 #[test]
@@ -71,8 +102,14 @@ fn an_empty_subset_and_the_mesh_entry_arrive_and_are_in_step() {
     let entry = |name: &str| pair.new.get(&format!("/v1/config/{name}")).ok().json();
     assert!(entry("service-resolver/db")["Subsets"]["all"].is_object());
     assert_eq!(entry("service-defaults/web")["Meta"], json!({"empty": ""}));
-    assert_eq!(entry("mesh/mesh")["TransparentProxy"]["MeshDestinationsOnly"], true);
-    pair.new.put_json("/v1/config", &json!({"Kind": "service-resolver", "Name": "db", "Subsets": {"other": {}}}));
+    assert_eq!(
+        entry("mesh/mesh")["TransparentProxy"]["MeshDestinationsOnly"],
+        true
+    );
+    pair.new.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-resolver", "Name": "db", "Subsets": {"other": {}}}),
+    );
     pair.ask("status", 0);
     assert!(pair.old.get("/v1/config/service-resolver/db").json()["Subsets"]["other"].is_object());
 }

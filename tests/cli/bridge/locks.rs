@@ -16,8 +16,12 @@ fn a_lock_keeps_its_one_holder_through_both_cutovers() {
     let bridge = pair.bridge();
     pair.ask("status", 0);
     let [theirs, ours] = [pair.old, pair.new].map(|side| (side, session(side)));
-    let lock = |(side, session): &(Http, String), key: &str| set(*side, &format!("{key}?acquire={session}"), "");
-    let unlock = |(side, session): &(Http, String), key: &str| set(*side, &format!("{key}?release={session}"), "");
+    let lock = |(side, session): &(Http, String), key: &str| {
+        set(*side, &format!("{key}?acquire={session}"), "")
+    };
+    let unlock = |(side, session): &(Http, String), key: &str| {
+        set(*side, &format!("{key}?release={session}"), "")
+    };
     assert!(lock(&theirs, "theirs") && !lock(&ours, "theirs"));
     assert!(lock(&ours, "ours") && !lock(&theirs, "ours"));
     let mut holder = Process::start(&mut pair.command("lock job 'echo held; exec sleep 600'"));
@@ -32,15 +36,26 @@ fn a_lock_keeps_its_one_holder_through_both_cutovers() {
     _ = pair.new.delete("/v1/kv/ours").ok();
     pair.ask("status", 0);
     stop(bridge);
-    assert!(!lock(&theirs, "ours") && lock(&ours, "ours"), "a claim needs no bridge once it is made");
-    assert!(pair.new.put(&format!("/v1/kv/new?acquire={}", ours.1), "").text().contains("no bridge runs"));
+    assert!(
+        !lock(&theirs, "ours") && lock(&ours, "ours"),
+        "a claim needs no bridge once it is made"
+    );
+    assert!(
+        pair.new
+            .put(&format!("/v1/kv/new?acquire={}", ours.1), "")
+            .text()
+            .contains("no bridge runs")
+    );
     assert!(holder.is_alive(), "{}", holder.stderr());
     holder.terminate();
     holder.wait(LIMIT);
 
     let _bridge = pair.bridge();
     assert!(pair.ask("cutover -to consul", 5).contains("is locked"));
-    _ = pair.new.put(&format!("/v1/session/destroy/{}", ours.1), "").ok();
+    _ = pair
+        .new
+        .put(&format!("/v1/session/destroy/{}", ours.1), "")
+        .ok();
     pair.ask("cutover -to consul", 0);
     assert!(lock(&theirs, "ours") && !lock(&(pair.new, session(pair.new)), "ours"));
     pair.ask("status", 0);
@@ -61,11 +76,17 @@ fn a_counter_and_its_watcher_lose_no_write_in_cutovers() {
         while cutover.is_alive() {
             let seen = side.get("/v1/kv/count?raw").ok();
             assert_eq!(seen.text(), count.to_string());
-            count += u32::from(set(side, &format!("count?cas={}", seen.index()), &(count + 1).to_string()));
+            count += u32::from(set(
+                side,
+                &format!("count?cas={}", seen.index()),
+                &(count + 1).to_string(),
+            ));
         }
         assert!(cutover.wait(LIMIT).success(), "{}", cutover.stderr());
         set(side, "signal", to);
-        wait::until_true("the watcher", Duration::from_secs(30), || watcher.stdout().contains(value));
+        wait::until_true("the watcher", Duration::from_secs(30), || {
+            watcher.stdout().contains(value)
+        });
     }
     assert!(count > 0 && get(pair.old, "count") == count.to_string());
 }

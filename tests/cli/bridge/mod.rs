@@ -1,4 +1,5 @@
-//! `bridge` and `import` on bad days, beside a real Consul. `tests/install/migration` moves whole hosts.
+//! `bridge` and `import` on bad days, beside a real Consul. `tests/install/migration` moves whole
+//! hosts.
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod failures;

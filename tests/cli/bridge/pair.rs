@@ -1,4 +1,5 @@
-//! A Consul and a Callboard that deny by default, each with a management token that the other does not know.
+//! A Consul and a Callboard that deny by default, each with a management token that the other does
+//! not know.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -38,23 +39,37 @@ impl Pair {
     }
 
     pub(super) fn with(of_consul: &[&str], of_callboard: &[&str]) -> Pair {
-        let consul = Consul::dev_with(&[&["-node=old", &access_control(THEIRS)], of_consul].concat());
+        let consul =
+            Consul::dev_with(&[&["-node=old", &access_control(THEIRS)], of_consul].concat());
         let node = Node::dev_with(&[&[&*access_control(MANAGEMENT)], of_callboard].concat());
         let old = consul.http.with_token(THEIRS);
-        wait::until_true("access control", LIMIT, || old.get("/v1/acl/token/self").status == 200);
-        Pair { new: node.http.with_token(MANAGEMENT), from: old.address, old, consul, node }
+        wait::until_true("access control", LIMIT, || {
+            old.get("/v1/acl/token/self").status == 200
+        });
+        Pair {
+            new: node.http.with_token(MANAGEMENT),
+            from: old.address,
+            old,
+            consul,
+            node,
+        }
     }
 
     pub(super) fn command(&self, line: &str) -> Command {
         let mut command = Command::new(binaries::control());
         command.args(arguments(line));
-        command.env("CALLBOARD_HTTP_ADDR", self.node.http.address.to_string()).env("CALLBOARD_HTTP_TOKEN", MANAGEMENT);
+        command
+            .env("CALLBOARD_HTTP_ADDR", self.node.http.address.to_string())
+            .env("CALLBOARD_HTTP_TOKEN", MANAGEMENT);
         command
     }
 
     /// `import` or `bridge`.
     pub(super) fn copying(&self, verb: &str) -> Command {
-        self.command(&format!("{verb} consul -from {} -from-token {THEIRS}", self.from))
+        self.command(&format!(
+            "{verb} consul -from {} -from-token {THEIRS}",
+            self.from
+        ))
     }
 
     pub(super) fn import(&self) -> CommandOutput {
@@ -77,7 +92,12 @@ impl Pair {
 
     /// Whether Consul and Callboard accept a token.
     pub(super) fn accept(&self, token: &Token) -> [bool; 2] {
-        [self.old, self.new].map(|side| side.with_token(token.secret).get("/v1/acl/token/self").status == 200)
+        [self.old, self.new].map(|side| {
+            side.with_token(token.secret)
+                .get("/v1/acl/token/self")
+                .status
+                == 200
+        })
     }
 }
 
@@ -88,7 +108,10 @@ pub(super) struct Token {
 
 pub(super) fn token(side: Http, rights: &Value) -> Token {
     let token = side.put_json("/v1/acl/token", rights).json();
-    Token { path: format!("/v1/acl/token/{}", text(&token["AccessorID"])), secret: text(&token["SecretID"]).leak() }
+    Token {
+        path: format!("/v1/acl/token/{}", text(&token["AccessorID"])),
+        secret: text(&token["SecretID"]).leak(),
+    }
 }
 
 pub(super) fn says(bridge: &Process, text: &str) {
@@ -110,7 +133,11 @@ pub(super) fn get(side: Http, key: &str) -> String {
 }
 
 pub(super) fn session(side: Http) -> String {
-    text(&side.put_json("/v1/session/create", &json!({"LockDelay": "0s"})).json()["ID"])
+    text(
+        &side
+            .put_json("/v1/session/create", &json!({"LockDelay": "0s"}))
+            .json()["ID"],
+    )
 }
 
 /// Registers the service `name` on a node of that name without an agent.
@@ -123,5 +150,8 @@ pub(super) fn external(side: Http, name: &str, port: u16) {
 
 /// The port of the first passing instance.
 pub(super) fn port(side: Http, service: &str) -> Option<u64> {
-    side.get(&format!("/v1/health/service/{service}?passing")).ok().json()[0]["Service"]["Port"].as_u64()
+    side.get(&format!("/v1/health/service/{service}?passing"))
+        .ok()
+        .json()[0]["Service"]["Port"]
+        .as_u64()
 }

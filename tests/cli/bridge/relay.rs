@@ -25,7 +25,10 @@ impl Relay {
         replace: impl Fn(&str) -> Option<(u16, String)> + Send + Sync + 'static,
     ) -> Relay {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let relay = Relay { address: listener.local_addr().unwrap(), traffic: Arc::default() };
+        let relay = Relay {
+            address: listener.local_addr().unwrap(),
+            traffic: Arc::default(),
+        };
         let shared = (Arc::new(replace), Arc::clone(&relay.traffic));
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -47,24 +50,48 @@ impl Relay {
     }
 }
 
-fn exchange(client: &mut BufReader<TcpStream>, to: SocketAddr, replace: &Replace) -> io::Result<(String, usize)> {
-    let head = Vec::from_iter(client.lines().map_while(Result::ok).take_while(|line| !line.is_empty()));
-    let [method, target, _] = head.first().map_or("", String::as_str).split(' ').collect::<Vec<_>>()[..] else {
+fn exchange(
+    client: &mut BufReader<TcpStream>,
+    to: SocketAddr,
+    replace: &Replace,
+) -> io::Result<(String, usize)> {
+    let head = Vec::from_iter(
+        client
+            .lines()
+            .map_while(Result::ok)
+            .take_while(|line| !line.is_empty()),
+    );
+    let [method, target, _] = head
+        .first()
+        .map_or("", String::as_str)
+        .split(' ')
+        .collect::<Vec<_>>()[..]
+    else {
         return Err(io::ErrorKind::UnexpectedEof.into());
     };
     let headers = head.iter().filter_map(|line| line.split_once(": "));
-    let headers: BTreeMap<_, _> = headers.map(|(name, value)| (name.to_lowercase(), value)).collect();
-    let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
+    let headers: BTreeMap<_, _> = headers
+        .map(|(name, value)| (name.to_lowercase(), value))
+        .collect();
+    let mut body = vec![
+        0;
+        headers
+            .get("content-length")
+            .map_or(0, |length| length.parse().unwrap())
+    ];
     client.read_exact(&mut body)?;
-    let token = headers.get("x-consul-token").map(|token| ("X-Consul-Token", *token));
+    let token = headers
+        .get("x-consul-token")
+        .map(|token| ("X-Consul-Token", *token));
     let reply = match replace(target) {
-        Some((status, body)) => Reply { status, headers: Vec::new(), body: body.into() },
-        None => Connection::open(to)?.timeout(Duration::from_secs(600))?.request_with(
-            token.as_slice(),
-            method,
-            target,
-            &body,
-        )?,
+        Some((status, body)) => Reply {
+            status,
+            headers: Vec::new(),
+            body: body.into(),
+        },
+        None => Connection::open(to)?
+            .timeout(Duration::from_secs(600))?
+            .request_with(token.as_slice(), method, target, &body)?,
     };
     let index = reply.header("X-Consul-Index").unwrap_or("1");
     let head = format!(
@@ -72,6 +99,8 @@ fn exchange(client: &mut BufReader<TcpStream>, to: SocketAddr, replace: &Replace
         reply.status,
         reply.body.len()
     );
-    client.get_mut().write_all(&[head.as_bytes(), &reply.body].concat())?;
+    client
+        .get_mut()
+        .write_all(&[head.as_bytes(), &reply.body].concat())?;
     Ok((target.to_owned(), body.len() + reply.body.len()))
 }

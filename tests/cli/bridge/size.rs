@@ -17,27 +17,45 @@ fn tokens_arrive(count: usize, rate: u32) {
     let mut pair = Pair::with(&[&format!("-config-dir={}", folder.path().display())], &[]);
     let old = pair.old;
     let mut tokens = Vec::from_iter((0..count).map(|_| token(old, &json!({}))));
-    std::fs::write(folder.path().join("rate.hcl"), format!("limits {{ rpc_rate = {rate} rpc_max_burst = {rate} }}"))
-        .unwrap();
+    std::fs::write(
+        folder.path().join("rate.hcl"),
+        format!("limits {{ rpc_rate = {rate} rpc_max_burst = {rate} }}"),
+    )
+    .unwrap();
     _ = old.put("/v1/agent/reload", "").ok();
     let vanishing = tokens.split_off(count - count / 10);
     let requests = AtomicUsize::new(0);
     let paths = Vec::from_iter(vanishing.iter().map(|token| token.path.clone()));
-    // A tenth of the tokens is replaced between the list and their own read, and every 50th request fails.
+    // A tenth of the tokens is replaced between the list and their own read, and every 50th request
+    // fails.
     let relay = Relay::start(pair.from, move |target| {
         if paths.iter().any(|path| path == target) {
             wait::until_true("a deletion", LIMIT, || old.delete(target).status != 429);
-            wait::until_true("a creation", LIMIT, || old.put("/v1/acl/token", "{}").status != 429);
+            wait::until_true("a creation", LIMIT, || {
+                old.put("/v1/acl/token", "{}").status != 429
+            });
         }
-        (target.starts_with("/v1/acl/") && requests.fetch_add(1, Relaxed) % 50 == 49).then(|| (503, String::new()))
+        (target.starts_with("/v1/acl/") && requests.fetch_add(1, Relaxed) % 50 == 49)
+            .then(|| (503, String::new()))
     });
     pair.from = relay.address;
     let began = Instant::now();
     let _bridge = pair.bridge();
     pair.ask("status", 0);
-    println!("figure: {count} changing tokens are copied in {:.1?} with rpc_rate = {rate}", began.elapsed());
-    assert!(tokens.iter().all(|token| pair.new.get(&token.path).status == 200));
-    assert!(vanishing.iter().all(|token| pair.new.get(&token.path).status != 200));
+    println!(
+        "figure: {count} changing tokens are copied in {:.1?} with rpc_rate = {rate}",
+        began.elapsed()
+    );
+    assert!(
+        tokens
+            .iter()
+            .all(|token| pair.new.get(&token.path).status == 200)
+    );
+    assert!(
+        vanishing
+            .iter()
+            .all(|token| pair.new.get(&token.path).status != 200)
+    );
 }
 
 #[test]
@@ -56,14 +74,18 @@ fn traffic(relay: &Relay, seconds: u64, work: impl FnOnce()) -> (usize, usize) {
     work();
     thread::sleep(Duration::from_secs(seconds));
     let requests = relay.take();
-    (requests.len(), requests.iter().map(|(_, bytes)| bytes).sum())
+    (
+        requests.len(),
+        requests.iter().map(|(_, bytes)| bytes).sum(),
+    )
 }
 
 fn costs_stay_small(keys: usize, idle: u64) {
     let mut pair = Pair::start();
     for first in (0..keys).step_by(50) {
         let set = |at| json!({"KV": {"Verb": "set", "Key": format!("a-key-with-a-name-of-usual-length-{at}"), "Value": "AAAA"}});
-        pair.old.put_json("/v1/txn", &(first..first + 50).map(set).collect());
+        pair.old
+            .put_json("/v1/txn", &(first..first + 50).map(set).collect());
     }
     for port in 1..=200 {
         let service = json!({"Service": "web", "ID": format!("web-{port}"), "Port": port});
@@ -78,12 +100,15 @@ fn costs_stay_small(keys: usize, idle: u64) {
     pair.ask("status", 0);
     // Its first result is a change of the catalog.
     for side in [pair.old, pair.new] {
-        wait::until_true("the watchdog", LIMIT, || side.get("/v1/agent/checks").text().contains("/v1/txn"));
+        wait::until_true("the watchdog", LIMIT, || {
+            side.get("/v1/agent/checks").text().contains("/v1/txn")
+        });
     }
     pair.ask("status", 0);
     let (requests, bytes) = traffic(&relay, idle, || ());
     println!(
-        "figure: an idle bridge with {keys} keys and 200 instances: {requests} requests and {bytes} bytes in {idle} s"
+        "figure: an idle bridge with {keys} keys and 200 instances: {requests} requests and \
+         {bytes} bytes in {idle} s"
     );
     assert!(requests as u64 <= 10 + idle);
     for leader in ["consul", "callboard"] {
@@ -96,7 +121,8 @@ fn costs_stay_small(keys: usize, idle: u64) {
             wait::until_true("the write", LIMIT, || get(pair.old, "a") == leader);
         });
         println!(
-            "figure: one write among {keys} keys while {leader} leads: {requests} requests, {bytes} bytes; cutover {cutover:.1?}"
+            "figure: one write among {keys} keys while {leader} leads: {requests} requests, \
+             {bytes} bytes; cutover {cutover:.1?}"
         );
         assert!(bytes < 30_000, "the names of 1,000 keys alone have more");
     }

@@ -1,4 +1,5 @@
-//! A relay at a server's advertised address, which can shut out the other servers while clients and agents get through.
+//! A relay at a server's advertised address, which can shut out the other servers while clients and
+//! agents get through.
 
 use std::io;
 
@@ -35,10 +36,16 @@ impl Front {
         tokio::spawn(async move {
             let mut datagram = vec![0; 65_536];
             while let Ok(length) = socket.recv(&mut datagram).await {
-                socket.send_to(&datagram[..length], (BOUND, gossip)).await.expect("sending succeeds");
+                socket
+                    .send_to(&datagram[..length], (BOUND, gossip))
+                    .await
+                    .expect("sending succeeds");
             }
         });
-        Ok(Front { rpc: format!("{ADVERTISED}:{rpc}"), cut })
+        Ok(Front {
+            rpc: format!("{ADVERTISED}:{rpc}"),
+            cut,
+        })
     }
 }
 

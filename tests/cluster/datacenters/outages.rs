@@ -1,4 +1,5 @@
-//! Three datacenters with access control, each in a network namespace, while the links of the primary fail.
+//! Three datacenters with access control, each in a network namespace, while the links of the
+//! primary fail.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -16,7 +17,8 @@ use serde_json::json;
 
 const COPY: &str = "/v1/health/service/web?dc=dc1";
 
-/// The network device of the primary that leads to the asked datacenter is `to1`, and the reverse one `to0`.
+/// The network device of the primary that leads to the asked datacenter is `to1`, and the reverse
+/// one `to0`.
 struct World {
     servers: Vec<WanServer>,
     networks: [Network; 3],
@@ -33,24 +35,39 @@ enum Fault {
 
 fn run(network: &Network, line: &str) {
     let (program, arguments) = line.split_once(' ').unwrap();
-    succeed(network.inside(Path::new(program)).args(arguments.split(' ')));
+    succeed(
+        network
+            .inside(Path::new(program))
+            .args(arguments.split(' ')),
+    );
 }
 
 impl World {
     fn start(purpose: &str) -> World {
         callboard_tests::needs::root();
         // The addresses of a network derive from the thread that makes it.
-        let make =
-            |number| std::thread::scope(|scope| scope.spawn(|| Network::make(&format!("{purpose}{number}"))).join());
+        let make = |number| {
+            std::thread::scope(|scope| {
+                scope
+                    .spawn(|| Network::make(&format!("{purpose}{number}")))
+                    .join()
+            })
+        };
         let networks = [0, 1, 2].map(|number: usize| make(number).unwrap().unwrap());
         for (one, two) in [(0, 1), (0, 2), (1, 2)] {
             run(
                 &networks[one],
-                &format!("ip link add to{two} type veth peer name to{one} netns {}", networks[two].name()),
+                &format!(
+                    "ip link add to{two} type veth peer name to{one} netns {}",
+                    networks[two].name()
+                ),
             );
             for (from, to) in [(one, two), (two, one)] {
                 run(&networks[from], &format!("ip link set to{to} up"));
-                run(&networks[from], &format!("ip route add {} dev to{to}", networks[to].far));
+                run(
+                    &networks[from],
+                    &format!("ip route add {} dev to{to}", networks[to].far),
+                );
             }
         }
         let folder = tempfile::tempdir().unwrap();
@@ -59,10 +76,20 @@ impl World {
             let settings = json!({
                 "primary_datacenter": "dc1", "retry_join_wan": [networks[0].far], "tls": tls(folder.path(), name, "server"),
                 "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
-                // Each server has a network of its own. A join address without a port stands for this one.
+                // Each server has a network of its own. A join address without a port stands for
+                // this one.
                 "ports": {"serf_wan": 8302},
             });
-            let flags = ["-server", "-bootstrap", "-datacenter", name, "-dns-port", "8600", "-http-port", "8500"];
+            let flags = [
+                "-server",
+                "-bootstrap",
+                "-datacenter",
+                name,
+                "-dns-port",
+                "8600",
+                "-http-port",
+                "8500",
+            ];
             let mut member = Member::at(
                 &network.far,
                 network.inside(&binaries::control()),
@@ -72,11 +99,25 @@ impl World {
                 &settings.to_string(),
             );
             member.http = member.http.with_token(MANAGEMENT);
-            WanServer { member, datacenter: name.to_owned(), wan: network.far.clone() }
+            WanServer {
+                member,
+                datacenter: name.to_owned(),
+                wan: network.far.clone(),
+            }
         };
-        let servers: Vec<WanServer> = ["dc1", "dc2", "dc3"].into_iter().zip(&networks).map(start).collect();
-        ["dc1", "dc2", "dc3"].into_iter().for_each(|name| servers[1].until_reached(name));
-        World { servers, networks, folder }
+        let servers: Vec<WanServer> = ["dc1", "dc2", "dc3"]
+            .into_iter()
+            .zip(&networks)
+            .map(start)
+            .collect();
+        ["dc1", "dc2", "dc3"]
+            .into_iter()
+            .for_each(|name| servers[1].until_reached(name));
+        World {
+            servers,
+            networks,
+            folder,
+        }
     }
 
     fn http(&self, number: usize) -> Http {
@@ -104,14 +145,20 @@ impl World {
             let verb = if is_on { "replace" } else { "delete" };
             run(
                 &self.networks[from],
-                &format!("ip neigh {verb} {} lladdr 02:00:00:00:00:01 dev to{to}", self.networks[to].far),
+                &format!(
+                    "ip neigh {verb} {} lladdr 02:00:00:00:00:01 dev to{to}",
+                    self.networks[to].far
+                ),
             );
         }
     }
 
     fn until_equal(&self) {
         wait::until_true("a copy that equals its origin", 2 * LONG, || {
-            let (copy, origin) = (self.http(1).get(&format!("{COPY}&stale")), self.http(0).get(COPY));
+            let (copy, origin) = (
+                self.http(1).get(&format!("{COPY}&stale")),
+                self.http(0).get(COPY),
+            );
             copy.header("x-consul-knownleader") == Some("true")
                 && (copy.index(), copy.body) == (origin.index(), origin.body)
         });
@@ -120,19 +167,40 @@ impl World {
     /// Reads the copy by HTTP and DNS, and returns how long both took.
     fn read_copy(&self) -> Duration {
         let begun = Instant::now();
-        assert_eq!(self.http(1).get(COPY).ok().json()[0]["Node"]["Address"], "10.0.0.1");
-        assert_eq!(Dns::new(self.servers[1].member.dns.unwrap()).addresses("web.service.dc1.consul").len(), 1);
+        assert_eq!(
+            self.http(1).get(COPY).ok().json()[0]["Node"]["Address"],
+            "10.0.0.1"
+        );
+        assert_eq!(
+            Dns::new(self.servers[1].member.dns.unwrap())
+                .addresses("web.service.dc1.consul")
+                .len(),
+            1
+        );
         begun.elapsed()
     }
 
     fn use_the_other_datacenters(&self, service: &str) {
         let here = self.http(1);
-        assert_eq!([here.put("/v1/kv/a", "x").status, here.put("/v1/kv/a?dc=dc3", "x").status], [200; 2]);
+        assert_eq!(
+            [
+                here.put("/v1/kv/a", "x").status,
+                here.put("/v1/kv/a?dc=dc3", "x").status
+            ],
+            [200; 2]
+        );
         let token = here
-            .put_json("/v1/acl/token", &json!({"Local": true, "ServiceIdentities": [{"ServiceName": service}]}))
+            .put_json(
+                "/v1/acl/token",
+                &json!({"Local": true, "ServiceIdentities": [{"ServiceName": service}]}),
+            )
             .json();
-        let leaf =
-            here.request_as(token["SecretID"].as_str(), "GET", &format!("/v1/agent/connect/ca/leaf/{service}"), b"");
+        let leaf = here.request_as(
+            token["SecretID"].as_str(),
+            "GET",
+            &format!("/v1/agent/connect/ca/leaf/{service}"),
+            b"",
+        );
         assert_eq!(leaf.unwrap().status, 200);
     }
 }
@@ -146,7 +214,14 @@ fn a_secondary_goes_on_while_its_link_is_cut_or_hangs() {
         world.until_equal();
         world.folder.path().join("dc2/copies").exists()
     });
-    for (number, fault) in [Fault::Cut, Fault::CutToPrimary, Fault::CutFromPrimary, Fault::Hung].into_iter().enumerate()
+    for (number, fault) in [
+        Fault::Cut,
+        Fault::CutToPrimary,
+        Fault::CutFromPrimary,
+        Fault::Hung,
+    ]
+    .into_iter()
+    .enumerate()
     {
         world.set(fault, true);
         let begun = Instant::now();
@@ -158,9 +233,13 @@ fn a_secondary_goes_on_while_its_link_is_cut_or_hangs() {
         member::wait_for_leader(&world.servers[1].member);
         let restarted = world.read_copy();
         println!(
-            "figure: {fault:?}: a request failed after {failed:.1?}; the copy took {first:.0?} at first, then {later:.0?}, and {restarted:.0?} after a restart"
+            "figure: {fault:?}: a request failed after {failed:.1?}; the copy took {first:.0?} at \
+             first, then {later:.0?}, and {restarted:.0?} after a restart"
         );
-        assert!(failed < Duration::from_secs(15) && first.max(later).max(restarted) < Duration::from_secs(5));
+        assert!(
+            failed < Duration::from_secs(15)
+                && first.max(later).max(restarted) < Duration::from_secs(5)
+        );
         if matches!(fault, Fault::Hung) {
             world.set(fault, false);
             world.register("last", "");
@@ -179,10 +258,19 @@ fn a_slow_link_stays_up_and_delays_no_read_of_a_copy() {
     world.register("first", "");
     world.until_equal();
     // The rows take several seconds at this rate, and greetings wait behind them.
-    run(&world.networks[0], "tc qdisc add dev to1 root tbf rate 300kbit burst 5k latency 30s");
+    run(
+        &world.networks[0],
+        "tc qdisc add dev to1 root tbf rate 300kbit burst 5k latency 30s",
+    );
     (0..50).for_each(|number| world.register(&format!("n{number}"), &"x".repeat(4000)));
     assert!(world.read_copy() < Duration::from_secs(5));
     world.use_the_other_datacenters("api");
     world.until_equal();
-    assert!(!world.servers[1].member.process.stderr().contains("no response within"));
+    assert!(
+        !world.servers[1]
+            .member
+            .process
+            .stderr()
+            .contains("no response within")
+    );
 }

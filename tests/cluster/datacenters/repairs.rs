@@ -25,11 +25,21 @@ fn operate(at: &WanServer, action: &str) {
 }
 
 fn new_token(at: &WanServer) -> Value {
-    token(at.member.http, &json!({"Policies": [{"Name": "global-management"}]}))
+    token(
+        at.member.http,
+        &json!({"Policies": [{"Name": "global-management"}]}),
+    )
 }
 
 fn revoke(at: &WanServer, token: &Value) {
-    _ = at.member.http.delete(&format!("/v1/acl/token/{}", member::text(&token["AccessorID"]))).ok();
+    _ = at
+        .member
+        .http
+        .delete(&format!(
+            "/v1/acl/token/{}",
+            member::text(&token["AccessorID"])
+        ))
+        .ok();
 }
 
 fn is_valid(at: &WanServer, token: &Value) -> bool {
@@ -37,7 +47,9 @@ fn is_valid(at: &WanServer, token: &Value) -> bool {
 }
 
 fn until_reported(at: &WanServer, part: &str) {
-    until_true(part, LONG, || at.member.http.get(ROUTE).text().contains(part));
+    until_true(part, LONG, || {
+        at.member.http.get(ROUTE).text().contains(part)
+    });
 }
 
 fn restart(server: &mut WanServer) {
@@ -47,9 +59,10 @@ fn restart(server: &mut WanServer) {
 }
 
 fn register(at: &WanServer) {
-    at.member
-        .http
-        .put_json("/v1/catalog/register", &json!({"Node": "n", "Address": "n", "Service": {"Service": "web"}}));
+    at.member.http.put_json(
+        "/v1/catalog/register",
+        &json!({"Node": "n", "Address": "n", "Service": {"Service": "web"}}),
+    );
 }
 
 #[test]
@@ -61,7 +74,13 @@ fn a_former_primary_follows_without_a_token() {
     revoke(&one, &token);
     until_true("the revocation", LONG, || !is_valid(&one, &token));
     until_reported(&two, r#""Following":{"Error":null}"#);
-    assert!(two.member.http.put(&format!("{ROUTE}/follow?primary=dc1"), "").text().contains("promote it first"));
+    assert!(
+        two.member
+            .http
+            .put(&format!("{ROUTE}/follow?primary=dc1"), "")
+            .text()
+            .contains("promote it first")
+    );
 }
 
 #[test]
@@ -70,27 +89,48 @@ fn revocations_of_both_sides_outlast_a_forced_promotion() {
     let [mut one, mut two] = pair(folder.path());
     let tokens = [new_token(&two), new_token(&two)];
     let intend = |at: &WanServer, action: &str| {
-        at.member.http.put_json("/v1/connect/intentions/exact?source=web&destination=db", &json!({"Action": action}));
+        at.member.http.put_json(
+            "/v1/connect/intentions/exact?source=web&destination=db",
+            &json!({"Action": action}),
+        );
     };
     intend(&two, "allow");
     two.member.process.kill();
     revoke(&one, &tokens[0]);
     intend(&one, "deny");
-    one.member.http.put_json("/v1/config", &defaults("overwritten"));
+    one.member
+        .http
+        .put_json("/v1/config", &defaults("overwritten"));
     one.member.process.kill();
     restart(&mut two);
     operate(&two, "promote?force");
     revoke(&two, &tokens[1]);
     restart(&mut one);
-    until_true("the list of losses", LONG, || one.member.process.stderr().contains("service-defaults overwritten"));
+    until_true("the list of losses", LONG, || {
+        one.member
+            .process
+            .stderr()
+            .contains("service-defaults overwritten")
+    });
     for at in [&one, &two] {
         assert!(tokens.iter().all(|token| !is_valid(at, token)));
-        assert_eq!(at.member.http.get("/v1/connect/intentions").json()[0]["Action"], "deny");
+        assert_eq!(
+            at.member.http.get("/v1/connect/intentions").json()[0]["Action"],
+            "deny"
+        );
     }
-    assert!(two.member.process.stderr().contains(&member::text(&tokens[0]["AccessorID"])));
+    assert!(
+        two.member
+            .process
+            .stderr()
+            .contains(&member::text(&tokens[0]["AccessorID"]))
+    );
     intend(&one, "allow");
     operate(&one, "promote");
-    assert_eq!(one.member.http.get("/v1/connect/intentions").json()[0]["Action"], "allow");
+    assert_eq!(
+        one.member.http.get("/v1/connect/intentions").json()[0]["Action"],
+        "allow"
+    );
 }
 
 #[test]
@@ -102,8 +142,16 @@ fn a_secondary_keeps_what_a_restore_loses_until_the_operator_chooses() {
     revoke(&two, &revoked);
     for (choice, keeps) in [("follow?discard", false), ("promote?force", true)] {
         let newer = new_token(&two);
-        let effect = one.member.http.put("/v1/snapshot/check", &snapshot).ok().json();
-        assert_eq!(effect["Lost"], json!([format!("token {}", member::text(&newer["AccessorID"]))]));
+        let effect = one
+            .member
+            .http
+            .put("/v1/snapshot/check", &snapshot)
+            .ok()
+            .json();
+        assert_eq!(
+            effect["Lost"],
+            json!([format!("token {}", member::text(&newer["AccessorID"]))])
+        );
         assert_eq!(effect["KeptIn"], json!(["dc2"]));
         _ = one.member.http.put("/v1/snapshot", &snapshot).ok();
         for at in [&one, &two] {
@@ -111,9 +159,17 @@ fn a_secondary_keeps_what_a_restore_loses_until_the_operator_chooses() {
             assert!(!is_valid(at, &revoked));
         }
         assert!(is_valid(&two, &newer) && !is_valid(&one, &newer));
-        assert!(two.member.http.put("/v1/acl/token", "{}").text().contains("gone back"));
+        assert!(
+            two.member
+                .http
+                .put("/v1/acl/token", "{}")
+                .text()
+                .contains("gone back")
+        );
         operate(&two, choice);
-        until_true("both to agree", LONG, || [&one, &two].iter().all(|at| is_valid(at, &newer) == keeps));
+        until_true("both to agree", LONG, || {
+            [&one, &two].iter().all(|at| is_valid(at, &newer) == keeps)
+        });
     }
     // The snapshot names dc1 as the primary.
     _ = one.member.http.put("/v1/snapshot", &snapshot).ok();
@@ -128,7 +184,11 @@ fn a_secondary_keeps_what_a_restore_loses_until_the_operator_chooses() {
 fn two_primaries_or_two_that_name_each_other_become_one() {
     for primaries in [["dc1", "dc2"], ["dc2", "dc1"]] {
         let folder = tempfile::tempdir().unwrap();
-        let one = WanServer::alone("dc1", folder.path(), &json!({"primary_datacenter": primaries[0]}));
+        let one = WanServer::alone(
+            "dc1",
+            folder.path(),
+            &json!({"primary_datacenter": primaries[0]}),
+        );
         let two = WanServer::alone(
             "dc2",
             folder.path(),
@@ -156,9 +216,29 @@ fn an_expelled_datacenter_stays_out_everywhere_until_it_is_admitted() {
     restart(&mut one);
     one.member.http.put_json("/v1/config", &defaults("b"));
     for other in [&one, &two] {
-        until_reported(&three, &format!("dc3 is expelled; to undo that, run in {}", other.datacenter));
-        assert_eq!(three.member.http.get(&format!("/v1/health/service/web?stale&dc={}", other.datacenter)).status, 500);
-        assert!(!other.member.http.get("/v1/catalog/datacenters").text().contains("dc3"));
+        until_reported(
+            &three,
+            &format!("dc3 is expelled; to undo that, run in {}", other.datacenter),
+        );
+        assert_eq!(
+            three
+                .member
+                .http
+                .get(&format!(
+                    "/v1/health/service/web?stale&dc={}",
+                    other.datacenter
+                ))
+                .status,
+            500
+        );
+        assert!(
+            !other
+                .member
+                .http
+                .get("/v1/catalog/datacenters")
+                .text()
+                .contains("dc3")
+        );
     }
     until_entries(&three, &["a"]);
     operate(&one, "admit/dc3");
@@ -176,7 +256,11 @@ fn a_link_needs_the_gossip_key() {
         let other = WanServer::alone(name, folder.path(), &settings);
         for (from, to) in [(&other, &one), (&one, &other)] {
             assert!(
-                from.member.http.put(&format!("/v1/agent/join/{}?wan=1", to.wan), "").text().contains("gossip key")
+                from.member
+                    .http
+                    .put(&format!("/v1/agent/join/{}?wan=1", to.wan), "")
+                    .text()
+                    .contains("gossip key")
             );
         }
     }
@@ -197,10 +281,22 @@ fn every_server_has_the_copy_and_a_lost_datacenter_is_the_last_resort() {
     two.member.process.kill();
     until_reported(&sibling, r#""Stale":1"#);
     let origins = |query: &str| -> Vec<String> {
-        let rows = sibling.member.http.get(&format!("/v1/health/service/web?{query}")).ok().json();
-        rows.as_array().unwrap().iter().map(|row| member::text(&row["Node"]["Datacenter"])).collect()
+        let rows = sibling
+            .member
+            .http
+            .get(&format!("/v1/health/service/web?{query}"))
+            .ok()
+            .json();
+        rows.as_array()
+            .unwrap()
+            .iter()
+            .map(|row| member::text(&row["Node"]["Datacenter"]))
+            .collect()
     };
-    assert_eq!([origins("dc=dc2"), origins("dc=_all&passing")], [["dc2"], ["dc2"]]);
+    assert_eq!(
+        [origins("dc=dc2"), origins("dc=_all&passing")],
+        [["dc2"], ["dc2"]]
+    );
     register(&one);
     assert_eq!(origins("dc=_all&passing"), ["dc1"]);
     assert_eq!(origins("dc=_all"), ["dc1", "dc2"]);

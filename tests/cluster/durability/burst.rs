@@ -1,5 +1,5 @@
-//! A single server is killed during a burst of registrations. Afterwards its local state has all that it acknowledged:
-//! otherwise it would remove them from the catalog.
+//! A single server is killed during a burst of registrations. Afterwards its local state has all
+//! that it acknowledged: otherwise it would remove them from the catalog.
 
 use std::sync::Mutex;
 use std::thread;
@@ -25,8 +25,13 @@ fn a_kill_within_a_burst_loses_no_acknowledged_service() {
                 scope.spawn(move || {
                     let mut connection = Connection::open(http.address).expect("the node listens");
                     for id in (0..).map(|number| format!("app-{round}-{writer}-{number}")) {
-                        let body = json!({"ID": id, "Name": "app", "Check": {"TTL": "10m"}}).to_string();
-                        let Ok(reply) = connection.request("PUT", "/v1/agent/service/register", body.as_bytes()) else {
+                        let body =
+                            json!({"ID": id, "Name": "app", "Check": {"TTL": "10m"}}).to_string();
+                        let Ok(reply) = connection.request(
+                            "PUT",
+                            "/v1/agent/service/register",
+                            body.as_bytes(),
+                        ) else {
                             return;
                         };
                         assert_eq!(reply.status, 200, "{}", reply.text());
@@ -48,7 +53,12 @@ fn a_kill_within_a_burst_loses_no_acknowledged_service() {
             node.http.get("/v1/catalog/service/stranger").ok().json() == json!([])
         });
         let rows = node.http.get("/v1/catalog/service/app").ok().json();
-        let is_listed = |id: &&String| rows.as_array().expect("an array").iter().any(|row| row["ServiceID"] == **id);
+        let is_listed = |id: &&String| {
+            rows.as_array()
+                .expect("an array")
+                .iter()
+                .any(|row| row["ServiceID"] == **id)
+        };
         let acknowledged = acknowledged.lock().expect("no writer panics");
         let lost: Vec<_> = acknowledged.iter().filter(|id| !is_listed(id)).collect();
         assert!(lost.is_empty(), "round {round}: {lost:?}");

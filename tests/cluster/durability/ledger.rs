@@ -1,5 +1,6 @@
-//! The writes of one writer and their responses. After a kill, a node may show the last acknowledged value or the one
-//! whose write was interrupted; never an older one, and never a mixture.
+//! The writes of one writer and their responses. After a kill, a node may show the last
+//! acknowledged value or the one whose write was interrupted; never an older one, and never a
+//! mixture.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,10 @@ pub(crate) type Ledger = BTreeMap<String, Entry>;
 
 #[test]
 fn a_ledger_allows_the_acknowledged_and_the_unknown_value() {
-    let mut entry = Entry { acknowledged: Some(3), unknown: Some(Some(4)) };
+    let mut entry = Entry {
+        acknowledged: Some(3),
+        unknown: Some(Some(4)),
+    };
     assert!(entry.allows(Some(3)) && entry.allows(Some(4)));
     assert!(!entry.allows(Some(2)) && !entry.allows(None));
     entry.unknown = Some(None);

@@ -1,7 +1,8 @@
-//! Decides whether a history is linearizable, by the search of Wing and Gong (1993) with the cache of Lowe (2017).
+//! Decides whether a history is linearizable, by the search of Wing and Gong (1993) with the cache
+//! of Lowe (2017).
 //!
-//! It is independent of the tested system. An operation without a response may have taken effect at any time after it
-//! was sent, or never.
+//! It is independent of the tested system. An operation without a response may have taken effect at
+//! any time after it was sent, or never.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -37,19 +38,31 @@ const CONFIGURATIONS_MAX: usize = 20_000_000;
 pub(crate) fn is_linearizable<M: Model>(start: M::State, history: &[Event<M::Op>]) -> bool {
     let mut events: Vec<&Event<M::Op>> = history.iter().collect();
     events.sort_by_key(|event| event.sent);
-    let must = events.iter().filter(|event| event.answered.is_some()).count();
+    let must = events
+        .iter()
+        .filter(|event| event.answered.is_some())
+        .count();
     let mut seen: HashSet<(Done, M::State)> = HashSet::new();
     let mut open = vec![(Done::none(events.len()), 0, start)];
     while let Some((done, count, state)) = open.pop() {
         if count == must {
             return true;
         }
-        assert!(seen.len() < CONFIGURATIONS_MAX, "the search exceeds its limit");
+        assert!(
+            seen.len() < CONFIGURATIONS_MAX,
+            "the search exceeds its limit"
+        );
         // The next operation was sent before the first response that is still unexplained.
         let pending = events.iter().enumerate().filter(|(at, _)| !done.has(*at));
-        let first_answer = pending.clone().filter_map(|(_, event)| event.answered).min().unwrap_or(u64::MAX);
+        let first_answer = pending
+            .clone()
+            .filter_map(|(_, event)| event.answered)
+            .min()
+            .unwrap_or(u64::MAX);
         for (at, event) in pending.take_while(|(_, event)| event.sent < first_answer) {
-            let Some(next) = M::step(&state, &event.op) else { continue };
+            let Some(next) = M::step(&state, &event.op) else {
+                continue;
+            };
             let configuration = (done.with(at), next);
             if seen.insert(configuration.clone()) {
                 let (done, next) = configuration;

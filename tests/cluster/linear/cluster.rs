@@ -1,6 +1,8 @@
-//! Histories of clients of a real cluster whose leader dies, hangs or is cut off, and how long writes are interrupted.
+//! Histories of clients of a real cluster whose leader dies, hangs or is cut off, and how long
+//! writes are interrupted.
 //!
-//! `CALLBOARD_FAILOVER=200` runs 200 rounds with 32 clients instead of one round per fault with few.
+//! `CALLBOARD_FAILOVER=200` runs 200 rounds with 32 clients instead of one round per fault with
+//! few.
 #![allow(clippy::print_stdout, reason = "the suite prints seeds and figures")]
 
 use std::collections::BTreeMap;
@@ -24,8 +26,8 @@ use crate::linear::register::{self, Register};
 
 /// The environment variable with the number of rounds.
 const ROUNDS_VARIABLE: &str = "CALLBOARD_FAILOVER";
-/// How long writes may be interrupted in a short run, in which other suites may use the machine. Without them, it is less
-/// than 1.5 s.
+/// How long writes may be interrupted in a short run, in which other suites may use the machine.
+/// Without them, it is less than 1.5 s.
 const GAP_MAX: Duration = Duration::from_secs(20);
 
 /// What happens to the leader.
@@ -57,19 +59,27 @@ impl Stage {
             let health = self.servers[1].get("/v1/operator/autopilot/health")?;
             let rows = health["Servers"].as_array()?;
             let leader = rows.iter().find(|row| row["Leader"] == true)?["Name"].clone();
-            let known = self
-                .servers
-                .iter()
-                .all(|server| server.get("/v1/status/leader").is_some_and(|leader| !text(&leader).is_empty()));
+            let known = self.servers.iter().all(|server| {
+                server
+                    .get("/v1/status/leader")
+                    .is_some_and(|leader| !text(&leader).is_empty())
+            });
             (known && has_settled_voters(&health, 3)).then_some(())?;
-            self.servers.iter().position(|server| leader == server.name.as_str())
+            self.servers
+                .iter()
+                .position(|server| leader == server.name.as_str())
         })
     }
 
     /// Makes the first server the leader.
     fn lead_first(&self) {
-        let own = self.servers[0].get("/v1/agent/self").expect("the agent's own data");
-        let path = format!("/v1/operator/raft/transfer-leader?id={}", text(&own["Config"]["NodeID"]));
+        let own = self.servers[0]
+            .get("/v1/agent/self")
+            .expect("the agent's own data");
+        let path = format!(
+            "/v1/operator/raft/transfer-leader?id={}",
+            text(&own["Config"]["NodeID"])
+        );
         wait::until_true("the first server to lead", LONG, || {
             self.settled() == 0 || {
                 // The request fails while another transfer is under way.
@@ -79,7 +89,8 @@ impl Stage {
         });
     }
 
-    /// Causes a fault of the leader, and returns how long writes were interrupted at each of the other servers.
+    /// Causes a fault of the leader, and returns how long writes were interrupted at each of the
+    /// other servers.
     fn fail(&mut self, fault: Fault) -> Vec<Duration> {
         if fault == Fault::CutOff {
             self.lead_first();
@@ -93,8 +104,13 @@ impl Stage {
         let begun = Instant::now();
         let others: Vec<SocketAddr> = self.others(leader);
         thread::scope(|scope| {
-            let gaps: Vec<_> = others.iter().map(|address| scope.spawn(move || first_write(*address, begun))).collect();
-            gaps.into_iter().map(|gap| gap.join().expect("the writer does not panic")).collect()
+            let gaps: Vec<_> = others
+                .iter()
+                .map(|address| scope.spawn(move || first_write(*address, begun)))
+                .collect();
+            gaps.into_iter()
+                .map(|gap| gap.join().expect("the writer does not panic"))
+                .collect()
         })
     }
 
@@ -109,7 +125,10 @@ impl Stage {
 
     fn others(&self, leader: usize) -> Vec<SocketAddr> {
         let servers = self.servers.iter().enumerate();
-        servers.filter(|(at, _)| *at != leader).map(|(_, server)| server.http.address).collect()
+        servers
+            .filter(|(at, _)| *at != leader)
+            .map(|(_, server)| server.http.address)
+            .collect()
     }
 }
 
@@ -125,7 +144,9 @@ fn first_write(address: SocketAddr, begun: Instant) -> Duration {
 #[test]
 #[ignore = "needs root for network namespaces: cargo verify"]
 fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
-    let rounds: Option<u64> = std::env::var(ROUNDS_VARIABLE).ok().map(|text| text.parse().expect("a number of rounds"));
+    let rounds: Option<u64> = std::env::var(ROUNDS_VARIABLE)
+        .ok()
+        .map(|text| text.parse().expect("a number of rounds"));
     let clients = if rounds.is_some() { 32 } else { 6 };
     let seed = callboard_tests::seed::seed();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
@@ -137,16 +158,19 @@ fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
         let fault = faults[usize::try_from(round).expect("the number is small") % faults.len()];
         let (keys, locks) = (Histories::new(), Histories::new());
         let sessions: Mutex<BTreeMap<String, u64>> = Mutex::default();
-        let addresses: Mutex<Vec<SocketAddr>> = Mutex::new(stage.servers.iter().map(|one| one.http.address).collect());
+        let addresses: Mutex<Vec<SocketAddr>> =
+            Mutex::new(stage.servers.iter().map(|one| one.http.address).collect());
         let ended = AtomicBool::new(false);
         thread::scope(|scope| {
             for client in 0..clients {
-                let (keys, locks, sessions, addresses, ended) = (&keys, &locks, &sessions, &addresses, &ended);
+                let (keys, locks, sessions, addresses, ended) =
+                    (&keys, &locks, &sessions, &addresses, &ended);
                 scope.spawn(move || {
                     let mut dice = fastrand::Rng::with_seed(seed ^ (round << 8) ^ client);
                     while !ended.load(Ordering::Acquire) {
-                        let address =
-                            dice.choice(&*addresses.lock().expect("no thread panics while holding it")).copied();
+                        let address = dice
+                            .choice(&*addresses.lock().expect("no thread panics while holding it"))
+                            .copied();
                         let Some(Ok(mut connection)) = address.map(Connection::open) else {
                             thread::sleep(RECONNECT_PAUSE);
                             continue;
@@ -178,15 +202,21 @@ fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
         gaps.sort_unstable();
         let at = |share: f64| gaps[((gaps.len() - 1) as f64 * share).round() as usize];
         println!(
-            "figure: leader {fault:?}: writes interrupted for p50 {:?}, p99 {:?}, at most {:?}, of {} measurements",
+            "figure: leader {fault:?}: writes interrupted for p50 {:?}, p99 {:?}, at most {:?}, \
+             of {} measurements",
             at(0.5),
             at(0.99),
             at(1.0),
             gaps.len()
         );
-        assert!(at(1.0) < GAP_MAX, "seed {seed}, leader {fault:?}: writes were interrupted for {:?}", at(1.0));
+        assert!(
+            at(1.0) < GAP_MAX,
+            "seed {seed}, leader {fault:?}: writes were interrupted for {:?}",
+            at(1.0)
+        );
     }
     println!(
-        "figure: {operations} operations of {clients} clients under failures of the leader, every history linearizable"
+        "figure: {operations} operations of {clients} clients under failures of the leader, every \
+         history linearizable"
     );
 }

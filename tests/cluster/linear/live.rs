@@ -40,7 +40,12 @@ pub(crate) struct Histories<Op> {
 impl<Op> Histories<Op> {
     pub(crate) fn new() -> Self {
         let zero = || AtomicU64::new(0);
-        Self { clock: zero(), values: AtomicU64::new(1), answers: zero(), events: Mutex::default() }
+        Self {
+            clock: zero(),
+            values: AtomicU64::new(1),
+            answers: zero(),
+            events: Mutex::default(),
+        }
     }
 
     /// Checks the history of every key, and returns the number of operations.
@@ -49,9 +54,15 @@ impl<Op> Histories<Op> {
         Op: std::fmt::Debug,
         M::State: Clone,
     {
-        let events = self.events.into_inner().expect("no thread panics while holding the lock");
+        let events = self
+            .events
+            .into_inner()
+            .expect("no thread panics while holding the lock");
         for (key, history) in &events {
-            assert!(is_linearizable::<M>(start.clone(), history), "seed {seed}, key {key}: {history:#?}");
+            assert!(
+                is_linearizable::<M>(start.clone(), history),
+                "seed {seed}, key {key}: {history:#?}"
+            );
         }
         events.values().map(Vec::len).sum()
     }
@@ -64,7 +75,8 @@ impl<Op> Histories<Op> {
         self.values.fetch_add(1, Ordering::SeqCst)
     }
 
-    /// Executes an operation on a key and records it with its response, or without one if the request fails.
+    /// Executes an operation on a key and records it with its response, or without one if the
+    /// request fails.
     fn note(
         &self,
         key: u64,
@@ -74,9 +86,19 @@ impl<Op> Histories<Op> {
         let sent = self.now();
         let reply = ask().and_then(told);
         let answered = reply.is_ok().then(|| self.now());
-        let event = Event { sent, answered, op: op(reply.as_ref().ok()) };
-        self.events.lock().expect("no thread panics while holding the lock").entry(key).or_default().push(event);
-        self.answers.fetch_add(u64::from(answered.is_some()), Ordering::SeqCst);
+        let event = Event {
+            sent,
+            answered,
+            op: op(reply.as_ref().ok()),
+        };
+        self.events
+            .lock()
+            .expect("no thread panics while holding the lock")
+            .entry(key)
+            .or_default()
+            .push(event);
+        self.answers
+            .fetch_add(u64::from(answered.is_some()), Ordering::SeqCst);
         reply
     }
 }
@@ -89,8 +111,8 @@ fn told(reply: Reply) -> io::Result<Reply> {
     }
 }
 
-/// Runs clients against a node that is killed meanwhile. A client ends at its first failure and another replaces it:
-/// the interrupted operation stays open.
+/// Runs clients against a node that is killed meanwhile. A client ends at its first failure and
+/// another replaces it: the interrupted operation stays open.
 fn under_kills<Op: Send>(
     histories: &Histories<Op>,
     seed: u64,
@@ -111,7 +133,9 @@ fn under_kills<Op: Send>(
                         thread::sleep(RECONNECT_PAUSE);
                         continue;
                     };
-                    while !ended.load(Ordering::Acquire) && client(&mut connection, &mut dice).is_ok() {}
+                    while !ended.load(Ordering::Acquire)
+                        && client(&mut connection, &mut dice).is_ok()
+                    {}
                 }
             });
         }
@@ -132,18 +156,29 @@ fn under_kills<Op: Send>(
 fn keys_are_linearizable_under_kills() {
     let seed = callboard_tests::seed::seed();
     let histories = Histories::new();
-    under_kills(&histories, seed, |connection, dice| key_step(&histories, 0, connection, dice));
-    let events = histories.events.into_inner().expect("no thread panics while holding the lock");
+    under_kills(&histories, seed, |connection, dice| {
+        key_step(&histories, 0, connection, dice)
+    });
+    let events = histories
+        .events
+        .into_inner()
+        .expect("no thread panics while holding the lock");
     let (mut all, mut open) = (0, 0);
     for (key, history) in &events {
         all += history.len();
-        open += history.iter().filter(|event| event.answered.is_none()).count();
+        open += history
+            .iter()
+            .filter(|event| event.answered.is_none())
+            .count();
         assert!(
             is_linearizable::<Register>(register::State::default(), history),
             "seed {seed}, key {key}: {history:#?}"
         );
     }
-    println!("figure: {all} operations on {} keys, {open} interrupted, every history linearizable", events.len());
+    println!(
+        "figure: {all} operations on {} keys, {open} interrupted, every history linearizable",
+        events.len()
+    );
 }
 
 /// Reads and changes one of the keys, whose numbers begin at `first`.
@@ -165,20 +200,38 @@ pub(crate) fn key_step(
     let index = shown(&reply).map_or(0, |(_, index)| index);
     let value = histories.value();
     // The value is written as flags, which reads return unchanged.
-    let (put, cas) = (format!("{path}?flags={value}"), format!("{path}?flags={value}&cas={index}"));
+    let (put, cas) = (
+        format!("{path}?flags={value}"),
+        format!("{path}?flags={value}&cas={index}"),
+    );
     match dice.u8(..10) {
-        0..2 => histories.note(number, |_| Op::Put(value), || connection.request("PUT", &put, b"x")),
+        0..2 => histories.note(
+            number,
+            |_| Op::Put(value),
+            || connection.request("PUT", &put, b"x"),
+        ),
         2..8 => histories.note(
             number,
-            |reply| Op::Cas { value, index, held: reply.map(is_true) },
+            |reply| Op::Cas {
+                value,
+                index,
+                held: reply.map(is_true),
+            },
             || connection.request("PUT", &cas, b"x"),
         ),
-        8 => histories.note(number, |_| Op::Delete, || connection.request("DELETE", &path, b"")),
+        8 => histories.note(
+            number,
+            |_| Op::Delete,
+            || connection.request("DELETE", &path, b""),
+        ),
         // Without a key there is no index to compare.
         _ if index == 0 => return Ok(()),
         _ => histories.note(
             number,
-            |reply| Op::DeleteCas { index, held: reply.map(is_true) },
+            |reply| Op::DeleteCas {
+                index,
+                held: reply.map(is_true),
+            },
             || connection.request("DELETE", &format!("{path}?cas={index}"), b""),
         ),
     }?;
@@ -191,15 +244,29 @@ fn locks_are_linearizable_under_kills() {
     let histories = Histories::new();
     // The model's number of each session id; each session belongs to one key.
     let sessions: Mutex<BTreeMap<String, u64>> = Mutex::default();
-    under_kills(&histories, seed, |connection, dice| lock_step(&histories, &sessions, 0, connection, dice));
-    let events = histories.events.into_inner().expect("no thread panics while holding the lock");
+    under_kills(&histories, seed, |connection, dice| {
+        lock_step(&histories, &sessions, 0, connection, dice)
+    });
+    let events = histories
+        .events
+        .into_inner()
+        .expect("no thread panics while holding the lock");
     let (mut all, mut open) = (0, 0);
     for (key, history) in &events {
         all += history.len();
-        open += history.iter().filter(|event| event.answered.is_none()).count();
-        assert!(is_linearizable::<Lock>(lock::State::default(), history), "seed {seed}, key {key}: {history:#?}");
+        open += history
+            .iter()
+            .filter(|event| event.answered.is_none())
+            .count();
+        assert!(
+            is_linearizable::<Lock>(lock::State::default(), history),
+            "seed {seed}, key {key}: {history:#?}"
+        );
     }
-    println!("figure: {all} operations on {} locks, {open} interrupted, every history linearizable", events.len());
+    println!(
+        "figure: {all} operations on {} locks, {open} interrupted, every history linearizable",
+        events.len()
+    );
 }
 
 /// Uses one lock with one session, from its creation to its end.
@@ -215,14 +282,27 @@ pub(crate) fn lock_step(
     let path = format!("/v1/kv/lock/{number}");
     let body = br#"{"Checks": [], "LockDelay": "0s"}"#;
     let made = told(connection.request("PUT", "/v1/session/create", body)?)?;
-    let id = made.json()["ID"].as_str().expect("the response contains a session id").to_owned();
+    let id = made.json()["ID"]
+        .as_str()
+        .expect("the response contains a session id")
+        .to_owned();
     let session = histories.value();
-    sessions.lock().expect("no thread panics while holding the lock").insert(id.clone(), session);
+    sessions
+        .lock()
+        .expect("no thread panics while holding the lock")
+        .insert(id.clone(), session);
     let holder = |reply: &Reply| {
-        let rows: Value = if reply.status == 404 { Value::Null } else { reply.json() };
+        let rows: Value = if reply.status == 404 {
+            Value::Null
+        } else {
+            reply.json()
+        };
         let row = rows.get(0)?;
-        let holder =
-            row["Session"].as_str().map(|id| sessions.lock().expect("no thread panics while holding the lock")[id]);
+        let holder = row["Session"].as_str().map(|id| {
+            sessions
+                .lock()
+                .expect("no thread panics while holding the lock")[id]
+        });
         Some((holder, row["LockIndex"].as_u64().expect("a lock index")))
     };
     let mut over = false;
@@ -230,17 +310,37 @@ pub(crate) fn lock_step(
         match dice.u8(..8) {
             0..3 => histories.note(
                 number,
-                |reply| Op::Acquire { session, attempt: reply.map(attempt) },
-                || connection.request("PUT", &format!("{path}?acquire={id}"), histories.value().to_string().as_bytes()),
+                |reply| Op::Acquire {
+                    session,
+                    attempt: reply.map(attempt),
+                },
+                || {
+                    connection.request(
+                        "PUT",
+                        &format!("{path}?acquire={id}"),
+                        histories.value().to_string().as_bytes(),
+                    )
+                },
             ),
             3..5 => histories.note(
                 number,
-                |reply| Op::Release { session, held: reply.map(is_true) },
-                || connection.request("PUT", &format!("{path}?release={id}"), histories.value().to_string().as_bytes()),
+                |reply| Op::Release {
+                    session,
+                    held: reply.map(is_true),
+                },
+                || {
+                    connection.request(
+                        "PUT",
+                        &format!("{path}?release={id}"),
+                        histories.value().to_string().as_bytes(),
+                    )
+                },
             ),
-            5..7 => {
-                histories.note(number, |reply| Op::Read(reply.map(holder)), || connection.request("GET", &path, b""))
-            }
+            5..7 => histories.note(
+                number,
+                |reply| Op::Read(reply.map(holder)),
+                || connection.request("GET", &path, b""),
+            ),
             _ => {
                 over = true;
                 let ended = histories.note(
@@ -251,7 +351,10 @@ pub(crate) fn lock_step(
                 assert_eq!(ended.status, 200, "{}", ended.text());
                 histories.note(
                     number,
-                    |reply| Op::Acquire { session, attempt: reply.map(attempt) },
+                    |reply| Op::Acquire {
+                        session,
+                        attempt: reply.map(attempt),
+                    },
                     || connection.request("PUT", &format!("{path}?acquire={id}"), b"late"),
                 )
             }

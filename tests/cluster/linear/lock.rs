@@ -53,11 +53,16 @@ impl Model for Lock {
         match *op {
             Op::Acquire { session, attempt } => {
                 let (found, after) = state.acquired(session);
-                attempt.is_none_or(|attempt| attempt == found).then_some(after)
+                attempt
+                    .is_none_or(|attempt| attempt == found)
+                    .then_some(after)
             }
             Op::Release { session, held } => {
                 let holds = state.holder == Some(session);
-                let after = State { holder: state.holder.filter(|holder| *holder != session), ..state.clone() };
+                let after = State {
+                    holder: state.holder.filter(|holder| *holder != session),
+                    ..state.clone()
+                };
                 held.is_none_or(|held| held == holds).then_some(after)
             }
             Op::Destroy { session } => {
@@ -84,8 +89,12 @@ impl State {
             Some(holder) if holder == session => (Attempt::Taken, self.clone()),
             Some(_) => (Attempt::HeldByAnother, self.clone()),
             None => {
-                let after =
-                    State { holder: Some(session), taken: self.taken + 1, written: true, ended: self.ended.clone() };
+                let after = State {
+                    holder: Some(session),
+                    taken: self.taken + 1,
+                    written: true,
+                    ended: self.ended.clone(),
+                };
                 (Attempt::Taken, after)
             }
         }

@@ -45,7 +45,10 @@ impl Model for Register {
     type Op = Op;
 
     fn step(state: &State, op: &Op) -> Option<State> {
-        let put = |value, state: State| State { entry: Some(Entry { value, index: None }), ..state };
+        let put = |value, state: State| State {
+            entry: Some(Entry { value, index: None }),
+            ..state
+        };
         match *op {
             Op::Read(None) => Some(state.clone()),
             Op::Read(Some(None)) => state.entry.is_none().then(|| state.clone()),
@@ -57,19 +60,36 @@ impl Model for Register {
             Op::Cas { value, index, held } => match held {
                 Some(true) => Some(put(value, state.at(index)?)),
                 Some(false) => state.not_at(index),
-                None => Some(state.at(index).map_or_else(|| state.clone(), |state| put(value, state))),
+                None => Some(
+                    state
+                        .at(index)
+                        .map_or_else(|| state.clone(), |state| put(value, state)),
+                ),
             },
-            Op::Delete => Some(State { entry: None, ..state.clone() }),
+            Op::Delete => Some(State {
+                entry: None,
+                ..state.clone()
+            }),
             Op::DeleteCas { index, held } => {
                 // Deleting an absent key succeeds.
-                let gone = State { entry: None, ..state.clone() };
+                let gone = State {
+                    entry: None,
+                    ..state.clone()
+                };
                 match (held, state.entry) {
                     (Some(true) | None, None) => Some(gone),
-                    (Some(true), Some(_)) => Some(State { entry: None, ..state.at_entry(index)? }),
+                    (Some(true), Some(_)) => Some(State {
+                        entry: None,
+                        ..state.at_entry(index)?
+                    }),
                     (Some(false), entry) => entry.and_then(|_| state.not_at(index)),
-                    (None, Some(_)) => Some(
-                        state.at_entry(index).map_or_else(|| state.clone(), |state| State { entry: None, ..state }),
-                    ),
+                    (None, Some(_)) => Some(state.at_entry(index).map_or_else(
+                        || state.clone(),
+                        |state| State {
+                            entry: None,
+                            ..state
+                        },
+                    )),
                 }
             }
         }
@@ -90,8 +110,14 @@ impl State {
         match entry.index {
             Some(known) => (known == index).then(|| self.clone()),
             None => {
-                let bound = Entry { index: Some(index), ..entry };
-                (index > self.shown).then_some(State { entry: Some(bound), shown: index })
+                let bound = Entry {
+                    index: Some(index),
+                    ..entry
+                };
+                (index > self.shown).then_some(State {
+                    entry: Some(bound),
+                    shown: index,
+                })
             }
         }
     }

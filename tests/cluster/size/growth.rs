@@ -13,7 +13,10 @@ fn assert_cost_stays(change: Change, many: usize) {
         scenario.grow_to(rows);
         scenario.cost(30)
     });
-    assert!(large < small * 3, "{small:?} among 10, {large:?} among {many}");
+    assert!(
+        large < small * 3,
+        "{small:?} among 10, {large:?} among {many}"
+    );
 }
 
 #[test]
@@ -36,13 +39,21 @@ fn an_intention_does_not_cost_the_others() {
 fn a_streamed_prefix_equals_a_read_after_any_changes() {
     let node = Node::dev();
     let (http, mut random) = (node.http, fastrand::Rng::with_seed(seed()));
-    let mut stream =
-        ChangeStream::open(http, "/v1/kv/a/?recurse", None, |row| row["Key"].as_str().into_iter().collect());
+    let mut stream = ChangeStream::open(http, "/v1/kv/a/?recurse", None, |row| {
+        row["Key"].as_str().into_iter().collect()
+    });
     for round in 0..40 {
         for _ in 0..random.usize(..12) {
-            let path = format!("/v1/kv/{}/{}", ["a", "b"][random.usize(..2)], random.u8(..30));
-            let reply =
-                if random.u8(..4) == 0 { http.delete(&format!("{path}?recurse")) } else { http.put(&path, [round]) };
+            let path = format!(
+                "/v1/kv/{}/{}",
+                ["a", "b"][random.usize(..2)],
+                random.u8(..30)
+            );
+            let reply = if random.u8(..4) == 0 {
+                http.delete(&format!("{path}?recurse"))
+            } else {
+                http.put(&path, [round])
+            };
             _ = reply.ok();
         }
         _ = http.put("/v1/kv/a/last", [round]).ok();
@@ -61,14 +72,21 @@ fn a_traffic_report_is_bounded_and_keeps_what_fails() {
         _ = node.http.put_json("/v1/traffic", &traffic_summary(number));
     }
     let calls = json!({"Service": "z", "Calls": 9, "Errors": 9});
-    _ = node
-        .http
-        .put_json("/v1/traffic", &json!({"Caller": "z", "Process": "p", "PeriodMs": 5000, "Services": [calls]}));
+    _ = node.http.put_json(
+        "/v1/traffic",
+        &json!({"Caller": "z", "Process": "p", "PeriodMs": 5000, "Services": [calls]}),
+    );
     let report = node.http.get("/v1/traffic").ok().json();
     assert_eq!(report["Services"].as_array().map(Vec::len), Some(10_000));
-    assert_eq!((&report["Incomplete"], &report["Problems"][0]["Service"]), (&json!(true), &json!("z")));
+    assert_eq!(
+        (&report["Incomplete"], &report["Problems"][0]["Service"]),
+        (&json!(true), &json!("z"))
+    );
     let selected = node.http.get("/v1/traffic?service=s99-99").ok().json();
-    assert_eq!((&selected["Incomplete"], &selected["Edges"][0]["Caller"]), (&json!(false), &json!("c99")));
+    assert_eq!(
+        (&selected["Incomplete"], &selected["Edges"][0]["Caller"]),
+        (&json!(false), &json!("c99"))
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Upgrades from each released commit, with its real binaries. `cargo verify long upgrade` builds these and runs the tests.
+//! Upgrades from each released commit, with its real binaries. `cargo verify long upgrade` builds
+//! these and runs the tests.
 //!
 //! A case is a function of the commit. The macro makes a test of each case for each release.
 
@@ -12,7 +13,8 @@ mod services;
 
 use callboard_tests::binaries::RELEASES;
 
-/// The release with data directory format 1. Going back to it requires `callboard data-dir downgrade`.
+/// The release with data directory format 1. Going back to it requires `callboard data-dir
+/// downgrade`.
 const FORMAT_1: &str = RELEASES[0];
 
 /// Declares the tests of a release: the common cases, and those that follow its commit.
@@ -47,7 +49,11 @@ release!(
     mixed::no_decision_is_stored_beside_a_released_server,
     mixed::servers_that_cannot_read_secrets_get_hashes
 );
-release!(from_5d1e73a, super::RELEASES[1], mixed::no_decision_is_stored_beside_a_released_server);
+release!(
+    from_5d1e73a,
+    super::RELEASES[1],
+    mixed::no_decision_is_stored_beside_a_released_server
+);
 release!(
     from_ed799add,
     super::RELEASES[2],

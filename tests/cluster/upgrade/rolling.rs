@@ -1,4 +1,5 @@
-//! A rolling upgrade of three servers from the released binary to the present one, under load, and the way back.
+//! A rolling upgrade of three servers from the released binary to the present one, under load, and
+//! the way back.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::net::SocketAddr;
@@ -16,33 +17,61 @@ const WRITERS: usize = 4;
 
 /// Whether a member reports all three servers as healthy voters.
 fn is_healthy(member: &Member) -> bool {
-    member.get("/v1/operator/autopilot/health").is_some_and(|health| has_settled_voters(&health, 3))
+    member
+        .get("/v1/operator/autopilot/health")
+        .is_some_and(|health| has_settled_voters(&health, 3))
 }
 
 /// Restarts a server with another program on the same data directory, as a service manager does.
 fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &Path, dir: &Path) {
     servers[at].process.terminate();
-    assert!(servers[at].process.wait(LONG).success(), "{}", servers[at].process.stderr());
+    assert!(
+        servers[at].process.wait(LONG).success(),
+        "{}",
+        servers[at].process.stderr()
+    );
     let (name, ports) = (servers[at].name.clone(), ports[at].clone());
     if program == binaries::released(super::FORMAT_1) {
         downgrade(&dir.join(&name));
     }
     servers[at] = start(&name, program, dir, &ports);
-    wait::until_true("the server to be healthy again", LONG * 2, || servers.iter().all(is_healthy));
+    wait::until_true("the server to be healthy again", LONG * 2, || {
+        servers.iter().all(is_healthy)
+    });
 }
 
 /// The ports of a server: HTTP, between nodes, gossip.
 fn ports(server: &Member) -> [String; 3] {
     let own = server.get("/v1/agent/self").expect("the agent's own data");
     let member = &own["Member"];
-    [server.http.address.port().to_string(), text(&member["Tags"]["port"]), member["Port"].to_string()]
+    [
+        server.http.address.port().to_string(),
+        text(&member["Tags"]["port"]),
+        member["Port"].to_string(),
+    ]
 }
 
 fn start(name: &str, program: &Path, dir: &Path, ports: &[String; 3]) -> Member {
     let [http, server, gossip] = ports;
-    let flags =
-        ["-server", "-bootstrap-expect", "3", "-http-port", http, "-server-port", server, "-serf-lan-port", gossip];
-    Member::at("127.0.0.1", Command::new(program), name, dir, &flags, r#"{"leave_on_terminate": false}"#)
+    let flags = [
+        "-server",
+        "-bootstrap-expect",
+        "3",
+        "-http-port",
+        http,
+        "-server-port",
+        server,
+        "-serf-lan-port",
+        gossip,
+    ];
+    Member::at(
+        "127.0.0.1",
+        Command::new(program),
+        name,
+        dir,
+        &flags,
+        r#"{"leave_on_terminate": false}"#,
+    )
 }
 
 pub(super) fn servers_are_upgraded_under_load(release: &str) {
@@ -50,11 +79,15 @@ pub(super) fn servers_are_upgraded_under_load(release: &str) {
     let present = binaries::control();
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let free = [0; 3].map(|port: u16| port.to_string());
-    let mut servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| start(name, &released, dir.path(), &free)).into();
+    let mut servers: Vec<Member> = ["s1", "s2", "s3"]
+        .map(|name| start(name, &released, dir.path(), &free))
+        .into();
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
     servers.iter().for_each(wait_for_leader);
-    wait::until_true("three healthy voters", LONG * 2, || servers.iter().all(is_healthy));
+    wait::until_true("three healthy voters", LONG * 2, || {
+        servers.iter().all(is_healthy)
+    });
     let ports: Vec<[String; 3]> = servers.iter().map(ports).collect();
     let addresses: Vec<SocketAddr> = servers.iter().map(|server| server.http.address).collect();
     let ended = AtomicBool::new(false);
@@ -72,11 +105,20 @@ pub(super) fn servers_are_upgraded_under_load(release: &str) {
             }
         }
         drop(end);
-        writers.into_iter().map(|writer| writer.join().expect("every write succeeds")).collect::<Vec<usize>>()
+        writers
+            .into_iter()
+            .map(|writer| writer.join().expect("every write succeeds"))
+            .collect::<Vec<usize>>()
     });
     for (writer, count) in written.iter().enumerate() {
-        let keys = servers[0].get(&format!("/v1/kv/{writer}/?keys")).expect("keys");
-        assert_eq!(keys.as_array().map(Vec::len), Some(*count), "writes of {writer} are lost");
+        let keys = servers[0]
+            .get(&format!("/v1/kv/{writer}/?keys"))
+            .expect("keys");
+        assert_eq!(
+            keys.as_array().map(Vec::len),
+            Some(*count),
+            "writes of {writer} are lost"
+        );
     }
     println!(
         "figure: {} writes during three rolling exchanges of the program, none failed or lost",
@@ -93,7 +135,8 @@ impl Drop for End<'_> {
     }
 }
 
-/// Writes new keys until the end, each at the next server that accepts it, and returns how many there are.
+/// Writes new keys until the end, each at the next server that accepts it, and returns how many
+/// there are.
 fn write_until(writer: usize, addresses: &[SocketAddr], ended: &AtomicBool) -> usize {
     let mut count = 0;
     while !ended.load(Ordering::Acquire) {

@@ -82,7 +82,12 @@ pub(crate) const ALL: [Fault; 9] = [
 ];
 
 /// Causes a fault and ends it, in `time` altogether.
-pub(crate) async fn run_fault(fault: Fault, time: Duration, stage: &mut Stage, load: &Load) -> Result<Row, Error> {
+pub(crate) async fn run_fault(
+    fault: Fault,
+    time: Duration,
+    stage: &mut Stage,
+    load: &Load,
+) -> Result<Row, Error> {
     let begun = Instant::now();
     // Half of the time for the fault, the rest for the recovery.
     let hold = time / 2;
@@ -129,10 +134,16 @@ pub(crate) async fn run_fault(fault: Fault, time: Duration, stage: &mut Stage, l
     let registered_after = stage.wait_registered();
     pass(time.saturating_sub(begun.elapsed())).await;
     let tally = load.take_counts().await;
-    Ok(Row { fault, lasted: begun.elapsed(), registered_after, tally })
+    Ok(Row {
+        fault,
+        lasted: begun.elapsed(),
+        registered_after,
+        tally,
+    })
 }
 
-/// Lets the load run. The duration itself is the test parameter here, so there is no state to wait for.
+/// Lets the load run. The duration itself is the test parameter here, so there is no state to wait
+/// for.
 async fn pass(time: Duration) {
     tokio::time::sleep(time).await;
 }

@@ -1,7 +1,7 @@
 //! The instance: an HTTP service that registers itself and can be slowed down.
 //!
-//! It prints one line once it is registered, and leaves in good order on SIGTERM. Its parent kills it when the round
-//! ends.
+//! It prints one line once it is registered, and leaves in good order on SIGTERM. Its parent kills
+//! it when the round ends.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -33,18 +33,28 @@ pub(crate) async fn run(id: &str) -> Result<(), Error> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
     let client = Client::from_env()?;
-    let service = Service::new(stage::SERVICE).id(id).address("127.0.0.1").port(port).ttl(stage::TTL);
+    let service = Service::new(stage::SERVICE)
+        .id(id)
+        .address("127.0.0.1")
+        .port(port)
+        .ttl(stage::TTL);
     let me = client.register(service).await?;
     println!("{port}");
 
     let stop = CancellationToken::new();
     let serving = tokio::spawn(serve(listener, me.in_flight(), stop.clone()));
     terminate.recv().await;
-    let drained = me.drain_with(Drain { settle: stage::SETTLE, ..Drain::default() }, async {
-        stop.cancel();
-        // A panic of the server is fine here: it has stopped serving.
-        let _ = serving.await;
-    });
+    let drained = me.drain_with(
+        Drain {
+            settle: stage::SETTLE,
+            ..Drain::default()
+        },
+        async {
+            stop.cancel();
+            // A panic of the server is fine here: it has stopped serving.
+            let _ = serving.await;
+        },
+    );
     let _ = drained.await;
     client.shutdown().await;
     Ok(())
@@ -67,7 +77,13 @@ async fn serve(listener: TcpListener, in_flight: InFlight, stop: CancellationTok
         });
         let mut builder = Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new());
-        tokio::spawn(graceful.watch(builder.serve_connection(TokioIo::new(stream), answer).into_owned()));
+        tokio::spawn(
+            graceful.watch(
+                builder
+                    .serve_connection(TokioIo::new(stream), answer)
+                    .into_owned(),
+            ),
+        );
     }
     drop(listener);
     graceful.shutdown().await;

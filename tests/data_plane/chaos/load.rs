@@ -1,8 +1,8 @@
 //! The load: calls start at fixed times, regardless of earlier ones (an open-loop load).
 //!
-//! Three kinds alternate: a read through the SDK; a write through the SDK, which is a POST and must never be repeated
-//! after it was sent; and a read through the sidecar by a plain HTTP client. Latency counts from the scheduled start. A
-//! call counts for the fault during which it started.
+//! Three kinds alternate: a read through the SDK; a write through the SDK, which is a POST and must
+//! never be repeated after it was sent; and a read through the sidecar by a plain HTTP client.
+//! Latency counts from the scheduled start. A call counts for the fault during which it started.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -25,7 +25,8 @@ use crate::chaos::stage::{SERVICE, Stage, TRY_MAX};
 
 /// Calls started per second.
 const RATE: u32 = 150;
-/// The maximum number of concurrent calls. Reaching the limit counts as a failure, because the load would no longer be open-loop.
+/// The maximum number of concurrent calls. Reaching the limit counts as a failure, because the load
+/// would no longer be open-loop.
 const IN_FLIGHT_MAX: usize = 3000;
 /// The time limit of a call.
 const CALL_MAX: Duration = Duration::from_secs(10);
@@ -73,23 +74,45 @@ struct Shared {
 impl Load {
     /// Starts the load.
     pub(crate) fn start(stage: &Stage) -> Result<Self, Error> {
-        let (host, port) = stage.upstream.rsplit_once(':').ok_or("the sidecar's address has a port")?;
+        let (host, port) = stage
+            .upstream
+            .rsplit_once(':')
+            .ok_or("the sidecar's address has a port")?;
         // One endpoint and no retries: a plain client.
         let beside = Catalog::fixed([("sidecar", [Endpoint::new("sidecar", host, port.parse()?)])]);
-        let plain = HttpSettings { retry: RetryPolicy::never(), ..HttpSettings::default() };
-        let retry = RetryPolicy { per_try_timeout: Some(TRY_MAX), ..RetryPolicy::default() };
-        let patient = HttpSettings { retry, ..HttpSettings::default() };
+        let plain = HttpSettings {
+            retry: RetryPolicy::never(),
+            ..HttpSettings::default()
+        };
+        let retry = RetryPolicy {
+            per_try_timeout: Some(TRY_MAX),
+            ..RetryPolicy::default()
+        };
+        let patient = HttpSettings {
+            retry,
+            ..HttpSettings::default()
+        };
         let shared = Arc::new(Shared {
-            sdk: stage.client.http_with(SERVICE, Policy::default(), patient, Arc::default())?,
-            sidecar: HttpService::with(beside.balancer("sidecar", Policy::RoundRobin), plain, Arc::default()),
+            sdk: stage
+                .client
+                .http_with(SERVICE, Policy::default(), patient, Arc::default())?,
+            sidecar: HttpService::with(
+                beside.balancer("sidecar", Policy::RoundRobin),
+                plain,
+                Arc::default(),
+            ),
             tally: Mutex::default(),
             under_way: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
             ended: AtomicBool::new(false),
         });
-        Ok(Self { task: tokio::spawn(Arc::clone(&shared).run()), shared })
+        Ok(Self {
+            task: tokio::spawn(Arc::clone(&shared).run()),
+            shared,
+        })
     }
 
-    /// Ends the counts for one fault and returns them, after the last call that started in it has ended.
+    /// Ends the counts for one fault and returns them, after the last call that started in it has
+    /// ended.
     pub(crate) async fn take_counts(&self) -> Tally {
         let mut tally = std::mem::take(&mut *self.shared.tally.lock());
         // Every call holds a reference to its counts, and the time limit bounds the wait.
@@ -123,7 +146,10 @@ impl Shared {
             let tally = Arc::clone(&self.tally.lock());
             tally.lock().calls[kind as usize] += 1;
             let Ok(place) = Arc::clone(&self.under_way).try_acquire_owned() else {
-                tally.lock().fail(kind, format!("more than {IN_FLIGHT_MAX} calls are in flight"));
+                tally.lock().fail(
+                    kind,
+                    format!("more than {IN_FLIGHT_MAX} calls are in flight"),
+                );
                 continue;
             };
             let shared = Arc::clone(&self);
@@ -136,7 +162,9 @@ impl Shared {
                 match outcome {
                     Err(text) => tally.fail(kind, text),
                     Ok(()) if kind == Kind::Write => {}
-                    Ok(()) => tally.micros.push(u32::try_from(meant.elapsed().as_micros()).unwrap_or(u32::MAX)),
+                    Ok(()) => tally
+                        .micros
+                        .push(u32::try_from(meant.elapsed().as_micros()).unwrap_or(u32::MAX)),
                 }
                 drop(place);
             });
@@ -144,15 +172,31 @@ impl Shared {
     }
 
     async fn call(&self, kind: Kind) -> Result<(), Error> {
-        let method = if kind == Kind::Write { Method::POST } else { Method::GET };
-        let request = Request::builder().method(method).uri("/").body(Empty::new())?;
-        let service = if kind == Kind::Sidecar { &self.sidecar } else { &self.sdk };
+        let method = if kind == Kind::Write {
+            Method::POST
+        } else {
+            Method::GET
+        };
+        let request = Request::builder()
+            .method(method)
+            .uri("/")
+            .body(Empty::new())?;
+        let service = if kind == Kind::Sidecar {
+            &self.sidecar
+        } else {
+            &self.sdk
+        };
         let (head, body) = service.send(request).await?.into_parts();
         let text = body.collect().await?.to_bytes();
         if head.status.is_success() {
             return Ok(());
         }
-        Err(format!("answered {}: {}", head.status, String::from_utf8_lossy(&text).trim()).into())
+        Err(format!(
+            "answered {}: {}",
+            head.status,
+            String::from_utf8_lossy(&text).trim()
+        )
+        .into())
     }
 }
 

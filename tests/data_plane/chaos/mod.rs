@@ -2,11 +2,16 @@
 //!
 //! `cargo verify chaos` runs a round of one minute, and `cargo verify long chaos` one of ten.
 //! It prints a row per fault: calls, failures,
-//! latency, and the time until every instance was registered again. It fails when an idempotent call failed, when any
-//! call failed during the rolling restart, or when an instance was not registered again in time.
+//! latency, and the time until every instance was registered again. It fails when an idempotent
+//! call failed, when any call failed during the rolling restart, or when an instance was not
+//! registered again in time.
 //!
 //! The instances are this same test, started with an instance id in the environment.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the suite prints a table")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the suite prints a table"
+)]
 
 mod faults;
 mod instance;
@@ -34,7 +39,10 @@ async fn calls_succeed_through_every_fault() -> Result<(), Error> {
         return instance::run(&id).await;
     }
     let length = length::from_env(LENGTH_VARIABLE, LENGTH_SHORT)?;
-    assert!(round(length).await?, "a requirement was not met; see the table");
+    assert!(
+        round(length).await?,
+        "a requirement was not met; see the table"
+    );
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! The processes of a round: a control node with a data directory, a sidecar and instances. Faults act on them through
-//! this file.
+//! The processes of a round: a control node with a data directory, a sidecar and instances. Faults
+//! act on them through this file.
 //!
 //! All files are in one temporary directory, which is removed at the end.
 
@@ -58,39 +58,82 @@ struct Instance {
 }
 
 impl Stage {
-    /// Starts everything. Returns when every instance is passing and reachable both directly and through the sidecar.
+    /// Starts everything. Returns when every instance is passing and reachable both directly and
+    /// through the sidecar.
     pub(crate) async fn open(network: Network) -> Result<Self, Error> {
-        let folder = tempfile::Builder::new().prefix("callboard-chaos-").tempdir()?;
+        let folder = tempfile::Builder::new()
+            .prefix("callboard-chaos-")
+            .tempdir()?;
         let node = start_node(&network, &folder.path().join("data"))?;
         let control = node.http.address.to_string();
-        let instances = (1..=INSTANCES).map(|n| start_instance(&format!("well-{n}"), &control)).collect();
+        let instances = (1..=INSTANCES)
+            .map(|n| start_instance(&format!("well-{n}"), &control))
+            .collect();
         let mut command = Command::new(binaries::sidecar());
-        command.args(["--control", &format!("http://{control}"), "--upstream", &format!("{SERVICE}=127.0.0.1:0")]);
-        command.args(["--admin", "127.0.0.1:0", "--try-timeout", &format!("{}ms", TRY_MAX.as_millis())]);
+        command.args([
+            "--control",
+            &format!("http://{control}"),
+            "--upstream",
+            &format!("{SERVICE}=127.0.0.1:0"),
+        ]);
+        command.args([
+            "--admin",
+            "127.0.0.1:0",
+            "--try-timeout",
+            &format!("{}ms", TRY_MAX.as_millis()),
+        ]);
         let sidecar = Process::start(&mut command);
         let said: Value = serde_json::from_str(&sidecar.line(LIMIT))?;
-        let upstream = said["upstreams"][SERVICE].as_str().ok_or("the sidecar prints its port")?.to_owned();
-        let client = Client::builder().server(&control).cache_dir(folder.path().join("cache")).build()?;
+        let upstream = said["upstreams"][SERVICE]
+            .as_str()
+            .ok_or("the sidecar prints its port")?
+            .to_owned();
+        let client = Client::builder()
+            .server(&control)
+            .cache_dir(folder.path().join("cache"))
+            .build()?;
         client.watch(SERVICE)?.ready(INSTANCES, LIMIT).await?;
-        let stage = Self { folder, network, node: Some(node), control, sidecar, upstream, instances, client };
+        let stage = Self {
+            folder,
+            network,
+            node: Some(node),
+            control,
+            sidecar,
+            upstream,
+            instances,
+            client,
+        };
         stage.wait_registered();
         // The earlier copy for the fault with a decreasing index.
         stage.save_early_copy()?;
         Ok(stage)
     }
 
-    /// Waits until the control node lists every instance as passing, and returns the time this took.
+    /// Waits until the control node lists every instance as passing, and returns the time this
+    /// took.
     pub(crate) fn wait_registered(&self) -> Duration {
         let begun = Instant::now();
         wait::until_true("all instances to be registered", LIMIT, || {
             let Some(node) = &self.node else { return false };
-            let Ok(reply) = node.http.request("GET", &format!("/v1/health/service/{SERVICE}?passing"), b"") else {
+            let Ok(reply) =
+                node.http
+                    .request("GET", &format!("/v1/health/service/{SERVICE}?passing"), b"")
+            else {
                 return false;
             };
             let rows: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
             let port = |row: &Value| row["Service"]["Port"].as_u64();
-            let ports: Vec<u64> = rows.as_array().into_iter().flatten().filter_map(port).collect();
-            ports.len() == self.instances.len() && self.instances.iter().all(|i| ports.contains(&i.port.into()))
+            let ports: Vec<u64> = rows
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(port)
+                .collect();
+            ports.len() == self.instances.len()
+                && self
+                    .instances
+                    .iter()
+                    .all(|i| ports.contains(&i.port.into()))
         });
         begun.elapsed()
     }
@@ -125,8 +168,14 @@ impl Stage {
     /// Sets the response delay of an instance in milliseconds.
     pub(crate) fn slow_instance(&self, which: usize, millis: u64) -> Result<(), Error> {
         let address = format!("127.0.0.1:{}", self.instances[which].port).parse()?;
-        let reply = callboard_tests::http::Http::new(address).request("PUT", &format!("/slow/{millis}"), b"")?;
-        (reply.status == 200).then_some(()).ok_or_else(|| format!("/slow returned {}", reply.status).into())
+        let reply = callboard_tests::http::Http::new(address).request(
+            "PUT",
+            &format!("/slow/{millis}"),
+            b"",
+        )?;
+        (reply.status == 200)
+            .then_some(())
+            .ok_or_else(|| format!("/slow returned {}", reply.status).into())
     }
 
     /// Kills the control node with SIGKILL.
@@ -148,7 +197,8 @@ impl Stage {
         Ok(std::fs::remove_dir_all(self.data())?)
     }
 
-    /// Replaces the data of the control node by the earlier copy, so that its index decreases. The node must not run.
+    /// Replaces the data of the control node by the earlier copy, so that its index decreases. The
+    /// node must not run.
     pub(crate) fn restore_early_data(&self) -> Result<(), Error> {
         self.lose_data()?;
         copy(&self.early(), &self.data())
@@ -156,13 +206,20 @@ impl Stage {
 
     /// Cuts or restores the network to the control node.
     pub(crate) fn set_network(&self, there: bool) -> Result<(), Error> {
-        let done = if there { self.network.restore() } else { self.network.cut() };
+        let done = if there {
+            self.network.restore()
+        } else {
+            self.network.cut()
+        };
         Ok(done?)
     }
 
     /// Prints the end of every log.
     pub(crate) fn show_logs(&self) {
-        let instances = self.instances.iter().map(|instance| (instance.id.as_str(), &instance.process));
+        let instances = self
+            .instances
+            .iter()
+            .map(|instance| (instance.id.as_str(), &instance.process));
         let node = self.node.iter().map(|node| ("control", &node.process));
         for (name, process) in instances.chain(node).chain([("sidecar", &self.sidecar)]) {
             let log = process.stderr();
@@ -194,22 +251,42 @@ impl Stage {
 
 fn start_node(network: &Network, data: &Path) -> Result<Node, Error> {
     let (mut command, client) = (network.inside(&binaries::control()), network.far.as_str());
-    command.args(["agent", "-server", "-bootstrap", "-node", "n1", "-bind", "127.0.0.1", "-client", client]);
+    command.args([
+        "agent",
+        "-server",
+        "-bootstrap",
+        "-node",
+        "n1",
+        "-bind",
+        "127.0.0.1",
+        "-client",
+        client,
+    ]);
     command.args(FREE_NODE_PORTS);
-    command.args(["-dns-port", "-1", "-http-port", PORT, "-data-dir"]).arg(data);
+    command
+        .args(["-dns-port", "-1", "-http-port", PORT, "-data-dir"])
+        .arg(data);
     Ok(Node::from_command(&mut command, Some(data)))
 }
 
 fn start_instance(id: &str, control: &str) -> Instance {
     let mut command = binaries::this_test();
-    command.env(instance::ID_VARIABLE, id).env("CALLBOARD_HTTP_ADDR", control);
+    command
+        .env(instance::ID_VARIABLE, id)
+        .env("CALLBOARD_HTTP_ADDR", control);
     let process = Process::start(&mut command);
-    let port = std::iter::repeat_with(|| process.line(LIMIT)).find_map(|line| line.parse().ok()).expect("a port");
-    Instance { id: id.to_owned(), port, process }
+    let port = std::iter::repeat_with(|| process.line(LIMIT))
+        .find_map(|line| line.parse().ok())
+        .expect("a port");
+    Instance {
+        id: id.to_owned(),
+        port,
+        process,
+    }
 }
 
-/// Copies a directory. A copy taken from a running node is valid, because the store recovers from it as from a power
-/// failure.
+/// Copies a directory. A copy taken from a running node is valid, because the store recovers from
+/// it as from a power failure.
 fn copy(from: &Path, to: &Path) -> Result<(), Error> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {

@@ -16,17 +16,27 @@ use crate::contract::server::Server;
 use crate::contract::{TIME_MAX, in_time, unique};
 
 fn service(name: &str) -> Service {
-    Service::new(name).id(format!("{name}-1")).address("127.0.0.1").port(8080)
+    Service::new(name)
+        .id(format!("{name}-1"))
+        .address("127.0.0.1")
+        .port(8080)
 }
 
 async fn rows(client: &Client, name: &str) -> Vec<ServiceEntry> {
-    client.health_service(name, false, &ReadOptions::default()).await.expect("reading health succeeds").value
+    client
+        .health_service(name, false, &ReadOptions::default())
+        .await
+        .expect("reading health succeeds")
+        .value
 }
 
 /// Waits by blocking queries until the entries of a service satisfy a condition.
 async fn until(client: &Client, name: &str, wanted: impl Fn(&[ServiceEntry]) -> bool) {
     let waiting = async {
-        let mut options = ReadOptions { wait: Some(Duration::from_secs(5)), ..ReadOptions::default() };
+        let mut options = ReadOptions {
+            wait: Some(Duration::from_secs(5)),
+            ..ReadOptions::default()
+        };
         loop {
             let Ok(read) = client.health_service(name, false, &options).await else {
                 // The server may be restarting.
@@ -36,7 +46,10 @@ async fn until(client: &Client, name: &str, wanted: impl Fn(&[ServiceEntry]) -> 
             if wanted(&read.value) {
                 return;
             }
-            options.index = options.index.is_none_or(|old| read.meta.index >= old).then_some(read.meta.index);
+            options.index = options
+                .index
+                .is_none_or(|old| read.meta.index >= old)
+                .then_some(read.meta.index);
         }
     };
     in_time(&format!("the entries of {name}"), waiting).await;
@@ -44,16 +57,37 @@ async fn until(client: &Client, name: &str, wanted: impl Fn(&[ServiceEntry]) -> 
 
 pub(crate) async fn an_instance_is_registered_found_and_deregistered(server: &mut dyn Server) {
     let (client, name) = (server.client(), unique("web"));
-    let me =
-        client.register(service(&name).tags(["v2"]).meta("zone", "a").weight(7)).await.expect("registering succeeds");
+    let me = client
+        .register(service(&name).tags(["v2"]).meta("zone", "a").weight(7))
+        .await
+        .expect("registering succeeds");
     let shown = rows(&client, &name).await;
     let row = &shown[0].service;
-    assert_eq!((shown.len(), row.id.as_str(), row.port, row.weights.passing), (1, me.id(), 8080, 7));
-    assert_eq!((&*row.tags[0], row.meta.get("zone").map(|zone| &**zone)), ("v2", Some("a")));
-    assert_eq!(shown[0].status(), AggregatedStatus::Status(CheckStatus::Passing));
-    let listed = client.catalog_services(&ReadOptions::default()).await.expect("listing succeeds").value;
-    assert_eq!(listed.get(&name).map(Vec::as_slice), Some(&["v2".to_owned()][..]));
-    let drain = Drain { settle: Duration::from_millis(100), grace: Duration::from_secs(1) };
+    assert_eq!(
+        (shown.len(), row.id.as_str(), row.port, row.weights.passing),
+        (1, me.id(), 8080, 7)
+    );
+    assert_eq!(
+        (&*row.tags[0], row.meta.get("zone").map(|zone| &**zone)),
+        ("v2", Some("a"))
+    );
+    assert_eq!(
+        shown[0].status(),
+        AggregatedStatus::Status(CheckStatus::Passing)
+    );
+    let listed = client
+        .catalog_services(&ReadOptions::default())
+        .await
+        .expect("listing succeeds")
+        .value;
+    assert_eq!(
+        listed.get(&name).map(Vec::as_slice),
+        Some(&["v2".to_owned()][..])
+    );
+    let drain = Drain {
+        settle: Duration::from_millis(100),
+        grace: Duration::from_secs(1),
+    };
     let drained = me.drain(drain).await;
     assert!(drained.finished && drained.deregistered);
     assert!(rows(&client, &name).await.is_empty());
@@ -62,9 +96,15 @@ pub(crate) async fn an_instance_is_registered_found_and_deregistered(server: &mu
 
 pub(crate) async fn a_status_and_a_missed_heartbeat_are_visible(server: &mut dyn Server) {
     let (client, name) = (server.client(), unique("web"));
-    let me = client.register(service(&name).ttl(Duration::from_secs(3))).await.expect("registering succeeds");
+    let me = client
+        .register(service(&name).ttl(Duration::from_secs(3)))
+        .await
+        .expect("registering succeeds");
     let is = |status: CheckStatus| {
-        move |rows: &[ServiceEntry]| rows.first().is_some_and(|row| row.status() == AggregatedStatus::Status(status))
+        move |rows: &[ServiceEntry]| {
+            rows.first()
+                .is_some_and(|row| row.status() == AggregatedStatus::Status(status))
+        }
     };
     me.set_status(CheckStatus::Warning, "full");
     until(&client, &name, is(CheckStatus::Warning)).await;
@@ -77,33 +117,86 @@ pub(crate) async fn a_status_and_a_missed_heartbeat_are_visible(server: &mut dyn
 
     // Registered without heartbeats.
     let ttl = GoDuration::from(Duration::from_secs(1));
-    let check = CheckRequest { ttl, status: "passing".into(), ..CheckRequest::default() };
-    let silent = ServiceRequest { name: name.clone(), check: Some(check), ..ServiceRequest::default() };
-    client.agent_service_register(&silent).await.expect("registering succeeds");
+    let check = CheckRequest {
+        ttl,
+        status: "passing".into(),
+        ..CheckRequest::default()
+    };
+    let silent = ServiceRequest {
+        name: name.clone(),
+        check: Some(check),
+        ..ServiceRequest::default()
+    };
+    client
+        .agent_service_register(&silent)
+        .await
+        .expect("registering succeeds");
     until(&client, &name, is(CheckStatus::Critical)).await;
-    client.agent_service_deregister(&name).await.expect("deregistering succeeds");
+    client
+        .agent_service_deregister(&name)
+        .await
+        .expect("deregistering succeeds");
     client.shutdown().await;
 }
 
 pub(crate) async fn a_lost_registration_is_repeated(server: &mut dyn Server) {
-    let (client, name) =
-        (server.builder().audit_every(Duration::from_secs(1)).build().expect("the settings are valid"), unique("web"));
-    let me = client.register(service(&name).ttl(Duration::from_secs(3))).await.expect("registering succeeds");
+    let (client, name) = (
+        server
+            .builder()
+            .audit_every(Duration::from_secs(1))
+            .build()
+            .expect("the settings are valid"),
+        unique("web"),
+    );
+    let me = client
+        .register(service(&name).ttl(Duration::from_secs(3)))
+        .await
+        .expect("registering succeeds");
     server.lose_data();
     until(&client, &name, |rows| rows.len() == 1).await;
-    in_time("the second registration", me.wait_for(|standing| standing.registrations >= 2)).await;
+    in_time(
+        "the second registration",
+        me.wait_for(|standing| standing.registrations >= 2),
+    )
+    .await;
     client.shutdown().await;
 }
 
 pub(crate) async fn a_watch_follows_changes(server: &mut dyn Server) {
     let (client, other, name) = (server.client(), server.client(), unique("web"));
     let mut watch = client.watch(&name).expect("the name is valid");
-    let balancer = client.balancer(&name, Policy::RoundRobin).expect("the name is valid");
-    let first = other.register(service(&name)).await.expect("registering succeeds");
-    assert_eq!(watch.ready(1, TIME_MAX).await.expect("the instances are found in time").members().len(), 1);
-    assert_eq!(balancer.pick(&PickRequest::any()).expect("an endpoint is available").endpoint().id(), first.id());
-    let second = other.register(service(&name).id("second").port(8081)).await.expect("registering succeeds");
-    watch.ready(2, TIME_MAX).await.expect("the instances are found in time");
+    let balancer = client
+        .balancer(&name, Policy::RoundRobin)
+        .expect("the name is valid");
+    let first = other
+        .register(service(&name))
+        .await
+        .expect("registering succeeds");
+    assert_eq!(
+        watch
+            .ready(1, TIME_MAX)
+            .await
+            .expect("the instances are found in time")
+            .members()
+            .len(),
+        1
+    );
+    assert_eq!(
+        balancer
+            .pick(&PickRequest::any())
+            .expect("an endpoint is available")
+            .endpoint()
+            .id(),
+        first.id()
+    );
+    let second = other
+        .register(service(&name).id("second").port(8081))
+        .await
+        .expect("registering succeeds");
+    watch
+        .ready(2, TIME_MAX)
+        .await
+        .expect("the instances are found in time");
     second.set_status(CheckStatus::Critical, "broken");
     let critical = async {
         while watch.snapshot().eligible_len() != 1 {
@@ -123,42 +216,100 @@ pub(crate) async fn a_watch_follows_changes(server: &mut dyn Server) {
 }
 
 pub(crate) async fn a_watch_survives_a_decreasing_index(server: &mut dyn Server) {
-    let (client, name) =
-        (server.builder().wait(Duration::from_secs(2)).build().expect("the settings are valid"), unique("web"));
+    let (client, name) = (
+        server
+            .builder()
+            .wait(Duration::from_secs(2))
+            .build()
+            .expect("the settings are valid"),
+        unique("web"),
+    );
     for id in 0..5 {
-        let one =
-            ServiceRequest { id: format!("{name}-{id}"), name: name.clone(), port: 1, ..ServiceRequest::default() };
-        client.agent_service_register(&one).await.expect("registering succeeds");
+        let one = ServiceRequest {
+            id: format!("{name}-{id}"),
+            name: name.clone(),
+            port: 1,
+            ..ServiceRequest::default()
+        };
+        client
+            .agent_service_register(&one)
+            .await
+            .expect("registering succeeds");
     }
     let mut watch = client.watch(&name).expect("the name is valid");
-    let before = watch.ready(5, TIME_MAX).await.expect("the instances are found in time").index();
+    let before = watch
+        .ready(5, TIME_MAX)
+        .await
+        .expect("the instances are found in time")
+        .index();
     server.lose_data();
-    let again = ServiceRequest { id: "again".into(), name: name.clone(), port: 2, ..ServiceRequest::default() };
-    client.agent_service_register(&again).await.expect("registering succeeds");
+    let again = ServiceRequest {
+        id: "again".into(),
+        name: name.clone(),
+        port: 2,
+        ..ServiceRequest::default()
+    };
+    client
+        .agent_service_register(&again)
+        .await
+        .expect("registering succeeds");
     let only = async {
         // Callers remove the old instances because their ports refuse connections.
-        while watch.snapshot().members().iter().map(|member| member.endpoint().id()).ne(["again"]) {
+        while watch
+            .snapshot()
+            .members()
+            .iter()
+            .map(|member| member.endpoint().id())
+            .ne(["again"])
+        {
             watch.changed().await.expect("the watch is open");
         }
         watch.snapshot().index()
     };
     let after = in_time("the new instance", only).await;
-    assert!(after < before, "the index decreased from {before} to {after}");
+    assert!(
+        after < before,
+        "the index decreased from {before} to {after}"
+    );
     client.shutdown().await;
 }
 
 pub(crate) async fn invalid_requests_are_refused(server: &mut dyn Server) {
     let (client, name) = (server.client(), unique("web"));
-    let refused = client.register(service(&name).address("0.0.0.0")).await.expect_err("0.0.0.0 is refused");
-    assert!(refused.status().is_some_and(|status| status.is_client_error()) && !refused.is_retryable(), "{refused}");
+    let refused = client
+        .register(service(&name).address("0.0.0.0"))
+        .await
+        .expect_err("0.0.0.0 is refused");
+    assert!(
+        refused
+            .status()
+            .is_some_and(|status| status.is_client_error())
+            && !refused.is_retryable(),
+        "{refused}"
+    );
     let results = [
-        client.agent_check_update("no-such-check", CheckStatus::Passing, "", None).await,
+        client
+            .agent_check_update("no-such-check", CheckStatus::Passing, "", None)
+            .await,
         client.agent_service_deregister("no-such-instance").await,
     ];
-    let statuses = results.map(|result| result.err().map_or(200, |error| error.status().expect("a status").as_u16()));
+    let statuses = results.map(|result| {
+        result
+            .err()
+            .map_or(200, |error| error.status().expect("a status").as_u16())
+    });
     assert_eq!(statuses, server.unknown_id_statuses());
-    let index = ReadOptions { filter: Some("no sense".into()), ..ReadOptions::default() };
-    let bad = client.health_service(&name, false, &index).await.expect_err("a malformed filter is refused");
-    assert!(bad.status().is_some_and(|status| status.as_u16() >= 400), "{bad}");
+    let index = ReadOptions {
+        filter: Some("no sense".into()),
+        ..ReadOptions::default()
+    };
+    let bad = client
+        .health_service(&name, false, &index)
+        .await
+        .expect_err("a malformed filter is refused");
+    assert!(
+        bad.status().is_some_and(|status| status.as_u16() >= 400),
+        "{bad}"
+    );
     client.shutdown().await;
 }

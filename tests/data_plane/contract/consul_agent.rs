@@ -1,5 +1,5 @@
-//! A server that is as strict as a Consul agent: it refuses fields that it does not know, accepts 200 connections from one
-//! address, and speaks HTTP/1.1 only.
+//! A server that is as strict as a Consul agent: it refuses fields that it does not know, accepts
+//! 200 connections from one address, and speaks HTTP/1.1 only.
 //!
 //! Its texts and headers are those of the recorded exchanges in `tests/node/wire/data`.
 
@@ -101,8 +101,12 @@ impl Drop for Connection {
 
 impl ConsulAgent {
     pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("binding a free port succeeds");
-        let address = listener.local_addr().expect("a bound listener has an address");
+        let listener = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("binding a free port succeeds");
+        let address = listener
+            .local_addr()
+            .expect("a bound listener has an address");
         let shared = Arc::new(Shared {
             services: Mutex::default(),
             index: watch::Sender::new(10),
@@ -122,7 +126,10 @@ impl ConsulAgent {
             self.shared.open_max.fetch_max(open, SeqCst);
             let connection = Connection(Arc::clone(&self.shared));
             if open > CONNECTIONS_MAX {
-                self.shared.refused.lock().push(format!("connection {open}"));
+                self.shared
+                    .refused
+                    .lock()
+                    .push(format!("connection {open}"));
                 continue;
             }
             let agent = self.clone();
@@ -132,8 +139,9 @@ impl ConsulAgent {
                     async move { Ok::<_, hyper::Error>(agent.respond(request).await) }
                 });
                 // An error means that the client closed the connection, or does not speak HTTP/1.1.
-                let _ =
-                    hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
+                let _ = hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), service)
+                    .await;
                 drop(connection);
             });
         }
@@ -175,8 +183,15 @@ impl ConsulAgent {
 
     async fn respond(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
-        let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-        let (path, query) = (head.uri.path().to_owned(), head.uri.query().unwrap_or_default().to_owned());
+        let body = body
+            .collect()
+            .await
+            .map(|body| body.to_bytes())
+            .unwrap_or_default();
+        let (path, query) = (
+            head.uri.path().to_owned(),
+            head.uri.query().unwrap_or_default().to_owned(),
+        );
         let response = match (head.method, path.as_str()) {
             (Method::PUT, path) => self.write(path, &body),
             (Method::GET, path) => match path.strip_prefix("/v1/health/service/") {
@@ -195,11 +210,13 @@ impl ConsulAgent {
     fn write(&self, path: &str, body: &[u8]) -> Result<String, (StatusCode, String)> {
         if path == "/v1/agent/service/register" {
             let row = decode(body, &SERVICE)?;
-            for check in row["Check"]
-                .as_object()
-                .into_iter()
-                .chain(row["Checks"].as_array().into_iter().flatten().filter_map(Value::as_object))
-            {
+            for check in row["Check"].as_object().into_iter().chain(
+                row["Checks"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter_map(Value::as_object),
+            ) {
                 known(check.keys(), &CHECK)?;
             }
             self.store(row["Name"].as_str().unwrap_or_default(), row.clone());
@@ -209,14 +226,19 @@ impl ConsulAgent {
             decode(body, &HEARTBEAT)?;
             let id = check.replace("%3A", ":");
             let id = id.strip_prefix("service:").unwrap_or(&id);
-            self.find(id).ok_or_else(|| (StatusCode::NOT_FOUND, format!("Unknown check ID {check:?}")))?;
+            self.find(id)
+                .ok_or_else(|| (StatusCode::NOT_FOUND, format!("Unknown check ID {check:?}")))?;
             self.shared.heartbeats.lock().push(Instant::now());
             return Ok(String::new());
         }
         if let Some(id) = path.strip_prefix("/v1/agent/service/deregister/") {
-            let row = self.find(id).ok_or_else(|| (StatusCode::NOT_FOUND, format!("Unknown service ID {id:?}")))?;
+            let row = self
+                .find(id)
+                .ok_or_else(|| (StatusCode::NOT_FOUND, format!("Unknown service ID {id:?}")))?;
             let mut services = self.shared.services.lock();
-            let (_, rows) = services.entry(row["Name"].as_str().unwrap_or_default().to_owned()).or_default();
+            let (_, rows) = services
+                .entry(row["Name"].as_str().unwrap_or_default().to_owned())
+                .or_default();
             rows.retain(|known| known["ID"] != row["ID"]);
             return Ok(String::new());
         }
@@ -226,16 +248,23 @@ impl ConsulAgent {
     fn find(&self, id: &str) -> Option<Value> {
         let services = self.shared.services.lock();
         let own_id = |row: &Value| row["ID"].as_str().or(row["Name"].as_str()) == Some(id);
-        services.values().flat_map(|(_, rows)| rows).find(|row| own_id(row)).cloned()
+        services
+            .values()
+            .flat_map(|(_, rows)| rows)
+            .find(|row| own_id(row))
+            .cloned()
     }
 
     fn read(&self, path: &str) -> Result<String, (StatusCode, String)> {
         if let Some(id) = path.strip_prefix("/v1/agent/service/") {
-            let row = self.find(id).ok_or_else(|| (StatusCode::NOT_FOUND, format!("unknown service ID: {id}")))?;
+            let row = self
+                .find(id)
+                .ok_or_else(|| (StatusCode::NOT_FOUND, format!("unknown service ID: {id}")))?;
             return Ok(shown(&row).to_string());
         }
         // Without the right to read them.
-        let denied = "Permission denied: token with AccessorID '00000000-0000-0000-0000-000000000002' lacks permission";
+        let denied = "Permission denied: token with AccessorID \
+                      '00000000-0000-0000-0000-000000000002' lacks permission";
         match path.starts_with("/v1/config/") {
             true => Err((StatusCode::FORBIDDEN, denied.to_owned())),
             false => Err((StatusCode::NOT_FOUND, String::new())),
@@ -243,12 +272,27 @@ impl ConsulAgent {
     }
 
     async fn health(&self, service: &str, query: &str) -> Response<Full<Bytes>> {
-        let parameter = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+        let parameter = |name: &str| {
+            query
+                .split('&')
+                .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+        };
         let seen = parameter("index").and_then(|index| index.parse::<u64>().ok());
-        let wait = parameter("wait").and_then(|wait| wait.strip_suffix("ms")?.parse().ok()).map(Duration::from_millis);
+        let wait = parameter("wait")
+            .and_then(|wait| wait.strip_suffix("ms")?.parse().ok())
+            .map(Duration::from_millis);
         let mut changed = self.shared.index.subscribe();
-        let find = || self.shared.services.lock().get(service).cloned().unwrap_or((1, Vec::new()));
-        let news = async { while find().0 <= seen.unwrap_or_default() && changed.changed().await.is_ok() {} };
+        let find = || {
+            self.shared
+                .services
+                .lock()
+                .get(service)
+                .cloned()
+                .unwrap_or((1, Vec::new()))
+        };
+        let news = async {
+            while find().0 <= seen.unwrap_or_default() && changed.changed().await.is_ok() {}
+        };
         // The wait ends without news.
         let _ = tokio::time::timeout(wait.unwrap_or(Duration::from_secs(300)), news).await;
         let (index, rows) = find();
@@ -257,31 +301,63 @@ impl ConsulAgent {
                 "Checks": [{"Node": "agent", "CheckID": "serfHealth", "Name": "Serf Health Status", "Status": "passing"}]})
         };
         let entries: Vec<Value> = rows.iter().map(entry).collect();
-        reply(StatusCode::OK, Some(index), Value::from(entries).to_string())
+        reply(
+            StatusCode::OK,
+            Some(index),
+            Value::from(entries).to_string(),
+        )
     }
 }
 
 /// An instance in the form of responses.
 fn shown(row: &Value) -> Value {
-    let id = if row["ID"].is_null() { &row["Name"] } else { &row["ID"] };
-    let or = |name: &str, default: Value| if row[name].is_null() { default } else { row[name].clone() };
+    let id = if row["ID"].is_null() {
+        &row["Name"]
+    } else {
+        &row["ID"]
+    };
+    let or = |name: &str, default: Value| {
+        if row[name].is_null() {
+            default
+        } else {
+            row[name].clone()
+        }
+    };
     json!({"ID": id, "Service": row["Name"], "Tags": or("Tags", json!([])), "Meta": or("Meta", json!({})),
         "Port": or("Port", json!(0)), "Address": or("Address", json!("")), "EnableTagOverride": false,
         "Weights": or("Weights", json!({"Passing": 1, "Warning": 1})), "Datacenter": "dc1"})
 }
 
 fn decode(body: &[u8], accepted: &[&str]) -> Result<Value, (StatusCode, String)> {
-    let wrong = |error| (StatusCode::BAD_REQUEST, format!("Request decode failed: {error}"));
+    let wrong = |error| {
+        (
+            StatusCode::BAD_REQUEST,
+            format!("Request decode failed: {error}"),
+        )
+    };
     let value: Value = serde_json::from_slice(body).map_err(wrong)?;
-    known(value.as_object().into_iter().flat_map(|object| object.keys()), accepted)?;
+    known(
+        value
+            .as_object()
+            .into_iter()
+            .flat_map(|object| object.keys()),
+        accepted,
+    )?;
     Ok(value)
 }
 
-fn known<'a>(fields: impl Iterator<Item = &'a String>, accepted: &[&str]) -> Result<(), (StatusCode, String)> {
-    match fields.into_iter().find(|field| !accepted.contains(&field.as_str())) {
-        Some(field) => {
-            Err((StatusCode::BAD_REQUEST, format!("Request decode failed: json: unknown field \"{field}\"")))
-        }
+fn known<'a>(
+    fields: impl Iterator<Item = &'a String>,
+    accepted: &[&str],
+) -> Result<(), (StatusCode, String)> {
+    match fields
+        .into_iter()
+        .find(|field| !accepted.contains(&field.as_str()))
+    {
+        Some(field) => Err((
+            StatusCode::BAD_REQUEST,
+            format!("Request decode failed: json: unknown field \"{field}\""),
+        )),
         None => Ok(()),
     }
 }
@@ -289,13 +365,18 @@ fn known<'a>(fields: impl Iterator<Item = &'a String>, accepted: &[&str]) -> Res
 fn reply(status: StatusCode, index: Option<u64>, text: String) -> Response<Full<Bytes>> {
     let mut response = Response::builder().status(status);
     if let Some(index) = index {
-        response = response.header("X-Consul-Index", index).header("X-Consul-KnownLeader", "true");
+        response = response
+            .header("X-Consul-Index", index)
+            .header("X-Consul-KnownLeader", "true");
         response = response.header("X-Consul-LastContact", "0");
     }
-    response.body(Full::from(text)).expect("the headers are valid")
+    response
+        .body(Full::from(text))
+        .expect("the headers are valid")
 }
 
-/// An application with 260 watched services stays registered for a minute of heartbeats, and every watch is updated.
+/// An application with 260 watched services stays registered for a minute of heartbeats, and every
+/// watch is updated.
 #[test]
 #[ignore = "slow: cargo verify"]
 fn a_strict_agent_keeps_an_application_passing() {
@@ -307,28 +388,61 @@ fn a_strict_agent_keeps_an_application_passing() {
         assert!(IpAddr::is_loopback(&agent.address.ip()));
         let names: Vec<String> = (0..260).map(|n| format!("service-{n}")).collect();
         names.iter().for_each(|name| agent.add(name, 1));
-        let client = Client::builder().server(agent.address.to_string()).build().expect("the settings are valid");
-        let limits = callboard::proto::api::check::CheckRequest { pid: Some(1), ..Default::default() };
-        let me = client.register(Service::new("web").port(80).limits(limits)).await.expect("registering succeeds");
-        me.report(Figures { throughput: Some(7.0), ..Figures::default() });
-        let mut watches: Vec<_> = names.iter().map(|name| client.watch(name).expect("the name is valid")).collect();
+        let client = Client::builder()
+            .server(agent.address.to_string())
+            .build()
+            .expect("the settings are valid");
+        let limits = callboard::proto::api::check::CheckRequest {
+            pid: Some(1),
+            ..Default::default()
+        };
+        let me = client
+            .register(Service::new("web").port(80).limits(limits))
+            .await
+            .expect("registering succeeds");
+        me.report(Figures {
+            throughput: Some(7.0),
+            ..Figures::default()
+        });
+        let mut watches: Vec<_> = names
+            .iter()
+            .map(|name| client.watch(name).expect("the name is valid"))
+            .collect();
         for watch in &mut watches {
-            watch.ready(1, crate::contract::TIME_MAX * 2).await.expect("the instance is found in time");
+            watch
+                .ready(1, crate::contract::TIME_MAX * 2)
+                .await
+                .expect("the instance is found in time");
         }
         // Of more queries than connections each has its turn.
         names.iter().for_each(|name| agent.add(name, 2));
         let begun = Instant::now();
         for watch in &mut watches {
-            watch.ready(2, crate::contract::TIME_MAX * 2).await.expect("the second instance is found in time");
+            watch
+                .ready(2, crate::contract::TIME_MAX * 2)
+                .await
+                .expect("the second instance is found in time");
         }
-        println!("figure: all of {} watches updated after {:.1?}", watches.len(), begun.elapsed());
+        println!(
+            "figure: all of {} watches updated after {:.1?}",
+            watches.len(),
+            begun.elapsed()
+        );
         // At a third of the TTL, 18 heartbeats take a minute.
         let minute = me.wait_for(|standing| standing.beats >= 18);
-        tokio::time::timeout(Duration::from_secs(120), minute).await.expect("the heartbeats are sent in time");
+        tokio::time::timeout(Duration::from_secs(120), minute)
+            .await
+            .expect("the heartbeats are sent in time");
         let (heartbeats, pause) = agent.heartbeats();
-        assert!(heartbeats >= 18 && pause < Duration::from_secs(10), "{heartbeats} heartbeats, {pause:?} between two");
+        assert!(
+            heartbeats >= 18 && pause < Duration::from_secs(10),
+            "{heartbeats} heartbeats, {pause:?} between two"
+        );
         assert_eq!(agent.refused(), Vec::<String>::new());
-        println!("figure: at most {} connections for 260 watches", agent.connections_max());
+        println!(
+            "figure: at most {} connections for 260 watches",
+            agent.connections_max()
+        );
         client.shutdown().await;
         assert!(agent.find("web").is_none(), "the instance was deregistered");
     });

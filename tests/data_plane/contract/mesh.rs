@@ -1,5 +1,5 @@
-//! TLS between two services with certificates of the control node: what is accepted and what is refused, and calls during
-//! renewals.
+//! TLS between two services with certificates of the control node: what is accepted and what is
+//! refused, and calls during renewals.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,18 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 /// Serves a service of the mesh on a free port and registers it. Returns the refused callers.
-pub(crate) async fn serve(client: &Client, name: &str) -> (callboard::Registered, mpsc::UnboundedReceiver<Error>) {
+pub(crate) async fn serve(
+    client: &Client,
+    name: &str,
+) -> (callboard::Registered, mpsc::UnboundedReceiver<Error>) {
     let mesh = client.mesh(name).await.expect("the certificate is issued");
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("binding a free port succeeds");
-    let port = listener.local_addr().expect("a bound listener has an address").port();
+    let listener = TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("binding a free port succeeds");
+    let port = listener
+        .local_addr()
+        .expect("a bound listener has an address")
+        .port();
     let (refused, refusals) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -41,22 +49,36 @@ pub(crate) async fn serve(client: &Client, name: &str) -> (callboard::Registered
             });
         }
     });
-    let me = client.register(Service::new(name).port(port)).await.expect("registering succeeds");
+    let me = client
+        .register(Service::new(name).port(port))
+        .await
+        .expect("registering succeeds");
     (me, refusals)
 }
 
 pub(crate) fn calls(client: &Client, tls: Tls) -> HttpService<String> {
     let settings = HttpSettings::default().tls(tls);
-    client.http_with("users", Policy::default(), settings, Arc::default()).expect("the name is valid")
+    client
+        .http_with("users", Policy::default(), settings, Arc::default())
+        .expect("the name is valid")
 }
 
 pub(crate) async fn greet(calls: &HttpService<String>) -> Result<String, Error> {
     calls.get("/").await?.into_body().text().await
 }
 
-/// Waits until a caller was refused for a reason. A call is tried again, so each failed one is refused several times.
+/// Waits until a caller was refused for a reason. A call is tried again, so each failed one is
+/// refused several times.
 pub(crate) async fn until_refused(refusals: &mut mpsc::UnboundedReceiver<Error>, reason: &str) {
-    let refused = async { while !refusals.recv().await.expect("the server runs").to_string().contains(reason) {} };
+    let refused = async {
+        while !refusals
+            .recv()
+            .await
+            .expect("the server runs")
+            .to_string()
+            .contains(reason)
+        {}
+    };
     crate::contract::in_time(reason, refused).await;
 }
 
@@ -68,25 +90,53 @@ pub(crate) fn calls_to(mesh: &Mesh, service: &str) -> Tls {
 fn only_allowed_services_of_the_mesh_connect() {
     let (node, foreign) = (Node::dev(), Node::dev());
     crate::contract::block_on(async {
-        let client = Client::builder().server(node.http.address.to_string()).build().expect("the settings are valid");
+        let client = Client::builder()
+            .server(node.http.address.to_string())
+            .build()
+            .expect("the settings are valid");
         let (_me, mut refusals) = serve(&client, "users").await;
         let web = client.mesh("web").await.expect("the certificate is issued");
-        assert_eq!(greet(&calls(&client, calls_to(&web, "users"))).await.expect("the call is allowed"), "hello web");
+        assert_eq!(
+            greet(&calls(&client, calls_to(&web, "users")))
+                .await
+                .expect("the call is allowed"),
+            "hello web"
+        );
 
-        let wrong = greet(&calls(&client, calls_to(&web, "orders"))).await.expect_err("another service responds");
-        assert!(wrong.to_string().contains("is for service users, not orders"), "{wrong}");
+        let wrong = greet(&calls(&client, calls_to(&web, "orders")))
+            .await
+            .expect_err("another service responds");
+        assert!(
+            wrong
+                .to_string()
+                .contains("is for service users, not orders"),
+            "{wrong}"
+        );
         until_refused(&mut refusals, "alert").await;
 
-        let other = Client::builder().server(foreign.http.address.to_string()).build().expect("the settings are valid");
+        let other = Client::builder()
+            .server(foreign.http.address.to_string())
+            .build()
+            .expect("the settings are valid");
         let stranger = other.mesh("web").await.expect("the certificate is issued");
-        let unknown = greet(&calls(&client, calls_to(&stranger, "users"))).await.expect_err("another authority");
+        let unknown = greet(&calls(&client, calls_to(&stranger, "users")))
+            .await
+            .expect_err("another authority");
         assert!(unknown.to_string().contains("UnknownIssuer"), "{unknown}");
         until_refused(&mut refusals, "alert").await;
 
         let path = "/v1/connect/intentions/exact?source=web&destination=users";
-        let denied = client.request(Method::PUT, path, r#"{"Action": "deny"}"#).await.expect("the node responds");
+        let denied = client
+            .request(Method::PUT, path, r#"{"Action": "deny"}"#)
+            .await
+            .expect("the node responds");
         assert!(denied.status.is_success(), "{denied:?}");
-        let denied = async { while greet(&calls(&client, calls_to(&web, "users"))).await.is_ok() {} };
+        let denied = async {
+            while greet(&calls(&client, calls_to(&web, "users")))
+                .await
+                .is_ok()
+            {}
+        };
         crate::contract::in_time("the denial", denied).await;
         until_refused(&mut refusals, "service web is not allowed").await;
         other.shutdown().await;
@@ -99,21 +149,43 @@ fn only_allowed_services_of_the_mesh_connect() {
 fn rules_lead_calls_to_another_service_of_the_mesh() {
     let node = Node::dev();
     crate::contract::block_on(async {
-        let client = Client::builder().server(node.http.address.to_string()).build().expect("the settings are valid");
+        let client = Client::builder()
+            .server(node.http.address.to_string())
+            .build()
+            .expect("the settings are valid");
         let (_me, _refusals) = serve(&client, "users").await;
         let web = client.mesh("web").await.expect("the certificate is issued");
-        let names: Vec<String> = web.certificates().into_iter().map(|certificate| certificate.name).collect();
-        assert!(names.len() == 2 && names[0].starts_with("spiffe://") && names[0].ends_with("/svc/web"), "{names:?}");
-        assert!(!web.certificates()[0].issuer.is_empty(), "{:?}", web.certificates());
+        let names: Vec<String> = web
+            .certificates()
+            .into_iter()
+            .map(|certificate| certificate.name)
+            .collect();
+        assert!(
+            names.len() == 2 && names[0].starts_with("spiffe://") && names[0].ends_with("/svc/web"),
+            "{names:?}"
+        );
+        assert!(
+            !web.certificates()[0].issuer.is_empty(),
+            "{:?}",
+            web.certificates()
+        );
 
-        let redirect = r#"{"Kind": "service-resolver", "Name": "people", "Redirect": {"Service": "users"}}"#;
-        let written = client.request(Method::PUT, "/v1/config", redirect).await.expect("the node responds");
+        let redirect =
+            r#"{"Kind": "service-resolver", "Name": "people", "Redirect": {"Service": "users"}}"#;
+        let written = client
+            .request(Method::PUT, "/v1/config", redirect)
+            .await
+            .expect("the node responds");
         assert!(written.status.is_success(), "{written:?}");
         let settings = HttpSettings::default().tls(calls_to(&web, "people"));
-        let people: HttpService<String> =
-            client.http_with("people", Policy::default(), settings, Arc::default()).expect("the name is valid");
+        let people: HttpService<String> = client
+            .http_with("people", Policy::default(), settings, Arc::default())
+            .expect("the name is valid");
         assert!(people.rules_known(crate::contract::TIME_MAX).await);
-        assert_eq!(greet(&people).await.expect("the rule leads to users"), "hello web");
+        assert_eq!(
+            greet(&people).await.expect("the rule leads to users"),
+            "hello web"
+        );
         client.shutdown().await;
     });
 }
@@ -126,7 +198,10 @@ fn no_call_fails_while_certificates_are_renewed() {
     const ROTATIONS: usize = 12;
     let node = Node::dev();
     crate::contract::block_on(async {
-        let client = Client::builder().server(node.http.address.to_string()).build().expect("the settings are valid");
+        let client = Client::builder()
+            .server(node.http.address.to_string())
+            .build()
+            .expect("the settings are valid");
         let (_me, _refusals) = serve(&client, "users").await;
         let web = client.mesh("web").await.expect("the certificate is issued");
         let tls = calls_to(&web, "users");
@@ -137,7 +212,9 @@ fn no_call_fails_while_certificates_are_renewed() {
                 let body = format!(
                     r#"{{"Provider": "consul", "Config": {{"PrivateKeyType": "ec", "PrivateKeyBits": {bits}}}}}"#
                 );
-                let done = client.request(Method::PUT, "/v1/connect/ca/configuration", body).await;
+                let done = client
+                    .request(Method::PUT, "/v1/connect/ca/configuration", body)
+                    .await;
                 let done = done.expect("the node responds");
                 assert!(done.status.is_success(), "{done:?}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -150,11 +227,18 @@ fn no_call_fails_while_certificates_are_renewed() {
                 if turn % 100 == 0 {
                     kept = calls(&client, tls.clone());
                 }
-                assert_eq!(greet(&kept).await.expect("no call fails"), "hello web", "call {turn}");
+                assert_eq!(
+                    greet(&kept).await.expect("no call fails"),
+                    "hello web",
+                    "call {turn}"
+                );
             }
         };
         tokio::join!(renewing, calling);
-        println!("figure: {CALLS} calls during {} renewals of certificates, 0 failed", 2 * ROTATIONS);
+        println!(
+            "figure: {CALLS} calls during {} renewals of certificates, 0 failed",
+            2 * ROTATIONS
+        );
         client.shutdown().await;
     });
 }

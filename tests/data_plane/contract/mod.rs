@@ -1,9 +1,10 @@
-//! The same cases for four servers: the SDK's testing kit, the control node, Consul, and any server with Consul's API
-//! (`CALLBOARD_CONTRACT_ADDR=http://127.0.0.1:8500`).
+//! The same cases for four servers: the SDK's testing kit, the control node, Consul, and any server
+//! with Consul's API (`CALLBOARD_CONTRACT_ADDR=http://127.0.0.1:8500`).
 //!
-//! A case is a function of a [`server::Server`] in `catalog`, `store` or `locks`. The macro below makes a test of each
-//! case for each server. `consul_agent` is a server with the limits of a Consul agent, and `hosts` registers processes on
-//! several hosts. `mesh` connects services by TLS, and `envoy` does so with Envoy on one side.
+//! A case is a function of a [`server::Server`] in `catalog`, `store` or `locks`. The macro below
+//! makes a test of each case for each server. `consul_agent` is a server with the limits of a
+//! Consul agent, and `hosts` registers processes on several hosts. `mesh` connects services by TLS,
+//! and `envoy` does so with Envoy on one side.
 
 mod catalog;
 mod client;
@@ -34,8 +35,13 @@ async fn in_time<T>(what: &str, coming: impl Future<Output = T>) -> T {
 }
 
 fn block_on<T>(work: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    runtime.expect("building the runtime succeeds").block_on(work)
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build();
+    runtime
+        .expect("building the runtime succeeds")
+        .block_on(work)
 }
 
 macro_rules! cases {

@@ -1,4 +1,5 @@
-//! The servers of the suite: the SDK's testing kit, the control node as a program, Consul, and an external one.
+//! The servers of the suite: the SDK's testing kit, the control node as a program, Consul, and an
+//! external one.
 //!
 //! Cases only use this trait, so they never depend on the kind of server.
 
@@ -8,8 +9,8 @@ use callboard_tests::consul::Consul;
 use callboard_tests::needs;
 use callboard_tests::node::Node;
 
-/// The environment variable with the address of an external server, `http://host:port`. The suite writes to it, under
-/// unique names.
+/// The environment variable with the address of an external server, `http://host:port`. The suite
+/// writes to it, under unique names.
 pub(crate) const ADDRESS_VARIABLE: &str = "CALLBOARD_CONTRACT_ADDR";
 
 /// What a case requires of a server.
@@ -20,7 +21,8 @@ pub(crate) trait Server {
     /// Deletes all data of the server, so that its index starts again.
     fn lose_data(&mut self);
 
-    /// The statuses for the update of an unknown check, and for the deregistration of an unknown instance.
+    /// The statuses for the update of an unknown check, and for the deregistration of an unknown
+    /// instance.
     fn unknown_id_statuses(&self) -> [u16; 2] {
         [404, 404]
     }
@@ -41,7 +43,10 @@ impl Kit {
     pub(crate) async fn start() -> Self {
         let registry = Registry::start();
         let address = registry.listen().await.expect("listening succeeds");
-        Self { registry, address: address.to_string() }
+        Self {
+            registry,
+            address: address.to_string(),
+        }
     }
 }
 
@@ -95,8 +100,13 @@ pub(crate) struct Given(String);
 impl Given {
     /// Requires the server that the environment names.
     pub(crate) fn named() -> Self {
-        let address = std::env::var(ADDRESS_VARIABLE).ok().filter(|address| !address.is_empty());
-        Self(address.unwrap_or_else(|| needs::unavailable(&format!("a server at {ADDRESS_VARIABLE}"))))
+        let address = std::env::var(ADDRESS_VARIABLE)
+            .ok()
+            .filter(|address| !address.is_empty());
+        Self(
+            address
+                .unwrap_or_else(|| needs::unavailable(&format!("a server at {ADDRESS_VARIABLE}"))),
+        )
     }
 }
 

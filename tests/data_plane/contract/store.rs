@@ -15,32 +15,106 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
     let (client, prefix) = (server.client(), unique("kv"));
     let key = |name: &str| format!("{prefix}/{name}");
     let read = ReadOptions::default();
-    let cas = |index: u64| KvPut { cas: Some(Index(index)), ..KvPut::default() };
-    assert!(client.kv_get(&key("a"), &read).await.expect("the request succeeds").value.is_none());
-    assert!(client.kv_put(&key("a"), "1", &cas(0)).await.expect("the request succeeds"), "the key did not exist");
-    assert!(!client.kv_put(&key("a"), "2", &cas(0)).await.expect("the request succeeds"), "the key exists");
-    let flags = KvPut { flags: u64::MAX, ..KvPut::default() };
-    assert!(client.kv_put(&key("b/c"), "", &flags).await.expect("the request succeeds"));
-    let row = client.kv_get(&key("a"), &read).await.expect("the request succeeds").value.expect("the key exists");
-    assert_eq!((row.bytes().expect("base64"), row.flags), (b"1".to_vec(), 0));
-    assert!(client.kv_put(&key("a"), "3", &cas(row.modify_index.0)).await.expect("the request succeeds"));
+    let cas = |index: u64| KvPut {
+        cas: Some(Index(index)),
+        ..KvPut::default()
+    };
     assert!(
-        !client.kv_delete(&key("a"), KvRemove::Cas(row.modify_index)).await.expect("the request succeeds"),
+        client
+            .kv_get(&key("a"), &read)
+            .await
+            .expect("the request succeeds")
+            .value
+            .is_none()
+    );
+    assert!(
+        client
+            .kv_put(&key("a"), "1", &cas(0))
+            .await
+            .expect("the request succeeds"),
+        "the key did not exist"
+    );
+    assert!(
+        !client
+            .kv_put(&key("a"), "2", &cas(0))
+            .await
+            .expect("the request succeeds"),
+        "the key exists"
+    );
+    let flags = KvPut {
+        flags: u64::MAX,
+        ..KvPut::default()
+    };
+    assert!(
+        client
+            .kv_put(&key("b/c"), "", &flags)
+            .await
+            .expect("the request succeeds")
+    );
+    let row = client
+        .kv_get(&key("a"), &read)
+        .await
+        .expect("the request succeeds")
+        .value
+        .expect("the key exists");
+    assert_eq!(
+        (row.bytes().expect("base64"), row.flags),
+        (b"1".to_vec(), 0)
+    );
+    assert!(
+        client
+            .kv_put(&key("a"), "3", &cas(row.modify_index.0))
+            .await
+            .expect("the request succeeds")
+    );
+    assert!(
+        !client
+            .kv_delete(&key("a"), KvRemove::Cas(row.modify_index))
+            .await
+            .expect("the request succeeds"),
         "the key changed"
     );
-    let listed = client.kv_list(&key(""), &read).await.expect("the request succeeds").value;
-    assert_eq!(listed.iter().map(|row| &*row.key).collect::<Vec<_>>(), [key("a"), key("b/c")]);
+    let listed = client
+        .kv_list(&key(""), &read)
+        .await
+        .expect("the request succeeds")
+        .value;
+    assert_eq!(
+        listed.iter().map(|row| &*row.key).collect::<Vec<_>>(),
+        [key("a"), key("b/c")]
+    );
     assert_eq!((listed[1].flags, &listed[1].value), (u64::MAX, &None));
-    let keys = client.kv_keys(&key(""), Some("/"), &read).await.expect("the request succeeds").value;
+    let keys = client
+        .kv_keys(&key(""), Some("/"), &read)
+        .await
+        .expect("the request succeeds")
+        .value;
     assert_eq!(keys, [key("a"), key("b/")]);
-    assert!(client.kv_delete(&key(""), KvRemove::Prefix).await.expect("the request succeeds"));
-    assert!(client.kv_list(&key(""), &read).await.expect("the request succeeds").value.is_empty());
+    assert!(
+        client
+            .kv_delete(&key(""), KvRemove::Prefix)
+            .await
+            .expect("the request succeeds")
+    );
+    assert!(
+        client
+            .kv_list(&key(""), &read)
+            .await
+            .expect("the request succeeds")
+            .value
+            .is_empty()
+    );
     client.shutdown().await;
 }
 
 pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) {
     let (client, key) = (server.client(), unique("kv"));
-    let absent = client.kv_get(&key, &ReadOptions::default()).await.expect("the request succeeds").meta.index;
+    let absent = client
+        .kv_get(&key, &ReadOptions::default())
+        .await
+        .expect("the request succeeds")
+        .meta
+        .index;
     assert!(absent > Index::ZERO);
     let waiting = |index: Index| ReadOptions {
         index: Some(index),
@@ -53,7 +127,10 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
             let mut index = absent;
             // A blocking read of an absent key may return once because of other keys.
             loop {
-                let read = client.kv_get(&key, &waiting(index)).await.expect("the request succeeds");
+                let read = client
+                    .kv_get(&key, &waiting(index))
+                    .await
+                    .expect("the request succeeds");
                 if read.value.is_some() {
                     return read.meta.index;
                 }
@@ -61,18 +138,54 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
             }
         }
     });
-    client.kv_put(&format!("{key}-other"), "1", &KvPut::default()).await.expect("writing succeeds");
-    client.kv_put(&key, "1", &KvPut::default()).await.expect("writing succeeds");
-    let created = in_time("the key", asked).await.expect("the task ends without a panic");
-    let short = ReadOptions { wait: Some(Duration::from_millis(50)), ..waiting(created) };
-    let unchanged = client.kv_get(&key, &short).await.expect("the request succeeds");
-    assert_eq!(unchanged.meta.index, created, "the wait ends without a change");
-    client.kv_put(&key, "1", &KvPut::default()).await.expect("writing succeeds");
-    assert_eq!(client.kv_get(&key, &ReadOptions::default()).await.expect("the request succeeds").meta.index, created);
-    client.kv_delete(&key, KvRemove::One).await.expect("deleting succeeds");
-    let gone = in_time("the deletion", client.kv_get(&key, &waiting(created))).await.expect("the request succeeds");
+    client
+        .kv_put(&format!("{key}-other"), "1", &KvPut::default())
+        .await
+        .expect("writing succeeds");
+    client
+        .kv_put(&key, "1", &KvPut::default())
+        .await
+        .expect("writing succeeds");
+    let created = in_time("the key", asked)
+        .await
+        .expect("the task ends without a panic");
+    let short = ReadOptions {
+        wait: Some(Duration::from_millis(50)),
+        ..waiting(created)
+    };
+    let unchanged = client
+        .kv_get(&key, &short)
+        .await
+        .expect("the request succeeds");
+    assert_eq!(
+        unchanged.meta.index, created,
+        "the wait ends without a change"
+    );
+    client
+        .kv_put(&key, "1", &KvPut::default())
+        .await
+        .expect("writing succeeds");
+    assert_eq!(
+        client
+            .kv_get(&key, &ReadOptions::default())
+            .await
+            .expect("the request succeeds")
+            .meta
+            .index,
+        created
+    );
+    client
+        .kv_delete(&key, KvRemove::One)
+        .await
+        .expect("deleting succeeds");
+    let gone = in_time("the deletion", client.kv_get(&key, &waiting(created)))
+        .await
+        .expect("the request succeeds");
     assert!(gone.value.is_none() && gone.meta.index > created);
-    client.kv_delete(&format!("{key}-other"), KvRemove::One).await.expect("deleting succeeds");
+    client
+        .kv_delete(&format!("{key}-other"), KvRemove::One)
+        .await
+        .expect("deleting succeeds");
     client.shutdown().await;
 }
 
@@ -80,45 +193,105 @@ pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
     let (client, key) = (server.client(), unique("value"));
     let mut value = client.watch_key::<u32>(&key).expect("watching succeeds");
     let mut all = client.watch_prefix::<u32>(&key).expect("watching succeeds");
-    in_time("the initial state", value.wait_for(|now| now.is_known)).await.expect("the watch is open");
-    client.kv_put_as(&key, &1u32).await.expect("writing succeeds");
-    in_time("the value", value.wait_for(|now| now.value.as_deref() == Some(&1))).await.expect("the watch is open");
-    client.kv_put(&key, "x", &KvPut::default()).await.expect("writing succeeds");
-    let bad = in_time("the error for a malformed value", value.wait_for(|now| now.error.is_some()))
+    in_time("the initial state", value.wait_for(|now| now.is_known))
         .await
         .expect("the watch is open");
+    client
+        .kv_put_as(&key, &1u32)
+        .await
+        .expect("writing succeeds");
+    in_time(
+        "the value",
+        value.wait_for(|now| now.value.as_deref() == Some(&1)),
+    )
+    .await
+    .expect("the watch is open");
+    client
+        .kv_put(&key, "x", &KvPut::default())
+        .await
+        .expect("writing succeeds");
+    let bad = in_time(
+        "the error for a malformed value",
+        value.wait_for(|now| now.error.is_some()),
+    )
+    .await
+    .expect("the watch is open");
     assert_eq!(bad.value.as_deref(), Some(&1));
-    client.kv_put_as(&key, &2u32).await.expect("writing succeeds");
-    in_time("the valid value", value.wait_for(|now| now.value.as_deref() == Some(&2)))
+    client
+        .kv_put_as(&key, &2u32)
+        .await
+        .expect("writing succeeds");
+    in_time(
+        "the valid value",
+        value.wait_for(|now| now.value.as_deref() == Some(&2)),
+    )
+    .await
+    .expect("the watch is open");
+    client
+        .kv_put_as(&format!("{key}/x"), &3u32)
+        .await
+        .expect("writing succeeds");
+    in_time(
+        "both values",
+        all.wait_for(|now| now.values.values().map(|value| **value).eq([2, 3])),
+    )
+    .await
+    .expect("the watch is open");
+    assert_eq!(
+        client
+            .kv_update::<u32>(&key, |old| old.unwrap_or(0) + 5)
+            .await
+            .expect("updating succeeds"),
+        7
+    );
+    client
+        .kv_delete(&key, KvRemove::Prefix)
+        .await
+        .expect("deleting succeeds");
+    in_time("the deletion", value.wait_for(|now| now.value.is_none()))
         .await
         .expect("the watch is open");
-    client.kv_put_as(&format!("{key}/x"), &3u32).await.expect("writing succeeds");
-    in_time("both values", all.wait_for(|now| now.values.values().map(|value| **value).eq([2, 3])))
+    in_time("the deletions", all.wait_for(|now| now.values.is_empty()))
         .await
         .expect("the watch is open");
-    assert_eq!(client.kv_update::<u32>(&key, |old| old.unwrap_or(0) + 5).await.expect("updating succeeds"), 7);
-    client.kv_delete(&key, KvRemove::Prefix).await.expect("deleting succeeds");
-    in_time("the deletion", value.wait_for(|now| now.value.is_none())).await.expect("the watch is open");
-    in_time("the deletions", all.wait_for(|now| now.values.is_empty())).await.expect("the watch is open");
     client.shutdown().await;
 }
 
 pub(crate) async fn events_are_delivered_once(server: &mut dyn Server) {
     let (client, name) = (server.client(), unique("event"));
-    client.event_fire(&name, "before", &EventFilter::default()).await.expect("firing succeeds");
+    client
+        .event_fire(&name, "before", &EventFilter::default())
+        .await
+        .expect("firing succeeds");
     let mut events = client.watch_events(&name).await.expect("listing succeeds");
     for payload in ["1", "2", "3"] {
-        let fired = client.event_fire(&name, payload, &EventFilter::default()).await.expect("firing succeeds");
+        let fired = client
+            .event_fire(&name, payload, &EventFilter::default())
+            .await
+            .expect("firing succeeds");
         assert_eq!((fired.name, fired.version), (name.clone(), 1));
-        client.event_fire(&format!("{name}-other"), payload, &EventFilter::default()).await.expect("firing succeeds");
+        client
+            .event_fire(&format!("{name}-other"), payload, &EventFilter::default())
+            .await
+            .expect("firing succeeds");
     }
     let mut seen = Vec::new();
     while seen.len() < 3 {
-        seen.extend(in_time("events", events.next()).await.expect("listing succeeds"));
+        seen.extend(
+            in_time("events", events.next())
+                .await
+                .expect("listing succeeds"),
+        );
     }
-    let payloads: Vec<_> = seen.iter().map(|event| event.bytes().expect("base64")).collect();
+    let payloads: Vec<_> = seen
+        .iter()
+        .map(|event| event.bytes().expect("base64"))
+        .collect();
     assert_eq!(payloads, [b"1", b"2", b"3"]);
-    let listed = client.event_list(&name, &ReadOptions::default()).await.expect("listing succeeds");
+    let listed = client
+        .event_list(&name, &ReadOptions::default())
+        .await
+        .expect("listing succeeds");
     assert_eq!((listed.value.len(), listed.value.last()), (4, seen.last()));
     assert_eq!(listed.meta.index, listed.value[3].list_index());
     client.shutdown().await;
@@ -126,27 +299,55 @@ pub(crate) async fn events_are_delivered_once(server: &mut dyn Server) {
 
 pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Server) {
     let (client, name) = (server.client(), unique("web"));
-    let mut rule = client.watch_config::<ConfigShown>("service-resolver", &name).expect("watching succeeds");
-    in_time("the initial state", rule.wait_for(|now| now.is_known && now.value.is_none()))
-        .await
-        .expect("the watch is open");
+    let mut rule = client
+        .watch_config::<ConfigShown>("service-resolver", &name)
+        .expect("watching succeeds");
+    in_time(
+        "the initial state",
+        rule.wait_for(|now| now.is_known && now.value.is_none()),
+    )
+    .await
+    .expect("the watch is open");
     let put = async |timeout: &str| {
         let entry = json!({"Kind": "service-resolver", "Name": name, "ConnectTimeout": timeout});
-        let answer =
-            client.request(http::Method::PUT, "/v1/config", entry.to_string()).await.expect("the request succeeds");
-        assert_eq!((answer.status.as_u16(), answer.body.trim_ascii()), (200, &b"true"[..]));
+        let answer = client
+            .request(http::Method::PUT, "/v1/config", entry.to_string())
+            .await
+            .expect("the request succeeds");
+        assert_eq!(
+            (answer.status.as_u16(), answer.body.trim_ascii()),
+            (200, &b"true"[..])
+        );
     };
     put("5s").await;
-    let first = in_time("the config entry", rule.wait_for(|now| now.value.is_some())).await.expect("the watch is open");
-    put("6s").await;
-    let second = in_time("the changed config entry", rule.wait_for(|now| now.index > first.index))
+    let first = in_time("the config entry", rule.wait_for(|now| now.value.is_some()))
         .await
         .expect("the watch is open");
-    let listed = client.config_list::<ConfigShown>("service-resolver", &ReadOptions::default()).await.expect("listed");
-    assert!(listed.value.iter().any(|entry| Some(entry) == second.value.as_deref()));
+    put("6s").await;
+    let second = in_time(
+        "the changed config entry",
+        rule.wait_for(|now| now.index > first.index),
+    )
+    .await
+    .expect("the watch is open");
+    let listed = client
+        .config_list::<ConfigShown>("service-resolver", &ReadOptions::default())
+        .await
+        .expect("listed");
+    assert!(
+        listed
+            .value
+            .iter()
+            .any(|entry| Some(entry) == second.value.as_deref())
+    );
     let path = format!("/v1/config/service-resolver/{name}");
-    let answer = client.request(http::Method::DELETE, &path, "").await.expect("the request succeeds");
+    let answer = client
+        .request(http::Method::DELETE, &path, "")
+        .await
+        .expect("the request succeeds");
     assert!(answer.status.is_success());
-    in_time("the deletion", rule.wait_for(|now| now.value.is_none())).await.expect("the watch is open");
+    in_time("the deletion", rule.wait_for(|now| now.value.is_none()))
+        .await
+        .expect("the watch is open");
     client.shutdown().await;
 }

@@ -26,7 +26,10 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn new(registry: &Http, service: &str) -> Self {
-        let leaf = registry.get(&format!("/v1/agent/connect/ca/leaf/{service}")).ok().json();
+        let leaf = registry
+            .get(&format!("/v1/agent/connect/ca/leaf/{service}"))
+            .ok()
+            .json();
         let text = |field: &str| leaf[field].as_str().unwrap();
         Self {
             spiffe_id: text("ServiceURI").to_owned(),
@@ -35,30 +38,51 @@ impl Caller {
     }
 
     pub(super) fn with_certificate(chain: &str, key: &str) -> Self {
-        let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).map(Result::unwrap).collect();
+        let chain = CertificateDer::pem_slice_iter(chain.as_bytes())
+            .map(Result::unwrap)
+            .collect();
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-        let config = config.with_safe_default_protocol_versions().unwrap().dangerous();
-        let config = config.with_custom_certificate_verifier(Arc::new(AnyServer)).with_client_auth_cert(chain, key);
-        Self { spiffe_id: String::new(), connector: Arc::new(config.unwrap()).into() }
+        let config = config
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .dangerous();
+        let config = config
+            .with_custom_certificate_verifier(Arc::new(AnyServer))
+            .with_client_auth_cert(chain, key);
+        Self {
+            spiffe_id: String::new(),
+            connector: Arc::new(config.unwrap()).into(),
+        }
     }
 
     pub(super) async fn connect(&self, port: u16) -> Result<TlsStream<TcpStream>, Failure> {
         let socket = TcpStream::connect(("127.0.0.1", port)).await?;
         socket.set_nodelay(true)?;
-        Ok(self.connector.connect(ServerName::try_from("users")?, socket).await?)
+        Ok(self
+            .connector
+            .connect(ServerName::try_from("users")?, socket)
+            .await?)
     }
 
     /// Sends a request on a new connection.
-    pub(super) async fn http1(&self, port: u16, request: Request<String>) -> Result<Response<Incoming>, Failure> {
-        let (mut sender, connection) = http1::handshake(TokioIo::new(self.connect(port).await?)).await?;
+    pub(super) async fn http1(
+        &self,
+        port: u16,
+        request: Request<String>,
+    ) -> Result<Response<Incoming>, Failure> {
+        let (mut sender, connection) =
+            http1::handshake(TokioIo::new(self.connect(port).await?)).await?;
         tokio::spawn(connection.with_upgrades());
         Ok(sender.send_request(request).await?)
     }
 
     pub(super) async fn http2(&self, port: u16) -> Result<http2::SendRequest<String>, Failure> {
-        let (sender, connection) =
-            http2::handshake(TokioExecutor::new(), TokioIo::new(self.connect(port).await?)).await?;
+        let (sender, connection) = http2::handshake(
+            TokioExecutor::new(),
+            TokioIo::new(self.connect(port).await?),
+        )
+        .await?;
         tokio::spawn(connection);
         Ok(sender)
     }
@@ -69,7 +93,10 @@ impl Caller {
     }
 
     pub(super) async fn status(&self, port: u16) -> Option<u16> {
-        let request = Request::get("/").header("host", "users").body(String::new()).unwrap();
+        let request = Request::get("/")
+            .header("host", "users")
+            .body(String::new())
+            .unwrap();
         Some(self.http1(port, request).await.ok()?.status().as_u16())
     }
 }
@@ -109,6 +136,8 @@ impl ServerCertVerifier for AnyServer {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ring::default_provider().signature_verification_algorithms.supported_schemes()
+        ring::default_provider()
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }

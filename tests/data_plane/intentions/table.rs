@@ -27,20 +27,43 @@ fn sections() -> Vec<Section> {
         let value = || serde_json::from_str::<Value>(rest).unwrap();
         match word {
             "mesh" | "entry" => {
-                let (mesh, mut entry) = if word == "mesh" { (value(), json!({})) } else { (json!({}), value()) };
+                let (mesh, mut entry) = if word == "mesh" {
+                    (value(), json!({}))
+                } else {
+                    (json!({}), value())
+                };
                 entry["Sources"] = json!([]);
-                sections.push(Section { mesh, entry, callers: Vec::new() });
+                sections.push(Section {
+                    mesh,
+                    entry,
+                    callers: Vec::new(),
+                });
             }
             "intention" => {
-                let (section, name) = (sections.last_mut().unwrap(), format!("line-{}", number + 1));
-                let mut source = if value().is_array() { json!({"Permissions": value()}) } else { value() };
+                let (section, name) =
+                    (sections.last_mut().unwrap(), format!("line-{}", number + 1));
+                let mut source = if value().is_array() {
+                    json!({"Permissions": value()})
+                } else {
+                    value()
+                };
                 if !source.is_null() {
                     source["Name"] = json!(name);
-                    section.entry["Sources"].as_array_mut().unwrap().push(source);
+                    section.entry["Sources"]
+                        .as_array_mut()
+                        .unwrap()
+                        .push(source);
                 }
                 section.callers.push((name, Vec::new()));
             }
-            _ => sections.last_mut().unwrap().callers.last_mut().unwrap().1.push(line),
+            _ => sections
+                .last_mut()
+                .unwrap()
+                .callers
+                .last_mut()
+                .unwrap()
+                .1
+                .push(line),
         }
     }
     sections
@@ -50,22 +73,48 @@ fn sections() -> Vec<Section> {
 fn side(text: &str) -> (&str, Option<&str>, Vec<(&str, &str)>) {
     let mut parts = text.split(" ; ");
     let mut words = parts.next().unwrap().split(' ');
-    let headers = parts.map(|header| header.split_once(':').map(|(name, value)| (name, value.trim())).unwrap());
+    let headers = parts.map(|header| {
+        header
+            .split_once(':')
+            .map(|(name, value)| (name, value.trim()))
+            .unwrap()
+    });
     (words.next().unwrap(), words.next(), headers.collect())
 }
 
-async fn run_case(case: &str, caller: &Caller, port: u16, default: &str, http2: bool) -> Result<(), Failure> {
+async fn run_case(
+    case: &str,
+    caller: &Caller,
+    port: u16,
+    default: &str,
+    http2: bool,
+) -> Result<(), Failure> {
     let (sent, expected) = case.split_once(" => ").unwrap();
-    let ((method, target, headers), (verdict, new_target, new_headers)) = (side(sent), side(expected));
-    let verdict = if verdict == "default" { default } else { verdict };
+    let ((method, target, headers), (verdict, new_target, new_headers)) =
+        (side(sent), side(expected));
+    let verdict = if verdict == "default" {
+        default
+    } else {
+        verdict
+    };
     let target = target.unwrap();
-    let host = headers.iter().find(|(name, _)| *name == "host").map_or("users", |(_, value)| value);
+    let host = headers
+        .iter()
+        .find(|(name, _)| *name == "host")
+        .map_or("users", |(_, value)| value);
     let mut request = match http2 {
         true => Request::builder().uri(format!("https://{host}{target}")),
         false => Request::builder().uri(target).header("host", host),
     };
     for (name, value) in headers.iter().filter(|(name, _)| *name != "host") {
-        request = request.header(*name, value.split(r"\xff").map(str::as_bytes).collect::<Vec<_>>().join(&0xff));
+        request = request.header(
+            *name,
+            value
+                .split(r"\xff")
+                .map(str::as_bytes)
+                .collect::<Vec<_>>()
+                .join(&0xff),
+        );
     }
     let request = request.method(method).body(String::new())?;
     let response = match http2 {
@@ -76,28 +125,52 @@ async fn run_case(case: &str, caller: &Caller, port: u16, default: &str, http2: 
             response => response?,
         },
     };
-    let (status, body) = (response.status().as_u16(), response.collect().await?.to_bytes());
+    let (status, body) = (
+        response.status().as_u16(),
+        response.collect().await?.to_bytes(),
+    );
     let is_right = match (verdict, status) {
         ("deny", 403) | ("malformed", 400) => true,
         ("allow", 200) => {
-            let (received, headers): (String, Vec<(String, String)>) = serde_json::from_slice(&body)?;
+            let (received, headers): (String, Vec<(String, String)>) =
+                serde_json::from_slice(&body)?;
             let header = |wanted: &str| {
-                let values: Vec<&str> =
-                    headers.iter().filter(|(name, _)| name == wanted).map(|(_, value)| &**value).collect();
-                if values.is_empty() { "-".to_owned() } else { values.join(",") }
+                let values: Vec<&str> = headers
+                    .iter()
+                    .filter(|(name, _)| name == wanted)
+                    .map(|(_, value)| &**value)
+                    .collect();
+                if values.is_empty() {
+                    "-".to_owned()
+                } else {
+                    values.join(",")
+                }
             };
             let identity = header(CLIENT_CERT);
-            let names = identity.split([';', ',']).filter_map(|field| field.strip_prefix("URI="));
+            let names = identity
+                .split([';', ','])
+                .filter_map(|field| field.strip_prefix("URI="));
             received == new_target.unwrap_or(target)
-                && new_headers.iter().all(|(name, value)| header(name) == *value)
+                && new_headers
+                    .iter()
+                    .all(|(name, value)| header(name) == *value)
                 && (new_headers.contains(&(CLIENT_CERT, "-")) || names.eq([&*caller.spiffe_id]))
         }
         _ => false,
     };
-    if is_right { Ok(()) } else { Err(format!("{status} {}", String::from_utf8_lossy(&body)).into()) }
+    if is_right {
+        Ok(())
+    } else {
+        Err(format!("{status} {}", String::from_utf8_lossy(&body)).into())
+    }
 }
 
-async fn differences(section: &Section, node: &Node, enforcer: &Enforcer, default: &str) -> Vec<String> {
+async fn differences(
+    section: &Section,
+    node: &Node,
+    enforcer: &Enforcer,
+    default: &str,
+) -> Vec<String> {
     let mut found = Vec::new();
     for (name, cases) in &section.callers {
         let caller = Caller::new(&node.http, name);
@@ -119,14 +192,22 @@ async fn run(kind: Kind) {
         let node = Node::dev_with(&["-grpc-port", &free_port().to_string(), "-hcl", &policy]);
         let folder = tempfile::tempdir().unwrap();
         for section in sections() {
-            node.http.put_json("/v1/config", &json!({"Kind": "mesh", "HTTP": section.mesh}));
+            node.http
+                .put_json("/v1/config", &json!({"Kind": "mesh", "HTTP": section.mesh}));
             write_intentions(&node.http, section.entry.clone());
             let cache = tempfile::tempdir_in(&folder).unwrap().keep();
             let enforcer = Enforcer::start(kind, &[node.http.address], &cache).await;
             let probe = Caller::new(&node.http, "probe");
-            until("the enforcer's start", async || matches!(probe.status(enforcer.port).await, Some(200 | 403))).await;
+            until("the enforcer's start", async || {
+                matches!(probe.status(enforcer.port).await, Some(200 | 403))
+            })
+            .await;
             let found = differences(&section, &node, &enforcer, default).await;
-            assert!(found.is_empty(), "{kind:?} with the default {default}:\n{}", found.join("\n"));
+            assert!(
+                found.is_empty(),
+                "{kind:?} with the default {default}:\n{}",
+                found.join("\n")
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Whatever fails at whichever stage of a call, a POST reaches applications at most once, through every front.
+//! Whatever fails at whichever stage of a call, a POST reaches applications at most once, through
+//! every front.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -40,9 +41,14 @@ const FAULTS: [&str; 14] = [
 type Arrivals = Arc<Mutex<BTreeMap<String, u32>>>;
 
 /// Responds to `/FAULT/PORT-OF-LOCATION/NUMBER`. `close` ends the connection.
-async fn respond(request: Request<Incoming>, close: Arc<Notify>) -> Result<Response<String>, BoxError> {
+async fn respond(
+    request: Request<Incoming>,
+    close: Arc<Notify>,
+) -> Result<Response<String>, BoxError> {
     let (head, body) = request.into_parts();
-    let [_, fault, port, _] = head.uri.path().split('/').collect::<Vec<_>>()[..] else { panic!("{}", head.uri) };
+    let [_, fault, port, _] = head.uri.path().split('/').collect::<Vec<_>>()[..] else {
+        panic!("{}", head.uri)
+    };
     if fault != "close" {
         body.collect().await?;
     }
@@ -70,7 +76,11 @@ async fn faulty(arrivals: Arrivals) -> u16 {
         async move {
             let close = Arc::new(Notify::new());
             let service = hyper::service::service_fn(|request: Request<Incoming>| {
-                *arrivals.lock().unwrap().entry(request.uri().path().to_owned()).or_default() += 1;
+                *arrivals
+                    .lock()
+                    .unwrap()
+                    .entry(request.uri().path().to_owned())
+                    .or_default() += 1;
                 respond(request, Arc::clone(&close))
             });
             let builder = Builder::new(TokioExecutor::new());
@@ -90,7 +100,11 @@ fn a_post_arrives_at_most_once() {
         for name in ["a", "b", "c"] {
             cell.register("", name, faulty(Arc::clone(&arrivals)).await);
         }
-        let locations = [free_port(), instance::broken().await.0, instance::healthy("busy", None).await];
+        let locations = [
+            free_port(),
+            instance::broken().await.0,
+            instance::healthy("busy", None).await,
+        ];
         cell.register("", "closed", locations[0]);
         let destination = json!({"RequestTimeout": "500ms"});
         cell.write(
@@ -98,19 +112,33 @@ fn a_post_arrives_at_most_once() {
             "router",
             json!({"Routes": [{"Match": {"HTTP": {"PathPrefix": "/late"}}, "Destination": destination}]}),
         );
-        let caller = cell.caller(Options { pooled: true, ..Options::default() }).await?;
+        let caller = cell
+            .caller(Options {
+                pooled: true,
+                ..Options::default()
+            })
+            .await?;
 
         let mut random = fastrand::Rng::with_seed(seed());
-        let mut cases: Vec<_> = FAULTS.iter().flat_map(|fault| locations.map(|port| (fault, port))).collect();
+        let mut cases: Vec<_> = FAULTS
+            .iter()
+            .flat_map(|fault| locations.map(|port| (fault, port)))
+            .collect();
         random.shuffle(&mut cases);
         for (number, (fault, port)) in cases.iter().enumerate() {
             let body = "x".repeat(random.choice([0, 3, 200_000]).unwrap());
-            // The first call leaves a connection to reuse. Only the arrivals matter, not the results.
+            // The first call leaves a connection to reuse. Only the arrivals matter, not the
+            // results.
             let _ = caller.call("POST", &format!("/200/0/{number}")).await;
-            let _ = caller.call_with("POST", &format!("/{fault}/{port}/{number}"), body).await;
+            let _ = caller
+                .call_with("POST", &format!("/{fault}/{port}/{number}"), body)
+                .await;
         }
         let arrivals = arrivals.lock().unwrap();
-        assert!(arrivals.len() > cases.len(), "most calls reach an instance: {arrivals:?}");
+        assert!(
+            arrivals.len() > cases.len(),
+            "most calls reach an instance: {arrivals:?}"
+        );
         assert!(arrivals.values().all(|count| *count == 1), "{arrivals:?}");
         Ok(())
     });

@@ -84,7 +84,11 @@ impl Options<'_> {
     }
 
     fn removed_grace(&self) -> Duration {
-        if self.pooled { Duration::ZERO } else { REMOVED_GRACE }
+        if self.pooled {
+            Duration::ZERO
+        } else {
+            REMOVED_GRACE
+        }
     }
 }
 
@@ -99,17 +103,29 @@ pub(super) struct Caller {
 
 enum Owner {
     Sdk(Client),
-    Sidecar { admin: Http, _process: Process, _folder: tempfile::TempDir },
+    Sidecar {
+        admin: Http,
+        _process: Process,
+        _folder: tempfile::TempDir,
+    },
 }
 
 impl Caller {
     /// Builds a front; the error is its refusal.
-    pub(super) async fn new(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<Self, BoxError> {
+    pub(super) async fn new(
+        front: Front,
+        registry: SocketAddr,
+        options: Options<'_>,
+    ) -> Result<Self, BoxError> {
         let (send, owner) = match front {
             Front::SidecarHttp | Front::SidecarTcp => sidecar(front, registry, options)?,
             _ => sdk(front, registry, options).await?,
         };
-        Ok(Self { service: options.name(front), send, owner })
+        Ok(Self {
+            service: options.name(front),
+            send,
+            owner,
+        })
     }
 
     /// Returns the headers of a successful response.
@@ -118,16 +134,28 @@ impl Caller {
     }
 
     pub(super) async fn call_with(&self, method: &str, path: &str, body: String) -> Outcome {
-        let request = Request::builder().method(method).uri(format!("http://{}{path}", self.service));
-        let request = request.header("host", &self.service).header("key", path).extension(HashKey::of(path));
-        tokio::time::timeout(LIMIT, (self.send)(request.body(body)?)).await.expect("the call ends")
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("http://{}{path}", self.service));
+        let request = request
+            .header("host", &self.service)
+            .header("key", path)
+            .extension(HashKey::of(path));
+        tokio::time::timeout(LIMIT, (self.send)(request.body(body)?))
+            .await
+            .expect("the call ends")
     }
 
     /// Returns the instances that respond to six calls, of which none may fail.
     pub(super) async fn reached(&self, method: &str, path: &str) -> String {
         let mut names = std::collections::BTreeSet::new();
         for _ in 0..6 {
-            names.insert(self.call(method, path).await.unwrap()["instance"].to_str().unwrap().to_owned());
+            names.insert(
+                self.call(method, path).await.unwrap()["instance"]
+                    .to_str()
+                    .unwrap()
+                    .to_owned(),
+            );
         }
         Vec::from_iter(names).join(" ")
     }
@@ -136,20 +164,38 @@ impl Caller {
     pub(super) fn counts(&self) -> (u64, u64) {
         match &self.owner {
             Owner::Sdk(client) => {
-                let counts = client.calls().pop().expect("the service has counters").stats.counts();
+                let counts = client
+                    .calls()
+                    .pop()
+                    .expect("the service has counters")
+                    .stats
+                    .counts();
                 (counts.calls, counts.retries)
             }
             Owner::Sidecar { admin, .. } => {
                 let text = admin.get("/metrics").text();
                 let value = |line: &str| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap();
-                let sum = |name| text.lines().filter(|line| line.starts_with(name)).map(value).sum();
-                (sum("callboard_client_outcomes_total"), sum("callboard_client_retries_total"))
+                let sum = |name| {
+                    text.lines()
+                        .filter(|line| line.starts_with(name))
+                        .map(value)
+                        .sum()
+                };
+                (
+                    sum("callboard_client_outcomes_total"),
+                    sum("callboard_client_retries_total"),
+                )
             }
         }
     }
 }
 
-fn sending<S: Clone + 'static, B, E: Into<BoxError>, F: Future<Output = Result<Response<B>, E>> + 'static>(
+fn sending<
+    S: Clone + 'static,
+    B,
+    E: Into<BoxError>,
+    F: Future<Output = Result<Response<B>, E>> + 'static,
+>(
     state: S,
     send: impl Fn(S, Request<String>) -> F + 'static,
 ) -> SendRequest {
@@ -157,8 +203,15 @@ fn sending<S: Clone + 'static, B, E: Into<BoxError>, F: Future<Output = Result<R
         let response = send(state.clone(), request);
         Box::pin(async move {
             let (head, _) = response.await.map_err(Into::into)?.into_parts();
-            let is_ok = head.headers.get("grpc-status").is_none_or(|status| status == "0");
-            if head.status.is_success() && is_ok { Ok(head.headers) } else { Err(head.status.to_string().into()) }
+            let is_ok = head
+                .headers
+                .get("grpc-status")
+                .is_none_or(|status| status == "0");
+            if head.status.is_success() && is_ok {
+                Ok(head.headers)
+            } else {
+                Err(head.status.to_string().into())
+            }
         })
     })
 }
@@ -167,17 +220,20 @@ fn sending<S: Clone + 'static, B, E: Into<BoxError>, F: Future<Output = Result<R
 fn pooling<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     connect: impl AsyncFn() -> Result<S, BoxError> + 'static,
 ) -> SendRequest {
-    sending(Rc::new((connect, Cell::new(None))), |pool, request| async move {
-        let (connect, idle) = &*pool;
-        let mut sender = match idle.take() {
-            Some(sender) => sender,
-            None => handshake(connect().await?).await?,
-        };
-        sender.ready().await?;
-        let response = sender.send_request(request).await?;
-        idle.set(Some(sender));
-        Ok::<_, BoxError>(response)
-    })
+    sending(
+        Rc::new((connect, Cell::new(None))),
+        |pool, request| async move {
+            let (connect, idle) = &*pool;
+            let mut sender = match idle.take() {
+                Some(sender) => sender,
+                None => handshake(connect().await?).await?,
+            };
+            sender.ready().await?;
+            let response = sender.send_request(request).await?;
+            idle.set(Some(sender));
+            Ok::<_, BoxError>(response)
+        },
+    )
 }
 
 async fn handshake(
@@ -196,15 +252,30 @@ async fn exchange(
     Ok(handshake(stream).await?.send_request(request).await?)
 }
 
-async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(SendRequest, Owner), BoxError> {
-    let mut builder = Client::builder().server(format!("http://{registry}")).zone(options.zone.unwrap_or_default());
+async fn sdk(
+    front: Front,
+    registry: SocketAddr,
+    options: Options<'_>,
+) -> Result<(SendRequest, Owner), BoxError> {
+    let mut builder = Client::builder()
+        .server(format!("http://{registry}"))
+        .zone(options.zone.unwrap_or_default());
     if let Some(cache) = options.cache {
         builder = builder.cache_dir(cache);
     }
-    let (client, service) = (builder.discover_timeout(LIMIT / 2).build()?, options.name(front));
-    let mut balancing = BalancerSettings::new(if options.hashing { Policy::RING_HASH } else { Policy::RoundRobin });
+    let (client, service) = (
+        builder.discover_timeout(LIMIT / 2).build()?,
+        options.name(front),
+    );
+    let mut balancing = BalancerSettings::new(if options.hashing {
+        Policy::RING_HASH
+    } else {
+        Policy::RoundRobin
+    });
     if let Some(tag) = options.tag {
-        balancing = balancing.only(tag, move |endpoint| endpoint.tags().iter().any(|given| **given == *tag));
+        balancing = balancing.only(tag, move |endpoint| {
+            endpoint.tags().iter().any(|given| **given == *tag)
+        });
     }
     let mut settings = HttpSettings::default();
     if options.tls {
@@ -212,14 +283,26 @@ async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result
         settings.pool.connect_timeout = LIMIT;
     }
     let (dialer, timeout) = (settings.pool.dialer.clone(), settings.pool.connect_timeout);
-    let connect = ConnectSettings { dialer, timeout, ..ConnectSettings::default() };
-    let (balancer, budget) = (client.balancer(&service, balancing.clone())?, Arc::default());
+    let connect = ConnectSettings {
+        dialer,
+        timeout,
+        ..ConnectSettings::default()
+    };
+    let (balancer, budget) = (
+        client.balancer(&service, balancing.clone())?,
+        Arc::default(),
+    );
     let directory = Directory::from(&client).settings(balancing.clone());
     let send = match front {
-        Front::Http => sending(client.http_with(&service, balancing, settings, budget)?, ServiceExt::oneshot),
+        Front::Http => sending(
+            client.http_with(&service, balancing, settings, budget)?,
+            ServiceExt::oneshot,
+        ),
         Front::Reqwest => {
             let balance = callboard::reqwest::Balance::new(directory).settings(settings)?;
-            let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new()).with(balance).build();
+            let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new())
+                .with(balance)
+                .build();
             sending(web, |web, request| async move {
                 let mut extensions = request.extensions().clone();
                 web.execute_with_extensions(request.try_into()?, &mut extensions)
@@ -227,25 +310,43 @@ async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result
                     .map(Response::<reqwest::Body>::from)
             })
         }
-        Front::Tonic => sending(callboard::tonic::Channel::with(balancer, settings, budget), |channel, request| {
-            channel.oneshot(request.map(tonic::body::Body::new))
-        }),
+        Front::Tonic => sending(
+            callboard::tonic::Channel::with(balancer, settings, budget),
+            |channel, request| channel.oneshot(request.map(tonic::body::Body::new)),
+        ),
         Front::Tower => {
-            let balancer = if options.tls { client.mesh_balancer(&service, balancing)? } else { balancer };
+            let balancer = if options.tls {
+                client.mesh_balancer(&service, balancing)?
+            } else {
+                balancer
+            };
             // The application's own connection, which has no timeout to speak of.
-            let connect = ConnectSettings { timeout: LIMIT * 2, ..connect };
+            let connect = ConnectSettings {
+                timeout: LIMIT * 2,
+                ..connect
+            };
             let maker = service_fn(move |endpoint: Arc<Endpoint>| {
-                let only = Catalog::fixed([("only", [Endpoint::clone(&endpoint)])]).balancer("only", Policy::Random);
+                let only = Catalog::fixed([("only", [Endpoint::clone(&endpoint)])])
+                    .balancer("only", Policy::Random);
                 let connector = Connector::with(only, connect.clone(), Arc::default());
                 async move {
                     connector.connect(&PickRequest::any()).await?;
-                    Ok::<_, BoxError>(service_fn(move |request| by_connector(connector.clone(), request)))
+                    Ok::<_, BoxError>(service_fn(move |request| {
+                        by_connector(connector.clone(), request)
+                    }))
                 }
             });
-            sending(BalanceLayer::http(balancer).retry_undelivered().http_requests().layer(maker), ServiceExt::oneshot)
+            sending(
+                BalanceLayer::http(balancer)
+                    .retry_undelivered()
+                    .http_requests()
+                    .layer(maker),
+                ServiceExt::oneshot,
+            )
         }
         Front::Connect if options.pooled => {
-            let connector = Connector::with(balancer, connect, budget).removed_grace(options.removed_grace());
+            let connector =
+                Connector::with(balancer, connect, budget).removed_grace(options.removed_grace());
             pooling(async move || Ok(connector.connect(&PickRequest::any()).await?))
         }
         Front::Connect => sending(Connector::with(balancer, connect, budget), by_connector),
@@ -253,9 +354,12 @@ async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result
             let connector = callboard::hyper::Connector::try_with(directory, connect, budget)?
                 .removed_grace(options.removed_grace());
             let mut builder = hyper_util::client::legacy::Client::builder(TokioExecutor::new());
-            sending(builder.pool_max_idle_per_host(options.pooled.into()).build(connector), |web, request| {
-                web.request(request)
-            })
+            sending(
+                builder
+                    .pool_max_idle_per_host(options.pooled.into())
+                    .build(connector),
+                |web, request| web.request(request),
+            )
         }
         Front::SidecarHttp | Front::SidecarTcp => unreachable!("a sidecar is a process"),
     };
@@ -270,9 +374,16 @@ async fn by_connector(
     exchange(connector.connect(&key).await?, request).await
 }
 
-fn sidecar(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(SendRequest, Owner), BoxError> {
+fn sidecar(
+    front: Front,
+    registry: SocketAddr,
+    options: Options<'_>,
+) -> Result<(SendRequest, Owner), BoxError> {
     let (protocol, hash) = if front.sees_requests() {
-        (if options.grpc { "grpc" } else { "http" }, "ring-hash:header=key")
+        (
+            if options.grpc { "grpc" } else { "http" },
+            "ring-hash:header=key",
+        )
     } else {
         ("tcp", "ring-hash:source")
     };
@@ -299,21 +410,41 @@ fn sidecar(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(
     };
     let ports: Value = serde_json::from_str(&line)?;
     let address = |value: &Value| value.as_str().unwrap().parse::<SocketAddr>().unwrap();
-    let upstream = address(ports["upstreams"].as_object().unwrap().values().next().unwrap());
-    let owner = Owner::Sidecar { admin: Http::new(address(&ports["admin"])), _process: process, _folder: folder };
+    let upstream = address(
+        ports["upstreams"]
+            .as_object()
+            .unwrap()
+            .values()
+            .next()
+            .unwrap(),
+    );
+    let owner = Owner::Sidecar {
+        admin: Http::new(address(&ports["admin"])),
+        _process: process,
+        _folder: folder,
+    };
     if options.pooled {
-        return Ok((pooling(async move || Ok(tokio::net::TcpStream::connect(upstream).await?)), owner));
+        return Ok((
+            pooling(async move || Ok(tokio::net::TcpStream::connect(upstream).await?)),
+            owner,
+        ));
     }
-    let send = sending((upstream, options.grpc), |(upstream, is_grpc), mut request| async move {
-        let stream = tokio::net::TcpStream::connect(upstream).await?;
-        if !is_grpc {
-            return exchange(stream, request).await;
-        }
-        request.headers_mut().insert("content-type", "application/grpc".parse()?);
-        let (mut sender, connection) =
-            hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        Ok(sender.send_request(request).await?)
-    });
+    let send = sending(
+        (upstream, options.grpc),
+        |(upstream, is_grpc), mut request| async move {
+            let stream = tokio::net::TcpStream::connect(upstream).await?;
+            if !is_grpc {
+                return exchange(stream, request).await;
+            }
+            request
+                .headers_mut()
+                .insert("content-type", "application/grpc".parse()?);
+            let (mut sender, connection) =
+                hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
+                    .await?;
+            tokio::spawn(connection);
+            Ok(sender.send_request(request).await?)
+        },
+    );
     Ok((send, owner))
 }

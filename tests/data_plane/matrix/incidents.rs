@@ -11,11 +11,26 @@ use super::front::{Caller, Front, Options};
 use super::{Cell, http_node, instance, row, row_at, until};
 
 /// Runs a row, and then the sidecar's cell again with gRPC.
-fn row_with_grpc(feature: &str, case: impl AsyncFn(Cell<'_>, Options<'static>) -> Result<(), BoxError> + Sync) {
+fn row_with_grpc(
+    feature: &str,
+    case: impl AsyncFn(Cell<'_>, Options<'static>) -> Result<(), BoxError> + Sync,
+) {
     row(feature, async |cell| case(cell, Options::default()).await);
-    let (node, options) = (http_node(), Options { grpc: true, ..Options::default() });
-    let cell = Cell { front: Front::SidecarHttp, node: &node.http };
-    tokio::runtime::Runtime::new().unwrap().block_on(case(cell, options)).unwrap();
+    let (node, options) = (
+        http_node(),
+        Options {
+            grpc: true,
+            ..Options::default()
+        },
+    );
+    let cell = Cell {
+        front: Front::SidecarHttp,
+        node: &node.http,
+    };
+    tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(case(cell, options))
+        .unwrap();
 }
 
 /// Waits until twelve calls in a row succeed at an instance.
@@ -23,7 +38,11 @@ async fn until_all_reach(caller: &Caller, name: &str) {
     let (mut in_row, mut key) = (0, 0);
     until(name, async || {
         key += 1;
-        in_row = if caller.call("POST", &format!("/{key}")).await.is_ok_and(|headers| headers["instance"] == name) {
+        in_row = if caller
+            .call("POST", &format!("/{key}"))
+            .await
+            .is_ok_and(|headers| headers["instance"] == name)
+        {
             in_row + 1
         } else {
             0
@@ -36,9 +55,15 @@ async fn until_all_reach(caller: &Caller, name: &str) {
 #[test]
 fn no_unsent_call_is_lost_beside_a_failover_target() {
     row_with_grpc("failover", async |cell, options| {
-        ["a", "b", "c", "d"].into_iter().for_each(|name| cell.register("", name, free_port()));
+        ["a", "b", "c", "d"]
+            .into_iter()
+            .for_each(|name| cell.register("", name, free_port()));
         cell.start("-new", &["standby"]).await;
-        cell.write("", "resolver", json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}));
+        cell.write(
+            "",
+            "resolver",
+            json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}),
+        );
         let caller = cell.caller(options).await?;
         // The later rounds meet the trials of the ejected instances.
         for _ in 0..3 {
@@ -52,23 +77,38 @@ fn no_unsent_call_is_lost_beside_a_failover_target() {
 #[test]
 fn another_datacenter_is_a_name_and_a_failover_target_that_connections_leave_again() {
     let folder = tempfile::tempdir().unwrap();
-    let [near, far] =
-        ["dc1", "dc2"].map(|name| WanServer::alone(name, folder.path(), &json!({"primary_datacenter": "dc1"})));
+    let [near, far] = ["dc1", "dc2"]
+        .map(|name| WanServer::alone(name, folder.path(), &json!({"primary_datacenter": "dc1"})));
     far.link(&near);
     let far = &far.member.http;
     row_at(&near.member.http, "failover", async |cell| {
         Cell { node: far, ..cell }.start("", &["far"]).await;
         let name = format!("far.{}.service.dc2.consul", cell.front.service());
         assert_eq!(
-            cell.caller(Options { name: Some(&name), ..Options::default() }).await?.reached("POST", "/").await,
+            cell.caller(Options {
+                name: Some(&name),
+                ..Options::default()
+            })
+            .await?
+            .reached("POST", "/")
+            .await,
             "far"
         );
 
         cell.register("", "near", free_port());
-        cell.write("", "resolver", json!({"Failover": {"*": {"Datacenters": ["dc2"]}}}));
+        cell.write(
+            "",
+            "resolver",
+            json!({"Failover": {"*": {"Datacenters": ["dc2"]}}}),
+        );
         let caller = cell.caller(Options::default()).await?;
         until_all_reach(&caller, "far").await;
-        let pooled = cell.caller(Options { pooled: true, ..Options::default() }).await?;
+        let pooled = cell
+            .caller(Options {
+                pooled: true,
+                ..Options::default()
+            })
+            .await?;
         until_all_reach(&pooled, "far").await;
         cell.start("", &["near"]).await;
         until_all_reach(&caller, "near").await;
@@ -84,7 +124,11 @@ fn calls_leave_a_target_whose_instances_all_fail() {
             cell.register("", name, instance::broken().await.0);
         }
         cell.start("-new", &["standby"]).await;
-        cell.write("", "resolver", json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}));
+        cell.write(
+            "",
+            "resolver",
+            json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}),
+        );
         until_all_reach(&cell.caller(options).await?, "standby").await;
         Ok(())
     });
@@ -94,8 +138,7 @@ fn calls_leave_a_target_whose_instances_all_fail() {
 fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
     row_with_grpc("rules", async |cell, options| {
         cell.start("", &["stable"]).await;
-        let subsets =
-            json!({"stable": {"Filter": "stable in Service.Tags"}, "canary": {"Filter": "canary in Service.Tags"}});
+        let subsets = json!({"stable": {"Filter": "stable in Service.Tags"}, "canary": {"Filter": "canary in Service.Tags"}});
         cell.write("", "resolver", json!({"Subsets": subsets}));
         let splits = ["stable", "canary"].map(|name| json!({"Weight": 50, "ServiceSubset": name}));
         cell.write("", "splitter", json!({"Splits": splits}));
@@ -103,7 +146,10 @@ fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
         for _ in 0..2 {
             let caller = cell.caller(options).await?;
             for key in 0..12 {
-                assert_eq!(caller.call("POST", &format!("/{key}")).await?["instance"], "stable");
+                assert_eq!(
+                    caller.call("POST", &format!("/{key}")).await?["instance"],
+                    "stable"
+                );
             }
             cell.register("", "canary", free_port());
         }
@@ -112,12 +158,25 @@ fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
 
         let _ = cell
             .node
-            .put(&format!("/v1/agent/service/maintenance/{}-canary?enable=true", cell.front.service()), "")
+            .put(
+                &format!(
+                    "/v1/agent/service/maintenance/{}-canary?enable=true",
+                    cell.front.service()
+                ),
+                "",
+            )
             .ok();
-        cell.write("", "resolver", json!({"Subsets": subsets, "Meta": {"callboard-strict-subsets": "true"}}));
+        cell.write(
+            "",
+            "resolver",
+            json!({"Subsets": subsets, "Meta": {"callboard-strict-subsets": "true"}}),
+        );
         let (caller, mut key) = (cell.caller(options).await?, 0..);
         until("a call to the strict subset fails", async || {
-            caller.call("POST", &format!("/{}", key.next().unwrap())).await.is_err()
+            caller
+                .call("POST", &format!("/{}", key.next().unwrap()))
+                .await
+                .is_err()
         })
         .await;
         Ok(())
@@ -138,7 +197,12 @@ fn calls_leave_an_instance_that_closes_without_a_byte() {
 fn a_key_that_fails_everywhere_moves_no_other_key() {
     row_with_grpc("hashing", async |cell, options| {
         cell.start("", &["a", "b", "c"]).await;
-        let caller = cell.caller(Options { hashing: true, ..options }).await?;
+        let caller = cell
+            .caller(Options {
+                hashing: true,
+                ..options
+            })
+            .await?;
         let mut homes = Vec::new();
         for round in 0..2 {
             for key in 0..40 {

@@ -11,14 +11,22 @@ use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Starts an instance, and returns its port. It never responds to `/hang`, and with 503 to `/poison`. One named
-/// `busy` always responds with 503.
+/// Starts an instance, and returns its port. It never responds to `/hang`, and with 503 to
+/// `/poison`. One named `busy` always responds with 503.
 pub(super) async fn healthy(name: &'static str, mesh: Option<Mesh>) -> u16 {
     listen(move |stream| {
         let mesh = mesh.clone();
         async move {
             match mesh {
-                Some(mesh) => serve(mesh.accept(stream).await.expect("the caller has a certificate"), name).await,
+                Some(mesh) => {
+                    serve(
+                        mesh.accept(stream)
+                            .await
+                            .expect("the caller has a certificate"),
+                        name,
+                    )
+                    .await
+                }
                 None => serve(stream, name).await,
             }
         }
@@ -26,7 +34,8 @@ pub(super) async fn healthy(name: &'static str, mesh: Option<Mesh>) -> u16 {
     .await
 }
 
-/// Starts an instance that resets each connection at its first byte. Returns its port and their number.
+/// Starts an instance that resets each connection at its first byte. Returns its port and their
+/// number.
 pub(super) async fn broken() -> (u16, Arc<AtomicUsize>) {
     let count = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&count);
@@ -52,14 +61,18 @@ pub(super) async fn mute() -> u16 {
     .await
 }
 
-/// Starts an instance that announces an idle timeout of 2 s, and closes a connection just as its second request arrives.
+/// Starts an instance that announces an idle timeout of 2 s, and closes a connection just as its
+/// second request arrives.
 pub(super) async fn closing_idle_connections() -> u16 {
     listen(async |mut stream| {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             head.push(stream.read_u8().await.unwrap());
         }
-        stream.write_all(b"HTTP/1.1 200 OK\r\nKeep-Alive: timeout=2\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+        stream
+            .write_all(b"HTTP/1.1 200 OK\r\nKeep-Alive: timeout=2\r\nContent-Length: 0\r\n\r\n")
+            .await
+            .unwrap();
         // A request or the caller's close ends the connection.
         let _ = stream.read_u8().await;
     })
@@ -84,11 +97,19 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, nam
         if request.uri().path() == "/hang" {
             std::future::pending::<()>().await;
         }
-        let mut response = Response::builder().header("instance", name).header("grpc-status", 0);
+        let mut response = Response::builder()
+            .header("instance", name)
+            .header("grpc-status", 0);
         if let Some(left) = request.headers().get("callboard-timeout-ms") {
             response = response.header("time-left", left);
         }
-        response.status(if name == "busy" || request.uri().path() == "/poison" { 503 } else { 200 }).body(String::new())
+        response
+            .status(if name == "busy" || request.uri().path() == "/poison" {
+                503
+            } else {
+                200
+            })
+            .body(String::new())
     };
     // Callers may leave at any time.
     let _ = Builder::new(TokioExecutor::new())

@@ -1,4 +1,5 @@
-//! Each way to call with each feature. A test is a row of the table in the SDK's guide, and runs its cells at once.
+//! Each way to call with each feature. A test is a row of the table in the SDK's guide, and runs
+//! its cells at once.
 
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
@@ -27,7 +28,8 @@ struct Cell<'a> {
 }
 
 impl Cell<'_> {
-    /// Registers an instance. Its name is also its tag and its zone. `suffix` selects another service.
+    /// Registers an instance. Its name is also its tag and its zone. `suffix` selects another
+    /// service.
     fn register(&self, suffix: &str, name: &str, port: u16) {
         let service = self.front.service() + suffix;
         let instance = json!({"ID": format!("{service}-{name}"), "Name": service, "Address": "127.0.0.1", "Port": port,
@@ -42,7 +44,10 @@ impl Cell<'_> {
     }
 
     fn write(&self, suffix: &str, kind: &str, mut entry: Value) {
-        (entry["Kind"], entry["Name"]) = (format!("service-{kind}").into(), (self.front.service() + suffix).into());
+        (entry["Kind"], entry["Name"]) = (
+            format!("service-{kind}").into(),
+            (self.front.service() + suffix).into(),
+        );
         self.node.put_json("/v1/config", &entry);
     }
 
@@ -50,10 +55,17 @@ impl Cell<'_> {
     async fn redirect(&self) {
         self.start("", &["old"]).await;
         self.start("-new", &["primary", "replica"]).await;
-        let subsets =
-            json!({"primary": {"Filter": "primary in Service.Tags"}, "replica": {"Filter": "replica in Service.Tags"}});
-        self.write("-new", "resolver", json!({"DefaultSubset": "primary", "Subsets": subsets}));
-        self.write("", "resolver", json!({"Redirect": {"Service": self.front.service() + "-new"}}));
+        let subsets = json!({"primary": {"Filter": "primary in Service.Tags"}, "replica": {"Filter": "replica in Service.Tags"}});
+        self.write(
+            "-new",
+            "resolver",
+            json!({"DefaultSubset": "primary", "Subsets": subsets}),
+        );
+        self.write(
+            "",
+            "resolver",
+            json!({"Redirect": {"Service": self.front.service() + "-new"}}),
+        );
     }
 
     fn route(&self, path: &str, destination: &Value) {
@@ -72,12 +84,15 @@ impl Cell<'_> {
 /// Starts a node at which every service may have routes and splits.
 fn http_node() -> Node {
     let node = Node::dev();
-    node.http
-        .put_json("/v1/config", &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
+    node.http.put_json(
+        "/v1/config",
+        &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}),
+    );
     node
 }
 
-/// Runs a case for every front. Its error must be a refusal that the guide lists, and that names the feature.
+/// Runs a case for every front. Its error must be a refusal that the guide lists, and that names
+/// the feature.
 fn row(feature: &str, case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync) {
     row_at(&http_node().http, feature, case);
 }
@@ -87,21 +102,32 @@ fn row_at(
     feature: &str,
     case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync,
 ) {
-    let line =
-        GUIDE.lines().find_map(|line| line.strip_prefix(&format!("| {feature} |"))).expect("the guide has the row");
+    let line = GUIDE
+        .lines()
+        .find_map(|line| line.strip_prefix(&format!("| {feature} |")))
+        .expect("the guide has the row");
     let documented: Vec<&str> = line.split_terminator('|').map(str::trim).collect();
     assert_eq!(documented.len(), Front::ALL.len());
     std::thread::scope(|scope| {
         for (front, documented) in Front::ALL.into_iter().zip(documented) {
             let (case, cell) = (&case, Cell { front, node });
             let run = move || {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+                let runtime = tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                    .unwrap();
                 match runtime.block_on(case(cell)) {
                     Ok(()) => assert_ne!(documented, "refused"),
-                    Err(error) => assert!(documented == "refused" && error.to_string().contains(feature), "{error}"),
+                    Err(error) => assert!(
+                        documented == "refused" && error.to_string().contains(feature),
+                        "{error}"
+                    ),
                 }
             };
-            std::thread::Builder::new().name(format!("{feature} by {front:?}")).spawn_scoped(scope, run).unwrap();
+            std::thread::Builder::new()
+                .name(format!("{feature} by {front:?}"))
+                .spawn_scoped(scope, run)
+                .unwrap();
         }
     });
 }
@@ -119,10 +145,20 @@ async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
 fn rules() {
     row("rules", async |cell| {
         cell.redirect().await;
-        cell.route("/", &json!({"Service": cell.front.service() + "-new", "ServiceSubset": "replica"}));
+        cell.route(
+            "/",
+            &json!({"Service": cell.front.service() + "-new", "ServiceSubset": "replica"}),
+        );
         let caller = cell.caller(Options::default()).await?;
         assert_eq!(caller.reached("POST", "/write").await, "primary");
-        assert_eq!(caller.reached("GET", "/").await, if cell.front.sees_requests() { "replica" } else { "primary" });
+        assert_eq!(
+            caller.reached("GET", "/").await,
+            if cell.front.sees_requests() {
+                "replica"
+            } else {
+                "primary"
+            }
+        );
         Ok(())
     });
 }
@@ -131,14 +167,21 @@ fn rules() {
 fn tags() {
     row("tags", async |cell| {
         cell.start("", &["a", "b", "c"]).await;
-        let options = Options { tag: Some("b"), ..Options::default() };
+        let options = Options {
+            tag: Some("b"),
+            ..Options::default()
+        };
         assert_eq!(cell.caller(options).await?.reached("POST", "/").await, "b");
         cell.write(
             "",
             "resolver",
             json!({"DefaultSubset": "s", "Subsets": {"s": {"Filter": "a not in Service.Tags"}}}),
         );
-        assert_eq!(cell.caller(options).await?.reached("POST", "/").await, "b", "a subset does not replace the tag");
+        assert_eq!(
+            cell.caller(options).await?.reached("POST", "/").await,
+            "b",
+            "a subset does not replace the tag"
+        );
         Ok(())
     });
 }
@@ -149,7 +192,10 @@ fn name_syntax() {
         cell.start("", &["a", "b"]).await;
         let service = cell.front.service();
         let query = json!({"Name": service, "Service": {"Service": service, "Tags": ["a"]}});
-        let _ = cell.node.request("POST", "/v1/query", query.to_string().as_bytes())?.ok();
+        let _ = cell
+            .node
+            .request("POST", "/v1/query", query.to_string().as_bytes())?
+            .ok();
         for (form, reached) in [
             ("NAME.service.consul", "a b"),
             ("B.NAME.Service.Consul.", "b"),
@@ -158,7 +204,12 @@ fn name_syntax() {
             ("NAME.query.consul", "a"),
         ] {
             let name = form.replace("NAME", &service);
-            let caller = cell.caller(Options { name: Some(&name), ..Options::default() }).await?;
+            let caller = cell
+                .caller(Options {
+                    name: Some(&name),
+                    ..Options::default()
+                })
+                .await?;
             assert_eq!(caller.reached("POST", "/").await, reached, "{name}");
         }
         Ok(())
@@ -167,37 +218,74 @@ fn name_syntax() {
 
 #[test]
 fn open_connections() {
-    row("an open connection ends when its instance leaves", async |cell| {
-        let service = cell.front.service();
-        let (old, new) = (instance::healthy("old", None).await, instance::healthy("new", None).await);
-        let register = |port: u16, tag: &str| {
-            let id = format!("{service}-{port}");
-            let instance = json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": [tag]});
-            cell.node.put_json("/v1/agent/service/register", &instance);
-        };
-        register(old, "primary");
-        let name = format!("primary.{service}.service.consul");
-        let caller = cell.caller(Options { name: Some(&name), pooled: true, ..Options::default() }).await?;
-        assert_eq!(caller.reached("POST", "/").await, "old");
-        let reaches = async |name: &str| caller.call("POST", "/").await.is_ok_and(|it| it["instance"] == name);
-        register(old, "replica");
-        register(new, "primary");
-        until("calls follow the tag", async || reaches("new").await).await;
-        let _ = cell.node.put(&format!("/v1/agent/service/deregister/{service}-{new}"), "").ok();
-        register(old, "primary");
-        until("calls leave a deregistered instance", async || reaches("old").await).await;
-        Ok(())
-    });
+    row(
+        "an open connection ends when its instance leaves",
+        async |cell| {
+            let service = cell.front.service();
+            let (old, new) = (
+                instance::healthy("old", None).await,
+                instance::healthy("new", None).await,
+            );
+            let register = |port: u16, tag: &str| {
+                let id = format!("{service}-{port}");
+                let instance = json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": [tag]});
+                cell.node.put_json("/v1/agent/service/register", &instance);
+            };
+            register(old, "primary");
+            let name = format!("primary.{service}.service.consul");
+            let caller = cell
+                .caller(Options {
+                    name: Some(&name),
+                    pooled: true,
+                    ..Options::default()
+                })
+                .await?;
+            assert_eq!(caller.reached("POST", "/").await, "old");
+            let reaches = async |name: &str| {
+                caller
+                    .call("POST", "/")
+                    .await
+                    .is_ok_and(|it| it["instance"] == name)
+            };
+            register(old, "replica");
+            register(new, "primary");
+            until("calls follow the tag", async || reaches("new").await).await;
+            let _ = cell
+                .node
+                .put(&format!("/v1/agent/service/deregister/{service}-{new}"), "")
+                .ok();
+            register(old, "primary");
+            until("calls leave a deregistered instance", async || {
+                reaches("old").await
+            })
+            .await;
+            Ok(())
+        },
+    );
 }
 
 #[test]
 fn zones() {
     row("zones", async |cell| {
         cell.start("", &["near", "far"]).await;
-        let caller = cell.caller(Options { zone: Some("near"), ..Options::default() }).await?;
+        let caller = cell
+            .caller(Options {
+                zone: Some("near"),
+                ..Options::default()
+            })
+            .await?;
         assert_eq!(caller.reached("POST", "/").await, "near");
-        let _ = cell.node.put(&format!("/v1/agent/service/deregister/{}-near", cell.front.service()), "").ok();
-        until("calls leave the empty zone", async || caller.reached("POST", "/").await == "far").await;
+        let _ = cell
+            .node
+            .put(
+                &format!("/v1/agent/service/deregister/{}-near", cell.front.service()),
+                "",
+            )
+            .ok();
+        until("calls leave the empty zone", async || {
+            caller.reached("POST", "/").await == "far"
+        })
+        .await;
         Ok(())
     });
 }
@@ -206,9 +294,18 @@ fn zones() {
 fn hashing() {
     row("hashing", async |cell| {
         cell.start("", &["a", "b", "c"]).await;
-        let caller = cell.caller(Options { hashing: true, ..Options::default() }).await?;
+        let caller = cell
+            .caller(Options {
+                hashing: true,
+                ..Options::default()
+            })
+            .await?;
         for key in ["/1", "/2", "/3"] {
-            assert_eq!(caller.reached("POST", key).await.len(), 1, "a key stays with one instance");
+            assert_eq!(
+                caller.reached("POST", key).await.len(),
+                1,
+                "a key stays with one instance"
+            );
         }
         Ok(())
     });
@@ -221,13 +318,16 @@ fn ejection() {
         let (port, resets) = instance::broken().await;
         cell.register("", "broken", port);
         let caller = cell.caller(Options::default()).await?;
-        until("twelve calls in a row avoid the broken instance", async || {
-            let before = resets.load(SeqCst);
-            for _ in 0..12 {
-                let _ = caller.call("POST", "/").await;
-            }
-            before > 0 && resets.load(SeqCst) == before
-        })
+        until(
+            "twelve calls in a row avoid the broken instance",
+            async || {
+                let before = resets.load(SeqCst);
+                for _ in 0..12 {
+                    let _ = caller.call("POST", "/").await;
+                }
+                before > 0 && resets.load(SeqCst) == before
+            },
+        )
         .await;
         Ok(())
     });
@@ -238,11 +338,23 @@ fn retries() {
     row("retries", async |cell| {
         cell.start("", &["a"]).await;
         cell.register("", "closed", free_port());
-        assert_eq!(cell.caller(Options::default()).await?.reached("POST", "/").await, "a");
+        assert_eq!(
+            cell.caller(Options::default())
+                .await?
+                .reached("POST", "/")
+                .await,
+            "a"
+        );
         if cell.front.sees_requests() {
             cell.start("", &["busy"]).await;
             cell.route("/", &json!({"NumRetries": 2, "RetryOnConnectFailure": true, "RetryOnStatusCodes": [503]}));
-            assert_eq!(cell.caller(Options::default()).await?.reached("GET", "/").await, "a");
+            assert_eq!(
+                cell.caller(Options::default())
+                    .await?
+                    .reached("GET", "/")
+                    .await,
+                "a"
+            );
         }
         Ok(())
     });
@@ -258,13 +370,21 @@ fn deadlines() {
         } else {
             cell.register("", "silent", silent.address.port());
         }
-        cell.write("", "resolver", json!({"ConnectTimeout": "10m", "RequestTimeout": "200ms"}));
+        cell.write(
+            "",
+            "resolver",
+            json!({"ConnectTimeout": "10m", "RequestTimeout": "200ms"}),
+        );
         let caller = cell.caller(Options::default()).await?;
         if cell.front.sees_requests() {
-            let left: u32 = caller.call("POST", "/").await?["time-left"].to_str()?.parse()?;
+            let left: u32 = caller.call("POST", "/").await?["time-left"]
+                .to_str()?
+                .parse()?;
             assert!((500_000..=600_000).contains(&left), "{left}");
         }
-        tokio::time::timeout(LIMIT / 3, caller.call("POST", "/hang")).await?.unwrap_err();
+        tokio::time::timeout(LIMIT / 3, caller.call("POST", "/hang"))
+            .await?
+            .unwrap_err();
         Ok(())
     });
 }
@@ -275,7 +395,13 @@ fn connect_timeouts() {
     row("connect timeouts", async |cell| {
         cell.start("", &["a", "b"]).await;
         cell.register("", "silent", silent.address.port());
-        assert_eq!(cell.caller(Options::default()).await?.reached("POST", "/").await, "a b");
+        assert_eq!(
+            cell.caller(Options::default())
+                .await?
+                .reached("POST", "/")
+                .await,
+            "a b"
+        );
         Ok(())
     });
 }
@@ -283,9 +409,24 @@ fn connect_timeouts() {
 #[test]
 fn tls() {
     row("TLS", async |cell| {
-        let server = callboard::Client::builder().server(format!("http://{}", cell.node.address)).build()?;
-        cell.register("", "tls", instance::healthy("tls", Some(server.mesh(&cell.front.service()).await?)).await);
-        assert_eq!(cell.caller(Options { tls: true, ..Options::default() }).await?.reached("POST", "/").await, "tls");
+        let server = callboard::Client::builder()
+            .server(format!("http://{}", cell.node.address))
+            .build()?;
+        cell.register(
+            "",
+            "tls",
+            instance::healthy("tls", Some(server.mesh(&cell.front.service()).await?)).await,
+        );
+        assert_eq!(
+            cell.caller(Options {
+                tls: true,
+                ..Options::default()
+            })
+            .await?
+            .reached("POST", "/")
+            .await,
+            "tls"
+        );
 
         // A failover to a subset of a service whose instances are behind proxies.
         let other = cell.front.service() + "-new";
@@ -298,13 +439,36 @@ fn tls() {
             cell.node.put_json("/v1/agent/service/register", &instance);
         }
         let subsets = json!({"primary": {"Filter": "primary in Service.Tags"}});
-        cell.write("-new", "resolver", json!({"DefaultSubset": "primary", "Subsets": subsets}));
-        cell.write("", "resolver", json!({"Failover": {"*": {"Service": other}}}));
-        let _ = cell.node.put(&format!("/v1/agent/service/deregister/{}-tls", cell.front.service()), "").ok();
-        // The connections that the application makes for tower expect the certificate of the first service.
+        cell.write(
+            "-new",
+            "resolver",
+            json!({"DefaultSubset": "primary", "Subsets": subsets}),
+        );
+        cell.write(
+            "",
+            "resolver",
+            json!({"Failover": {"*": {"Service": other}}}),
+        );
+        let _ = cell
+            .node
+            .put(
+                &format!("/v1/agent/service/deregister/{}-tls", cell.front.service()),
+                "",
+            )
+            .ok();
+        // The connections that the application makes for tower expect the certificate of the first
+        // service.
         if cell.front != Front::Tower {
-            let caller = cell.caller(Options { tls: true, ..Options::default() }).await?;
-            assert_eq!((&*caller.reached("POST", "/").await, dialed.load(SeqCst)), ("primary", 0));
+            let caller = cell
+                .caller(Options {
+                    tls: true,
+                    ..Options::default()
+                })
+                .await?;
+            assert_eq!(
+                (&*caller.reached("POST", "/").await, dialed.load(SeqCst)),
+                ("primary", 0)
+            );
         }
         Ok(())
     });
@@ -317,7 +481,10 @@ fn metrics() {
         cell.register("", "closed", free_port());
         let caller = cell.caller(Options::default()).await?;
         caller.reached("POST", "/").await;
-        until("six calls and a retry are counted", async || matches!(caller.counts(), (6, 1..))).await;
+        until("six calls and a retry are counted", async || {
+            matches!(caller.counts(), (6, 1..))
+        })
+        .await;
         Ok(())
     });
 }
@@ -326,8 +493,10 @@ fn metrics() {
 fn traffic_summaries() {
     row("traffic summaries", async |cell| {
         cell.redirect().await;
-        let (caller, path) =
-            (cell.caller(Options::default()).await?, format!("/v1/traffic?service={}-new", cell.front.service()));
+        let (caller, path) = (
+            cell.caller(Options::default()).await?,
+            format!("/v1/traffic?service={}-new", cell.front.service()),
+        );
         until("the registry knows of the calls", async || {
             caller.call("POST", "/").await.unwrap();
             cell.node.get(&path).json()["Services"][0]["Rate"].as_f64() > Some(0.0)
@@ -343,17 +512,39 @@ fn start_from_the_cache() {
     row("start from the cache", async |cell| {
         // The service itself has no instance.
         cell.start("-new", &["primary"]).await;
-        cell.write("", "resolver", json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}));
+        cell.write(
+            "",
+            "resolver",
+            json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}),
+        );
         let folder = tempfile::tempdir()?;
-        let options = Options { cache: Some(folder.path()), ..Options::default() };
+        let options = Options {
+            cache: Some(folder.path()),
+            ..Options::default()
+        };
         let first = cell.caller(options).await?;
         assert_eq!(first.reached("POST", "/").await, "primary");
-        let is_complete = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|end| end == "last");
-        let files = || folder.path().read_dir().unwrap().flatten().filter(is_complete).count();
-        until("both services and the rules are cached", async || files() >= 3).await;
+        let is_complete =
+            |file: &std::fs::DirEntry| file.path().extension().is_some_and(|end| end == "last");
+        let files = || {
+            folder
+                .path()
+                .read_dir()
+                .unwrap()
+                .flatten()
+                .filter(is_complete)
+                .count()
+        };
+        until("both services and the rules are cached", async || {
+            files() >= 3
+        })
+        .await;
         for away in [([127, 0, 0, 1], free_port()).into(), silent.address] {
             let caller = Caller::new(cell.front, away, options).await?;
-            assert_eq!(tokio::time::timeout(LIMIT / 2, caller.reached("POST", "/")).await?, "primary");
+            assert_eq!(
+                tokio::time::timeout(LIMIT / 2, caller.reached("POST", "/")).await?,
+                "primary"
+            );
         }
         Ok(())
     });

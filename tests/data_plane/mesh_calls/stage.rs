@@ -1,4 +1,5 @@
-//! Applications for HTTP and TCP, and the SDK and the sidecar in front of them and as their callers.
+//! Applications for HTTP and TCP, and the SDK and the sidecar in front of them and as their
+//! callers.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -30,24 +31,40 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) fn at(http: Http) -> Self {
-        Self { http, runtime: Runtime::new().unwrap(), guarded: None }
+        Self {
+            http,
+            runtime: Runtime::new().unwrap(),
+            guarded: None,
+        }
     }
 
     /// Starts a server and a client agent that deny by default. Everything else uses the agent.
     pub(super) fn guarded(dir: &Path, grpc_port: u16) -> Self {
         let tokens = json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT});
-        let settings = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
+        let settings =
+            json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
         let file = dir.join("acl.json");
         std::fs::write(&file, settings.to_string()).unwrap();
-        let agent = Node::client_agent(&["-config-file", file.to_str().unwrap(), "-grpc-port", &grpc_port.to_string()]);
+        let agent = Node::client_agent(&[
+            "-config-file",
+            file.to_str().unwrap(),
+            "-grpc-port",
+            &grpc_port.to_string(),
+        ]);
         let stage = Self::at(agent.http.with_token(MANAGEMENT));
-        Self { guarded: Some(agent), ..stage }
+        Self {
+            guarded: Some(agent),
+            ..stage
+        }
     }
 
     /// Creates a token with the identity of a service, if there is access control.
     pub(super) fn token(&self, service: &str) -> Option<String> {
         self.guarded.as_ref()?;
-        let token = self.http.put_json("/v1/acl/token", &json!({"ServiceIdentities": [{"ServiceName": service}]}));
+        let token = self.http.put_json(
+            "/v1/acl/token",
+            &json!({"ServiceIdentities": [{"ServiceName": service}]}),
+        );
         token.json()["SecretID"].as_str().map(str::to_owned)
     }
 
@@ -62,25 +79,53 @@ impl Stage {
     }
 
     pub(super) fn sidecar(&self, service: &str, settings: &str) -> Sidecar {
-        let token = self.token(service).map(|token| ("CONSUL_HTTP_TOKEN", token));
-        Sidecar::at(self.http.address, &format!("threads = 1\n{settings}"), |command| command.envs(token))
+        let token = self
+            .token(service)
+            .map(|token| ("CONSUL_HTTP_TOKEN", token));
+        Sidecar::at(
+            self.http.address,
+            &format!("threads = 1\n{settings}"),
+            |command| command.envs(token),
+        )
     }
 
     /// Starts a sidecar that checks the application on a port. `more` are further settings.
-    pub(super) fn behind_sidecar(&self, service: &str, port: u16, protocol: &str, more: &str) -> Sidecar {
-        let check = if protocol == "tcp" { "check_tcp = true" } else { "check_http = '/'" };
+    pub(super) fn behind_sidecar(
+        &self,
+        service: &str,
+        port: u16,
+        protocol: &str,
+        more: &str,
+    ) -> Sidecar {
+        let check = if protocol == "tcp" {
+            "check_tcp = true"
+        } else {
+            "check_http = '/'"
+        };
         let settings = format!(
             "service = {{ name = '{service}', port = {port}, {check} }}
-            inbound.listen = '127.0.0.1:0'\ninbound.mesh = true\ninbound.protocol = '{protocol}'\n{more}"
+            inbound.listen = '127.0.0.1:0'\ninbound.mesh = true\ninbound.protocol = \
+             '{protocol}'\n{more}"
         );
         self.sidecar(service, &settings)
     }
 
     /// Starts a sidecar with an upstream for each service and protocol.
-    pub(super) fn calling_sidecar(&self, service: &str, upstreams: &[(&str, &str)], more: &str) -> Sidecar {
-        let list: Vec<_> = upstreams.iter().map(|(name, protocol)| format!("{name}=0,protocol={protocol}")).collect();
+    pub(super) fn calling_sidecar(
+        &self,
+        service: &str,
+        upstreams: &[(&str, &str)],
+        more: &str,
+    ) -> Sidecar {
+        let list: Vec<_> = upstreams
+            .iter()
+            .map(|(name, protocol)| format!("{name}=0,protocol={protocol}"))
+            .collect();
         let own = format!("service = {{ name = '{service}', port = {} }}", free_port());
-        self.sidecar(service, &format!("{own}\ncalls.mesh = true\nupstreams = {list:?}\n{more}"))
+        self.sidecar(
+            service,
+            &format!("{own}\ncalls.mesh = true\nupstreams = {list:?}\n{more}"),
+        )
     }
 
     /// Starts an application without TLS, and returns its port.
@@ -90,7 +135,10 @@ impl Stage {
 
     /// Starts an application that accepts mutual TLS itself, and returns its port.
     pub(super) fn mesh_application(&self, service: &str, protocol: &'static str) -> u16 {
-        let mesh = self.runtime.block_on(self.client(service).mesh(service)).unwrap();
+        let mesh = self
+            .runtime
+            .block_on(self.client(service).mesh(service))
+            .unwrap();
         self.listen(move |stream| {
             let mesh = mesh.clone();
             async move { serve(mesh.accept(stream).await?, protocol).await }
@@ -99,7 +147,10 @@ impl Stage {
 
     /// Registers an instance with the SDK, for the life of the stage.
     pub(super) fn register(&self, service: Service) {
-        let registered = self.runtime.block_on(self.client(service.name()).register(service)).unwrap();
+        let registered = self
+            .runtime
+            .block_on(self.client(service.name()).register(service))
+            .unwrap();
         self.runtime.spawn(async move {
             let _registered = registered;
             std::future::pending::<()>().await;
@@ -110,7 +161,10 @@ impl Stage {
     where
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
-        let listener = self.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let listener = self
+            .runtime
+            .block_on(TcpListener::bind("127.0.0.1:0"))
+            .unwrap();
         let port = listener.local_addr().unwrap().port();
         self.runtime.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -120,7 +174,12 @@ impl Stage {
         port
     }
 
-    pub(super) fn call_by_sdk(&self, caller: &str, service: &str, protocol: &str) -> Result<String, BoxError> {
+    pub(super) fn call_by_sdk(
+        &self,
+        caller: &str,
+        service: &str,
+        protocol: &str,
+    ) -> Result<String, BoxError> {
         let client = self.client(caller);
         self.in_time(async {
             let mesh = client.mesh(caller).await?;
@@ -128,7 +187,13 @@ impl Stage {
                 return talk(client.connect_mesh(&mesh, service).await?).await;
             }
             let settings = HttpSettings::default().tls(mesh.calls_to(service)?);
-            Ok(client.service_with(service, Policy::default(), settings)?.get("/").send().await?.text().await?)
+            Ok(client
+                .service_with(service, Policy::default(), settings)?
+                .get("/")
+                .send()
+                .await?
+                .text()
+                .await?)
         })
     }
 
@@ -141,7 +206,11 @@ impl Stage {
     }
 
     pub(super) fn in_time<T>(&self, work: impl Future<Output = T>) -> T {
-        self.runtime.block_on(async { tokio::time::timeout(LIMIT, work).await.expect("the call ends") })
+        self.runtime.block_on(async {
+            tokio::time::timeout(LIMIT, work)
+                .await
+                .expect("the call ends")
+        })
     }
 }
 
@@ -150,7 +219,9 @@ pub(super) fn until_ends_with(what: &str, end: &str, call: impl Fn() -> Result<S
     let mut last = Ok(String::new());
     let reached = wait::within(LIMIT, || {
         last = call();
-        last.as_ref().is_ok_and(|text| text.ends_with(end)).then_some(())
+        last.as_ref()
+            .is_ok_and(|text| text.ends_with(end))
+            .then_some(())
     });
     assert!(reached.is_some(), "{what}: {last:?}");
 }
@@ -159,8 +230,12 @@ pub(super) fn until_greeted(what: &str, call: impl Fn() -> Result<String, BoxErr
     until_ends_with(what, GREETING, call);
 }
 
-/// With TCP the server speaks first, and repeats what it has received after the client's half-close.
-async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, protocol: &str) -> Result<(), BoxError> {
+/// With TCP the server speaks first, and repeats what it has received after the client's
+/// half-close.
+async fn serve(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    protocol: &str,
+) -> Result<(), BoxError> {
     if protocol == "tcp" {
         stream.write_all(b"hello ").await?;
         stream.flush().await?;
@@ -169,9 +244,13 @@ async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, protocol: &str) 
         stream.write_all(&received).await?;
         return Ok(stream.shutdown().await?);
     }
-    let respond = hyper::service::service_fn(|_| async { http::Response::builder().body(GREETING.to_owned()) });
+    let respond = hyper::service::service_fn(|_| async {
+        http::Response::builder().body(GREETING.to_owned())
+    });
     let stream = hyper_util::rt::TokioIo::new(stream);
-    Ok(hyper::server::conn::http1::Builder::new().serve_connection(stream, respond).await?)
+    Ok(hyper::server::conn::http1::Builder::new()
+        .serve_connection(stream, respond)
+        .await?)
 }
 
 async fn talk(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<String, BoxError> {

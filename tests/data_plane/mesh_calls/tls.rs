@@ -12,8 +12,15 @@ use super::stage::{LIMIT, Stage, until_ends_with, until_greeted};
 fn a_tcp_application_is_told_its_caller() {
     let node = Node::dev();
     let stage = Stage::at(node.http);
-    let _server = stage.behind_sidecar("db", stage.application("tcp"), "tcp", "inbound.send_proxy_protocol = 'v2'");
-    until_ends_with("the TLV", "\u{e0}\0\x03webthere", || stage.call_by_sdk("web", "db", "tcp"));
+    let _server = stage.behind_sidecar(
+        "db",
+        stage.application("tcp"),
+        "tcp",
+        "inbound.send_proxy_protocol = 'v2'",
+    );
+    until_ends_with("the TLV", "\u{e0}\0\x03webthere", || {
+        stage.call_by_sdk("web", "db", "tcp")
+    });
 }
 
 #[test]
@@ -43,20 +50,32 @@ fn the_tls_block_of_the_mesh_entry_is_enforced() {
     let _server = stage.behind_sidecar("db", stage.application("http"), "http", "");
     let call = || stage.call_by_sdk("web", "db", "http");
     let only = |cipher| json!({"TLSMaxVersion": "TLSv1_2", "CipherSuites": [format!("TLS_ECDHE_ECDSA_WITH_{cipher}")]});
-    let (short, long, new) =
-        (only("AES_128_GCM_SHA256"), only("AES_256_GCM_SHA384"), json!({"TLSMinVersion": "TLSv1_3"}));
+    let (short, long, new) = (
+        only("AES_128_GCM_SHA256"),
+        only("AES_256_GCM_SHA384"),
+        json!({"TLSMinVersion": "TLSv1_3"}),
+    );
     for (incoming, outgoing, refusal) in [
         (&new, &new, None),
         (&new, &short, Some("ProtocolVersion")),
         (&short, &short, None),
         (&long, &short, Some("HandshakeFailure")),
-        (&long, &only("AES_128_CBC_SHA"), Some("TLS.Outgoing of the mesh config entry")),
+        (
+            &long,
+            &only("AES_128_CBC_SHA"),
+            Some("TLS.Outgoing of the mesh config entry"),
+        ),
         (&json!({}), &json!({}), None),
     ] {
-        node.http.put_json("/v1/config", &json!({"Kind": "mesh", "TLS": {"incoming": incoming, "Outgoing": outgoing}}));
+        node.http.put_json(
+            "/v1/config",
+            &json!({"Kind": "mesh", "TLS": {"incoming": incoming, "Outgoing": outgoing}}),
+        );
         match refusal {
             None => until_greeted(&incoming.to_string(), call),
-            Some(text) => wait::until_true(text, LIMIT, || call().is_err_and(|error| error.to_string().contains(text))),
+            Some(text) => wait::until_true(text, LIMIT, || {
+                call().is_err_and(|error| error.to_string().contains(text))
+            }),
         }
     }
 }

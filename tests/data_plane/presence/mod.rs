@@ -1,6 +1,7 @@
 //! Presence: a killed process is gone at once, and one that lives stays, whatever else fails.
 //!
-//! `CALLBOARD_PRESENCE=200` runs 200 processes instead of 8, and requires that a killed one is gone within 700 ms.
+//! `CALLBOARD_PRESENCE=200` runs 200 processes instead of 8, and requires that a killed one is gone
+//! within 700 ms.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 mod fleet;

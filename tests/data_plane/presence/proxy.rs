@@ -1,4 +1,5 @@
-//! A TCP proxy on loopback that closes connections which are idle for a moment, as a load balancer does after minutes.
+//! A TCP proxy on loopback that closes connections which are idle for a moment, as a load balancer
+//! does after minutes.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -24,13 +25,22 @@ struct Link {
 impl Proxy {
     pub(crate) fn start(server: SocketAddr) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-        let proxy = Proxy { address: listener.local_addr().expect("it is bound"), links: Arc::default() };
+        let proxy = Proxy {
+            address: listener.local_addr().expect("it is bound"),
+            links: Arc::default(),
+        };
         let links = proxy.links.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 // While the server is down, the client's connection is closed.
-                let Ok(server) = TcpStream::connect(server) else { continue };
-                let link = Link { ends: [client, server], used: Instant::now().into(), open_directions: 2.into() };
+                let Ok(server) = TcpStream::connect(server) else {
+                    continue;
+                };
+                let link = Link {
+                    ends: [client, server],
+                    used: Instant::now().into(),
+                    open_directions: 2.into(),
+                };
                 let link = Arc::new(link);
                 for from in 0..2 {
                     let link = link.clone();
@@ -46,8 +56,13 @@ impl Proxy {
 
     /// Closes the idle connections, and returns their number.
     pub(crate) fn close_idle(&self) -> usize {
-        let is_idle = |link: &mut Arc<Link>| link.used.lock().elapsed() > Duration::from_millis(100);
-        self.links.lock().extract_if(.., is_idle).inspect(|link| link.close()).count()
+        let is_idle =
+            |link: &mut Arc<Link>| link.used.lock().elapsed() > Duration::from_millis(100);
+        self.links
+            .lock()
+            .extract_if(.., is_idle)
+            .inspect(|link| link.close())
+            .count()
     }
 }
 
@@ -57,7 +72,9 @@ impl Link {
         let mut step = || -> io::Result<usize> {
             let length = (&self.ends[from]).read(&mut buffer)?;
             *self.used.lock() = Instant::now();
-            (&self.ends[1 - from]).write_all(&buffer[..length]).map(|()| length)
+            (&self.ends[1 - from])
+                .write_all(&buffer[..length])
+                .map(|()| length)
         };
         while step().is_ok_and(|length| length > 0) {}
         self.close();
@@ -66,6 +83,8 @@ impl Link {
 
     fn close(&self) {
         // An end may be closed already.
-        self.ends.iter().for_each(|end| drop(end.shutdown(Shutdown::Both)));
+        self.ends
+            .iter()
+            .for_each(|end| drop(end.shutdown(Shutdown::Both)));
     }
 }

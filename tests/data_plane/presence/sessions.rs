@@ -1,5 +1,5 @@
-//! Presence for sessions: a killed lock holder is replaced at once, and one that lives keeps its lock. Every TTL is
-//! longer than the test.
+//! Presence for sessions: a killed lock holder is replaced at once, and one that lives keeps its
+//! lock. Every TTL is longer than the test.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -14,13 +14,18 @@ use super::proxy::Proxy;
 
 fn wait_for_presences(leader: &Member, count: usize) {
     let line = format!("callboard_presences {count}\n");
-    wait::until_true(&line, LONG, || leader.http.get("/metrics").text().contains(&line));
+    wait::until_true(&line, LONG, || {
+        leader.http.get("/metrics").text().contains(&line)
+    });
 }
 
 #[test]
 fn a_killed_holder_is_replaced_after_the_lock_delay_at_any_node() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let servers = [bootstrapped("leader", dir.path()), Member::start("follower", dir.path(), &["-server"])];
+    let servers = [
+        bootstrapped("leader", dir.path()),
+        Member::start("follower", dir.path(), &["-server"]),
+    ];
     let agent = Member::start("agent", dir.path(), &[]);
     for member in [&servers[1], &agent] {
         member.join(&servers[0]);
@@ -29,9 +34,18 @@ fn a_killed_holder_is_replaced_after_the_lock_delay_at_any_node() {
     for member in servers.iter().chain([&agent]) {
         let lock = |program: &str| {
             let mut command = Command::new(binaries::control());
-            command.args(["lock", "-ttl=1h", "-lock-delay=1s", "-pass-stdin", "jobs", program]);
+            command.args([
+                "lock",
+                "-ttl=1h",
+                "-lock-delay=1s",
+                "-pass-stdin",
+                "jobs",
+                program,
+            ]);
             Process::with_input(
-                command.env("CONSUL_HTTP_ADDR", member.http.address.to_string()).env("SHELL", "/bin/sh"),
+                command
+                    .env("CONSUL_HTTP_ADDR", member.http.address.to_string())
+                    .env("SHELL", "/bin/sh"),
             )
         };
         let (mut first, _input) = lock("echo in; exec cat");
@@ -40,8 +54,14 @@ fn a_killed_holder_is_replaced_after_the_lock_delay_at_any_node() {
         let ((mut second, _), killed) = (lock("echo in"), Instant::now());
         first.kill();
         assert_eq!(second.line(LONG), "in");
-        assert!(killed.elapsed() >= Duration::from_secs(1), "the lock delay applies");
-        println!("figure: with a lock delay of 1 s, a killed holder is replaced after {:.1?}", killed.elapsed());
+        assert!(
+            killed.elapsed() >= Duration::from_secs(1),
+            "the lock delay applies"
+        );
+        println!(
+            "figure: with a lock delay of 1 s, a killed holder is replaced after {:.1?}",
+            killed.elapsed()
+        );
         assert!(second.wait(LONG).success());
         wait_for_presences(&servers[0], 0);
     }
@@ -55,13 +75,29 @@ async fn a_living_holder_keeps_its_lock_when_a_proxy_closes_or_the_server_restar
     let mut server = bootstrapped("server", dir.path());
     server.keep_ports();
     let proxy = Proxy::start(server.http.address);
-    let client = Client::builder().server(proxy.address.to_string()).build().expect("the settings are valid");
-    let settings = SessionSettings { ttl: Duration::from_secs(3600), lock_delay: Duration::ZERO, ..Default::default() };
-    let held = client.lock("jobs").session(settings).acquire().await.expect("the lock is free");
+    let client = Client::builder()
+        .server(proxy.address.to_string())
+        .build()
+        .expect("the settings are valid");
+    let settings = SessionSettings {
+        ttl: Duration::from_secs(3600),
+        lock_delay: Duration::ZERO,
+        ..Default::default()
+    };
+    let held = client
+        .lock("jobs")
+        .session(settings)
+        .acquire()
+        .await
+        .expect("the lock is free");
     wait_for_presences(&server, 1);
     wait::until_true("the presence is closed", LONG, || {
         proxy.close_idle();
-        server.http.get("/metrics").text().contains("callboard_presences 0\n")
+        server
+            .http
+            .get("/metrics")
+            .text()
+            .contains("callboard_presences 0\n")
     });
     wait_for_presences(&server, 1);
     server.restart();

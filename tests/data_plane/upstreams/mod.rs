@@ -1,4 +1,5 @@
-//! The sidecar's upstreams: which instances they call, how long their connections last, and how they are reloaded.
+//! The sidecar's upstreams: which instances they call, how long their connections last, and how
+//! they are reloaded.
 
 mod connections;
 mod named_ports;

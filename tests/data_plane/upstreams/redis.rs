@@ -1,4 +1,5 @@
-//! A Redis primary with two replicas behind TCP upstreams. A replica refuses writes, so a misrouted one fails.
+//! A Redis primary with two replicas behind TCP upstreams. A replica refuses writes, so a misrouted
+//! one fails.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,12 +22,32 @@ struct Redis {
 
 impl Redis {
     fn start() -> io::Result<Self> {
-        let (data, address) = (tempfile::tempdir()?, SocketAddr::from(([127, 0, 0, 1], free_port())));
+        let (data, address) = (
+            tempfile::tempdir()?,
+            SocketAddr::from(([127, 0, 0, 1], free_port())),
+        );
         let mut command = Command::new(needs::program("redis-server"));
-        command.args(["--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", "0"]);
-        let process = Process::start(command.args(["--port", &address.port().to_string(), "--dir"]).arg(data.path()));
-        wait::until_true("Redis to start", LIMIT, || ask(address, "PING").is_ok_and(|reply| reply == "+PONG"));
-        Ok(Self { address, _process: process, _data: data })
+        command.args([
+            "--bind",
+            "127.0.0.1",
+            "--save",
+            "",
+            "--repl-diskless-sync-delay",
+            "0",
+        ]);
+        let process = Process::start(
+            command
+                .args(["--port", &address.port().to_string(), "--dir"])
+                .arg(data.path()),
+        );
+        wait::until_true("Redis to start", LIMIT, || {
+            ask(address, "PING").is_ok_and(|reply| reply == "+PONG")
+        });
+        Ok(Self {
+            address,
+            _process: process,
+            _data: data,
+        })
     }
 }
 
@@ -38,21 +59,54 @@ fn ask(address: SocketAddr, command: &str) -> io::Result<String> {
 fn promote(node: &Node, servers: &[Redis], primary: usize) -> io::Result<()> {
     assert_eq!(ask(servers[primary].address, "REPLICAOF NO ONE")?, "+OK");
     let port = servers[primary].address.port();
-    for (place, replica) in servers.iter().enumerate().filter(|(place, _)| *place != primary) {
-        assert_eq!(ask(replica.address, &format!("REPLICAOF 127.0.0.1 {port}"))?, "+OK");
-        assert!(ask(replica.address, "RPUSH writes x")?.starts_with('-'), "a replica refuses writes");
-        register(node, "redis", &format!("redis-{place}"), replica.address.port(), &["replica"]);
+    for (place, replica) in servers
+        .iter()
+        .enumerate()
+        .filter(|(place, _)| *place != primary)
+    {
+        assert_eq!(
+            ask(replica.address, &format!("REPLICAOF 127.0.0.1 {port}"))?,
+            "+OK"
+        );
+        assert!(
+            ask(replica.address, "RPUSH writes x")?.starts_with('-'),
+            "a replica refuses writes"
+        );
+        register(
+            node,
+            "redis",
+            &format!("redis-{place}"),
+            replica.address.port(),
+            &["replica"],
+        );
     }
-    register(node, "redis", &format!("redis-{primary}"), port, &["primary"]);
+    register(
+        node,
+        "redis",
+        &format!("redis-{primary}"),
+        port,
+        &["primary"],
+    );
     Ok(())
 }
 
 #[test]
 #[ignore = "needs redis-server: cargo verify"]
 fn every_write_reaches_the_primary_also_after_the_tag_moves() -> io::Result<()> {
-    let (node, servers) = (Node::dev(), [Redis::start()?, Redis::start()?, Redis::start()?]);
-    resolver(&node, "redis", json!({"Subsets": {"primary": {"Filter": "\"primary\" in Service.Tags"}}}));
-    resolver(&node, "writer", json!({"Redirect": {"Service": "redis", "ServiceSubset": "primary"}}));
+    let (node, servers) = (
+        Node::dev(),
+        [Redis::start()?, Redis::start()?, Redis::start()?],
+    );
+    resolver(
+        &node,
+        "redis",
+        json!({"Subsets": {"primary": {"Filter": "\"primary\" in Service.Tags"}}}),
+    );
+    resolver(
+        &node,
+        "writer",
+        json!({"Redirect": {"Service": "redis", "ServiceSubset": "primary"}}),
+    );
     let settings = r#"
         timeouts.removed_grace = "0s"
         upstreams = ["redis=0,protocol=tcp,tag=primary", "writer=0,protocol=tcp"]"#;
@@ -62,18 +116,29 @@ fn every_write_reaches_the_primary_also_after_the_tag_moves() -> io::Result<()> 
         promote(&node, &servers, primary)?;
         wait::until_true("the sidecar to know the primary", LIMIT, || {
             let shown = sidecar.admin().get("/upstreams").json();
-            (0..2).all(|upstream| shown[upstream]["instances"][0]["id"] == format!("redis-{primary}"))
+            (0..2)
+                .all(|upstream| shown[upstream]["instances"][0]["id"] == format!("redis-{primary}"))
         });
-        assert!(pooled.drain(..).all(|mut connection| connection.ends()), "connections to the old primary end");
+        assert!(
+            pooled.drain(..).all(|mut connection| connection.ends()),
+            "connections to the old primary end"
+        );
         for upstream in ["primary.redis", "writer"].repeat(50) {
             let mut connection = Lines::open(sidecar.port(upstream))?;
             writes += 1;
-            assert_eq!(connection.ask("RPUSH writes x")?, format!(":{writes}"), "{upstream}");
+            assert_eq!(
+                connection.ask("RPUSH writes x")?,
+                format!(":{writes}"),
+                "{upstream}"
+            );
             pooled.push(connection);
         }
-        let has_all =
-            |server: &Redis| ask(server.address, "LLEN writes").is_ok_and(|reply| reply == format!(":{writes}"));
-        wait::until_true("every server to have all writes", LIMIT, || servers.iter().all(has_all));
+        let has_all = |server: &Redis| {
+            ask(server.address, "LLEN writes").is_ok_and(|reply| reply == format!(":{writes}"))
+        };
+        wait::until_true("every server to have all writes", LIMIT, || {
+            servers.iter().all(has_all)
+        });
     }
     Ok(())
 }

@@ -22,12 +22,16 @@ fn a_refused_reload_changes_nothing() {
         "'other=0,filter=Service.Colour == red'".to_owned(),
         r#""a\nb=0""#.to_owned(),
     ] {
-        let settings = format!("{general}\ntimeouts.connect = '9s'\nupstreams = ['first={new}', {refused}]");
+        let settings =
+            format!("{general}\ntimeouts.connect = '9s'\nupstreams = ['first={new}', {refused}]");
         sidecar.reload(&settings, "keeping the earlier ones");
         assert_eq!(by_http(sidecar.port("web"), "/"), "one", "{refused}");
         assert!(TcpStream::connect(("127.0.0.1", new)).is_err(), "{refused}");
         assert_eq!(sidecar.admin().get("/config").json(), before);
-        assert_eq!(sidecar.admin().get("/upstreams").json()[0]["service"], "web");
+        assert_eq!(
+            sidecar.admin().get("/upstreams").json()[0]["service"],
+            "web"
+        );
     }
 }
 
@@ -36,8 +40,13 @@ fn two_upstreams_swap_their_ports() {
     let node = Node::dev();
     instance(&node, "a", "one", &[]);
     instance(&node, "b", "two", &[]);
-    let [first, second] = [free_port(), free_port()].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-    let sidecar = Sidecar::start(&node, &format!("upstreams = ['a={first}', 'b={second}']")).ready();
-    sidecar.reload(&format!("upstreams = ['a={second}', 'b={first}']"), "new settings");
+    let [first, second] =
+        [free_port(), free_port()].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let sidecar =
+        Sidecar::start(&node, &format!("upstreams = ['a={first}', 'b={second}']")).ready();
+    sidecar.reload(
+        &format!("upstreams = ['a={second}', 'b={first}']"),
+        "new settings",
+    );
     assert_eq!([by_http(first, "/"), by_http(second, "/")], ["two", "one"]);
 }

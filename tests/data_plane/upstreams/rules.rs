@@ -1,4 +1,5 @@
-//! The registry's rules at TCP ports, on the status pages, and against the sidecar's own time limits.
+//! The registry's rules at TCP ports, on the status pages, and against the sidecar's own time
+//! limits.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -10,7 +11,8 @@ use callboard_tests::wait;
 use serde_json::json;
 
 use super::stage::{
-    LIMIT, Lines, Sidecar, by_http, by_tcp, distinct, instance, register, resolve_to_tag, resolver, write,
+    LIMIT, Lines, Sidecar, by_http, by_tcp, distinct, instance, register, resolve_to_tag, resolver,
+    write,
 };
 
 #[test]
@@ -27,7 +29,13 @@ fn tcp_ports_and_tunnels_follow_a_resolver() {
     let sidecar = Sidecar::start(&node, settings);
     assert_eq!(by_tcp(sidecar.port("pg")), "one");
     assert_eq!(by_tcp(sidecar.port("db")), "one");
-    let tunnel = || Lines::tunnel(sidecar.port("outbound"), "CONNECT db.service.consul:1 HTTP/1.1")?.ask("?");
+    let tunnel = || {
+        Lines::tunnel(
+            sidecar.port("outbound"),
+            "CONNECT db.service.consul:1 HTTP/1.1",
+        )?
+        .ask("?")
+    };
     assert_eq!(distinct(tunnel), "one");
 }
 
@@ -36,18 +44,35 @@ fn the_status_pages_show_the_targets_of_redirects_and_failover() {
     let node = Node::dev();
     instance(&node, "spare", "one", &[]);
     resolver(&node, "moved", json!({"Redirect": {"Service": "spare"}}));
-    resolver(&node, "down", json!({"Failover": {"*": {"Service": "spare"}}}));
+    resolver(
+        &node,
+        "down",
+        json!({"Failover": {"*": {"Service": "spare"}}}),
+    );
     let sidecar = Sidecar::start(&node, r#"upstreams = ["down=0", "moved=0"]"#).ready();
     let admin = sidecar.admin();
     for (place, name) in ["down", "moved"].into_iter().enumerate() {
-        assert_eq!([by_http(sidecar.port(name), "/"), by_tcp(sidecar.port(name))], ["one", "one"]);
+        assert_eq!(
+            [by_http(sidecar.port(name), "/"), by_tcp(sidecar.port(name))],
+            ["one", "one"]
+        );
         let shown = &admin.get("/upstreams").json()[place];
-        assert_eq!([&shown["instances"][0]["id"], &shown["instances"][0]["service"]], ["one", "spare"], "{shown}");
-        let healthy = format!("callboard_client_endpoints{{service=\"{name}\",state=\"healthy\"}} 1");
+        assert_eq!(
+            [
+                &shown["instances"][0]["id"],
+                &shown["instances"][0]["service"]
+            ],
+            ["one", "spare"],
+            "{shown}"
+        );
+        let healthy =
+            format!("callboard_client_endpoints{{service=\"{name}\",state=\"healthy\"}} 1");
         assert!(admin.get("/metrics").text().contains(&healthy));
     }
     resolve_to_tag(&node, "spare", "missing");
-    wait::until_true("an empty subset to end the readiness", LIMIT, || admin.get("/ready").status == 503);
+    wait::until_true("an empty subset to end the readiness", LIMIT, || {
+        admin.get("/ready").status == 503
+    });
 }
 
 #[test]
@@ -65,17 +90,33 @@ fn attempts_and_their_metrics_apply_to_tcp() {
     assert_eq!(by_tcp(sidecar.port("again")), "two");
     assert_ne!(by_tcp(sidecar.port("once")), "one");
     let metrics = sidecar.admin().get("/metrics").text();
-    assert!(metrics.contains("retries_total{service=\"once\"} 0"), "{metrics}");
-    assert!(!metrics.contains("retries_total{service=\"again\"} 0"), "{metrics}");
+    assert!(
+        metrics.contains("retries_total{service=\"once\"} 0"),
+        "{metrics}"
+    );
+    assert!(
+        !metrics.contains("retries_total{service=\"again\"} 0"),
+        "{metrics}"
+    );
 }
 
 #[test]
 fn the_timeout_of_a_route_wins_over_the_general_ones() {
     let node = Node::dev();
     instance(&node, "web", "one", &[]);
-    write(&node, "PUT", "/v1/config", &json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
+    write(
+        &node,
+        "PUT",
+        "/v1/config",
+        &json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
+    );
     let route = json!({"Match": {"HTTP": {"PathPrefix": "/poll"}}, "Destination": {"RequestTimeout": "1m"}});
-    write(&node, "PUT", "/v1/config", &json!({"Kind": "service-router", "Name": "web", "Routes": [route]}));
+    write(
+        &node,
+        "PUT",
+        "/v1/config",
+        &json!({"Kind": "service-router", "Name": "web", "Routes": [route]}),
+    );
     let settings = r#"
         upstreams = ["web=0"]
         timeouts = { response_header = "100ms", stream_idle = "100ms" }"#;
@@ -90,7 +131,8 @@ fn the_timeout_of_a_route_wins_over_the_general_ones() {
 fn the_metadata_of_the_target_selects_http2() -> io::Result<()> {
     let (node, listener) = (Node::dev(), TcpListener::bind("127.0.0.1:0")?);
     let port = listener.local_addr()?.port();
-    let new = json!({"Name": "new", "Address": "127.0.0.1", "Port": port, "Meta": {"protocol": "grpc"}});
+    let new =
+        json!({"Name": "new", "Address": "127.0.0.1", "Port": port, "Meta": {"protocol": "grpc"}});
     write(&node, "PUT", "/v1/agent/service/register", &new);
     instance(&node, "web", "one", &[]);
     let sidecar = Sidecar::start(&node, "upstreams = ['web=0']").ready();
@@ -103,7 +145,9 @@ fn the_metadata_of_the_target_selects_http2() -> io::Result<()> {
     client.write_all(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")?;
     listener.set_nonblocking(true)?;
     let mut preface = [0; 14];
-    wait::until("a connection", LIMIT, || listener.accept().ok()).0.read_exact(&mut preface)?;
+    wait::until("a connection", LIMIT, || listener.accept().ok())
+        .0
+        .read_exact(&mut preface)?;
     assert_eq!(&preface, b"PRI * HTTP/2.0");
     Ok(())
 }

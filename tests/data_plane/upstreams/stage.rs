@@ -27,25 +27,49 @@ impl Sidecar {
         Self::with(node, settings, |command| command)
     }
 
-    pub(crate) fn with(node: &Node, settings: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
+    pub(crate) fn with(
+        node: &Node,
+        settings: &str,
+        adjust: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Self {
         Self::at(node.http.address, settings, adjust)
     }
 
-    pub(crate) fn at(control: SocketAddr, settings: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
+    pub(crate) fn at(
+        control: SocketAddr,
+        settings: &str,
+        adjust: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Self {
         let directory = tempfile::tempdir().expect("creating a directory succeeds");
         let file = directory.path().join("sidecar.toml");
         std::fs::write(&file, settings).expect("writing the settings succeeds");
         let mut command = Command::new(binaries::sidecar());
-        command.args(["--control", &format!("http://{control}"), "--settle", "0s", "--config"]).arg(file);
+        command
+            .args([
+                "--control",
+                &format!("http://{control}"),
+                "--settle",
+                "0s",
+                "--config",
+            ])
+            .arg(file);
         let process = Process::start(adjust(&mut command));
         let printed = serde_json::from_str(&process.line(LIMIT)).expect("the first line is JSON");
-        Self { process, printed, directory }
+        Self {
+            process,
+            printed,
+            directory,
+        }
     }
 
     /// Returns the address of an upstream, of `admin` or of `outbound`.
     pub(crate) fn port(&self, name: &str) -> SocketAddr {
-        let address = self.printed["upstreams"][name].as_str().or(self.printed[name].as_str());
-        address.and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("no port {name}: {}", self.printed))
+        let address = self.printed["upstreams"][name]
+            .as_str()
+            .or(self.printed[name].as_str());
+        address
+            .and_then(|text| text.parse().ok())
+            .unwrap_or_else(|| panic!("no port {name}: {}", self.printed))
     }
 
     pub(crate) fn admin(&self) -> Http {
@@ -54,7 +78,9 @@ impl Sidecar {
 
     /// Waits until `/ready` reports success.
     pub(crate) fn ready(self) -> Self {
-        wait::until_true("the sidecar to be ready", LIMIT, || self.admin().get("/ready").status == 200);
+        wait::until_true("the sidecar to be ready", LIMIT, || {
+            self.admin().get("/ready").status == 200
+        });
         self
     }
 
@@ -63,21 +89,27 @@ impl Sidecar {
         let count = || self.process.stderr().matches(logged).count();
         let (before, new) = (count(), self.directory.path().join("new"));
         std::fs::write(&new, settings).expect("writing the settings succeeds");
-        std::fs::rename(new, self.directory.path().join("sidecar.toml")).expect("replacing the settings succeeds");
+        std::fs::rename(new, self.directory.path().join("sidecar.toml"))
+            .expect("replacing the settings succeeds");
         wait::until_true(logged, LIMIT, || count() > before);
     }
 
     /// Waits for a log line that contains all the texts.
     pub(crate) fn logs(&self, texts: &[&str]) {
         let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
-        wait::until_true(&texts.join(" "), LIMIT, || self.process.stderr().lines().any(has_all));
+        wait::until_true(&texts.join(" "), LIMIT, || {
+            self.process.stderr().lines().any(has_all)
+        });
     }
 }
 
 /// Starts and registers an instance, and returns its port.
 pub(crate) fn instance(node: &Node, service: &str, id: &'static str, tags: &[&str]) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("binding succeeds");
-    let port = listener.local_addr().expect("a listener has an address").port();
+    let port = listener
+        .local_addr()
+        .expect("a listener has an address")
+        .port();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             thread::spawn(move || serve(&stream, id));
@@ -87,10 +119,12 @@ pub(crate) fn instance(node: &Node, service: &str, id: &'static str, tags: &[&st
     port
 }
 
-/// Responds to each request head, and to each line `?`. `/slow` pauses before the head, `/pause` before the body.
+/// Responds to each request head, and to each line `?`. `/slow` pauses before the head, `/pause`
+/// before the body.
 fn serve(mut stream: &TcpStream, id: &str) -> io::Result<()> {
     let mut path = String::new();
-    let pause_if = |pauses: bool| thread::sleep(Duration::from_millis(if pauses { 1_500 } else { 0 }));
+    let pause_if =
+        |pauses: bool| thread::sleep(Duration::from_millis(if pauses { 1_500 } else { 0 }));
     for line in BufReader::new(stream).lines() {
         match line?.split(' ').collect::<Vec<_>>()[..] {
             ["?"] => stream.write_all(format!("{id}\n").as_bytes())?,
@@ -102,7 +136,11 @@ fn serve(mut stream: &TcpStream, id: &str) -> io::Result<()> {
             [""] => {
                 pause_if(path.ends_with("/slow"));
                 stream.set_nodelay(true)?;
-                write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", id.len())?;
+                write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n",
+                    id.len()
+                )?;
                 pause_if(path.ends_with("/pause"));
                 stream.write_all(id.as_bytes())?;
             }
@@ -113,14 +151,19 @@ fn serve(mut stream: &TcpStream, id: &str) -> io::Result<()> {
 }
 
 pub(crate) fn register(node: &Node, service: &str, id: &str, port: u16, tags: &[&str]) {
-    let instance = json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": tags});
+    let instance =
+        json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": tags});
     write(node, "PUT", "/v1/agent/service/register", &instance);
 }
 
 /// Sends a request with the management token, which a node without access control ignores.
 pub(crate) fn write(node: &Node, method: &str, path: &str, body: &Value) {
     let token = Some(callboard_tests::node::MANAGEMENT);
-    let _ = node.http.request_as(token, method, path, body.to_string().as_bytes()).expect("the node responds").ok();
+    let _ = node
+        .http
+        .request_as(token, method, path, body.to_string().as_bytes())
+        .expect("the node responds")
+        .ok();
 }
 
 /// Stores a `service-resolver` with these fields.
@@ -132,7 +175,11 @@ pub(crate) fn resolver(node: &Node, service: &str, mut fields: Value) {
 /// Sends the calls of a service to its instances with a tag.
 pub(crate) fn resolve_to_tag(node: &Node, service: &str, tag: &str) {
     let subsets = json!({tag: {"Filter": format!("\"{tag}\" in Service.Tags")}});
-    resolver(node, service, json!({"DefaultSubset": tag, "Subsets": subsets}));
+    resolver(
+        node,
+        service,
+        json!({"DefaultSubset": tag, "Subsets": subsets}),
+    );
 }
 
 /// A connection with a protocol of lines.
@@ -154,23 +201,32 @@ impl Lines {
     }
 
     pub(crate) fn ask(&mut self, line: &str) -> io::Result<String> {
-        self.0.get_mut().write_all(format!("{line}\r\n").as_bytes())?;
+        self.0
+            .get_mut()
+            .write_all(format!("{line}\r\n").as_bytes())?;
         self.line()
     }
 
     fn line(&mut self) -> io::Result<String> {
-        self.0.by_ref().lines().next().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))
+        self.0
+            .by_ref()
+            .lines()
+            .next()
+            .unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))
     }
 
     /// Waits for the end of the connection. Returns whether it came in time.
     pub(crate) fn ends(&mut self) -> bool {
-        self.line().is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock)
+        self.line()
+            .is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock)
     }
 }
 
 /// Returns the distinct results of twelve calls, with spaces between them.
 pub(crate) fn distinct(call: impl Fn() -> io::Result<String>) -> String {
-    let results: BTreeSet<_> = (0..12).map(|_| call().unwrap_or_else(|error| error.to_string())).collect();
+    let results: BTreeSet<_> = (0..12)
+        .map(|_| call().unwrap_or_else(|error| error.to_string()))
+        .collect();
     Vec::from_iter(results).join(" ")
 }
 

@@ -1,7 +1,8 @@
-//! Any bytes as a snapshot archive: they are refused, or the state is valid, accepts commands and can be written again.
+//! Any bytes as a snapshot archive: they are refused, or the state is valid, accepts commands and
+//! can be written again.
 //!
-//! Random bytes fail at the first checksum, so the first byte selects what the others are: a whole archive, its files
-//! with correct checksums, or changes to the files of a valid archive.
+//! Random bytes fail at the first checksum, so the first byte selects what the others are: a whole
+//! archive, its files with correct checksums, or changes to the files of a valid archive.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};
@@ -17,22 +18,29 @@ use libfuzzer_sys::fuzz_target;
 use ring::digest::{SHA256, digest};
 
 use callboard_registry::{
-    AutopilotCommand, AutopilotSettings, ChangedTopics, Command, KvCondition, NodeCoordinate, NodeUpdate, QueryBody,
-    QueryCommand, Registration, Registry, snapshot,
+    AutopilotCommand, AutopilotSettings, ChangedTopics, Command, KvCondition, NodeCoordinate,
+    NodeUpdate, QueryBody, QueryCommand, Registration, Registry, snapshot,
 };
 
 static VALID: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut registry = Registry::default();
-    commands().into_iter().for_each(|command| drop(registry.apply(command, &mut ChangedTopics::default())));
+    commands()
+        .into_iter()
+        .for_each(|command| drop(registry.apply(command, &mut ChangedTopics::default())));
     registry.verify().expect("the example is valid");
     bytes(&registry)
 });
 
 fuzz_target!(|input: &[u8]| {
-    let Some((kind, input)) = input.split_first() else { return };
+    let Some((kind, input)) = input.split_first() else {
+        return;
+    };
     match kind % 4 {
         0 => read(input),
-        1 => read(&pack(br#"{"ID":"a","Index":1,"Size":1,"Format":3,"Version":"1"}"#, input)),
+        1 => read(&pack(
+            br#"{"ID":"a","Index":1,"Size":1,"Format":3,"Version":"1"}"#,
+            input,
+        )),
         2 => read(&pack(input, &VALID)),
         _ => {
             let mut state = VALID.clone();
@@ -40,7 +48,10 @@ fuzz_target!(|input: &[u8]| {
                 let place = usize::from(u16::from_le_bytes([change[0], change[1]])) % state.len();
                 state[place] = change[2];
             }
-            read(&pack(br#"{"ID":"a","Index":1,"Size":1,"Format":3,"Version":"1"}"#, &state));
+            read(&pack(
+                br#"{"ID":"a","Index":1,"Size":1,"Format":3,"Version":"1"}"#,
+                &state,
+            ));
         }
     }
 });
@@ -51,7 +62,9 @@ fn read(archive: &[u8]) {
         state = Some(Registry::read_from(from)?);
         Ok(())
     });
-    let (Ok(_), Some(mut registry)) = (read, state) else { return };
+    let (Ok(_), Some(mut registry)) = (read, state) else {
+        return;
+    };
     snapshot::verify(&mut &*archive).expect("an archive that can be restored is valid");
     // Different bytes may encode the same state; the written form is canonical.
     let written = bytes(&registry);
@@ -69,25 +82,40 @@ fn read(archive: &[u8]) {
 
 fn bytes(registry: &Registry) -> Vec<u8> {
     let mut bytes = Vec::new();
-    registry.write_to(&mut bytes).expect("writing to memory succeeds");
+    registry
+        .write_to(&mut bytes)
+        .expect("writing to memory succeeds");
     bytes
 }
 
 /// Creates an archive with correct checksums.
 fn pack(meta: &[u8], state: &[u8]) -> Vec<u8> {
-    let sum = |bytes| digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let sum = |bytes| {
+        digest(&SHA256, bytes)
+            .as_ref()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<String>()
+    };
     let sums = format!("{}  meta.json\n{}  state.bin\n", sum(meta), sum(state));
     let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-    for (name, bytes) in [("meta.json", meta), ("state.bin", state), ("SHA256SUMS", sums.as_bytes())] {
+    for (name, bytes) in [
+        ("meta.json", meta),
+        ("state.bin", state),
+        ("SHA256SUMS", sums.as_bytes()),
+    ] {
         let mut header = tar::Header::new_ustar();
         header.set_size(bytes.len() as u64);
-        tar.append_data(&mut header, name, bytes).expect("writing to memory succeeds");
+        tar.append_data(&mut header, name, bytes)
+            .expect("writing to memory succeeds");
     }
-    tar.into_inner().and_then(GzEncoder::finish).expect("writing to memory succeeds")
+    tar.into_inner()
+        .and_then(GzEncoder::finish)
+        .expect("writing to memory succeeds")
 }
 
-/// Commands that fill most tables: an instance with a proxy, a held lock, a deleted key, a config entry, a query, a
-/// coordinate, and autopilot settings.
+/// Commands that fill most tables: an instance with a proxy, a held lock, a deleted key, a config
+/// entry, a query, a coordinate, and autopilot settings.
 fn commands() -> Vec<Command> {
     let node = NodeName::parse("n1").expect("the name is valid");
     let instance = Instance {
@@ -117,26 +145,53 @@ fn commands() -> Vec<Command> {
     };
     let registered = |instance| {
         Command::Register(Box::new(Registration {
-            node: Node { name: node.clone(), id: "id".into(), address: "127.0.0.1".into(), ..Node::default() },
+            node: Node {
+                name: node.clone(),
+                id: "id".into(),
+                address: "127.0.0.1".into(),
+                ..Node::default()
+            },
             node_update: NodeUpdate::Put,
             instance: Some(instance),
             checks: Vec::new(),
             checks_replace: false,
         }))
     };
-    let query = r#"{"ID":"00000000-0000-4000-8000-000000000000","Name":"q","Service":{"Service":"web"}}"#;
-    let place = NodeCoordinate { node: node.clone(), segment: Text::default(), coordinate: Coordinate::default() };
-    let set = |key: &str, condition| Command::KvSet { key: key.into(), value: Arc::from(*b"v"), flags: 7, condition };
+    let query =
+        r#"{"ID":"00000000-0000-4000-8000-000000000000","Name":"q","Service":{"Service":"web"}}"#;
+    let place = NodeCoordinate {
+        node: node.clone(),
+        segment: Text::default(),
+        coordinate: Coordinate::default(),
+    };
+    let set = |key: &str, condition| Command::KvSet {
+        key: key.into(),
+        value: Arc::from(*b"v"),
+        flags: 7,
+        condition,
+    };
     vec![
         registered(instance),
         registered(proxy),
         Command::SessionCreate(Box::new(session)),
         set("gone", KvCondition::Always),
-        Command::KvDelete { key: "gone".into(), cas: None },
-        set("lock", KvCondition::Acquire { session: "s".into(), seen: Index(u64::MAX) }),
+        Command::KvDelete {
+            key: "gone".into(),
+            cas: None,
+        },
+        set(
+            "lock",
+            KvCondition::Acquire {
+                session: "s".into(),
+                seen: Index(u64::MAX),
+            },
+        ),
         Command::Query(QueryCommand::Create(QueryBody(query.into()))),
         Command::SetCoordinates(vec![place]),
         Command::Autopilot(AutopilotCommand::Begin(AutopilotSettings::default())),
-        Command::ConfigSet { body: r#"{"Kind":"service-defaults","Name":"web","Protocol":"http"}"#.into(), cas: None },
+        Command::ConfigSet {
+            body: r#"{"Kind":"service-defaults","Name":"web","Protocol":"http"}"#.into(),
+            cas: None,
+        },
     ]
 }

@@ -1,4 +1,5 @@
-//! Any text as a filter for health entries: it is refused, or it can be printed, parsed again and evaluated.
+//! Any text as a filter for health entries: it is refused, or it can be printed, parsed again and
+//! evaluated.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -18,11 +19,17 @@ static ROW: LazyLock<ServiceEntry> = LazyLock::new(|| {
 });
 
 fuzz_target!(|text: &str| {
-    let Ok(expression) = Expression::parse(text) else { return };
+    let Ok(expression) = Expression::parse(text) else {
+        return;
+    };
     let printed = expression.to_string();
     // Printing quotes every value, so the printed text may exceed the length limit.
     if printed.len() <= callboard_proto::filter::TEXT_BYTES_MAX {
-        assert_eq!(Expression::parse(&printed).as_ref(), Ok(&expression), "{printed}");
+        assert_eq!(
+            Expression::parse(&printed).as_ref(),
+            Ok(&expression),
+            "{printed}"
+        );
     }
     if let Ok(filter) = Filter::<ServiceEntry>::bind(&expression) {
         let _ = filter.matches(&ROW);

@@ -1,5 +1,5 @@
-//! Any text as a configuration file, as ACL rules and as a config entry: it is refused, or the resulting JSON parses to
-//! the same value.
+//! Any text as a configuration file, as ACL rules and as a config entry: it is refused, or the
+//! resulting JSON parses to the same value.
 #![no_main]
 
 use callboard_proto::acl::RuleSet;
@@ -19,11 +19,15 @@ fuzz_target!(|text: &str| {
     let _ = ConfigEntry::parse(json.as_bytes());
 });
 
-/// Compares two values. The last digit of a fraction may differ, because serde_json does not round exactly.
+/// Compares two values. The last digit of a fraction may differ, because serde_json does not round
+/// exactly.
 fn alike(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) if one.is_f64() => {
-            let (one, other) = (one.as_f64().unwrap_or(f64::NAN), other.as_f64().unwrap_or(f64::NAN));
+            let (one, other) = (
+                one.as_f64().unwrap_or(f64::NAN),
+                other.as_f64().unwrap_or(f64::NAN),
+            );
             (one - other).abs() <= one.abs() * 1e-15
         }
         (Value::Array(one), Value::Array(other)) => {
@@ -31,7 +35,9 @@ fn alike(one: &Value, other: &Value) -> bool {
         }
         (Value::Object(one), Value::Object(other)) => {
             one.len() == other.len()
-                && one.iter().all(|(name, one)| other.get(name).is_some_and(|other| alike(one, other)))
+                && one
+                    .iter()
+                    .all(|(name, one)| other.get(name).is_some_and(|other| alike(one, other)))
         }
         (one, other) => one == other,
     }

@@ -32,7 +32,9 @@ fuzz_target!(|body: &[u8]| {
         let stored = serde_json::to_vec(&entry).expect("an entry encodes as JSON");
         assert_eq!(ConfigEntry::parse(&stored), Ok(entry));
     }
-    let Ok(text) = std::str::from_utf8(body) else { return };
+    let Ok(text) = std::str::from_utf8(body) else {
+        return;
+    };
     if let Ok(params) = Params::parse(text) {
         let _ = ReadOptions::from_params(&params);
     }

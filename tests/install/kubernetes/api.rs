@@ -8,7 +8,9 @@ pub(super) fn proxy() -> Http {
 }
 
 pub(super) fn send(method: &str, path: &str, body: &Value) -> Reply {
-    proxy().request(method, path, body.to_string().as_bytes()).expect("the API server responds")
+    proxy()
+        .request(method, path, body.to_string().as_bytes())
+        .expect("the API server responds")
 }
 
 pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {

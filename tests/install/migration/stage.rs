@@ -29,7 +29,11 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn new(name: &str, tokens: &Value) -> Host {
-        Host::at(name, tokens, SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())))
+        Host::at(
+            name,
+            tokens,
+            SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())),
+        )
     }
 
     fn at(name: &str, tokens: &Value, http: SocketAddr) -> Host {
@@ -43,24 +47,39 @@ impl Host {
             "dns_config": {"udp_answer_limit": 10}, "performance": {"raft_multiplier": 2},
         });
         fs::create_dir(folder.path().join("consul.d")).expect("creating a directory succeeds");
-        for (file, text) in [("consul.d/agent.json", &*config.to_string()), ("consul.token", MANAGEMENT)] {
+        for (file, text) in [
+            ("consul.d/agent.json", &*config.to_string()),
+            ("consul.token", MANAGEMENT),
+        ] {
             fs::write(folder.path().join(file), text).expect("writing a file succeeds");
         }
         let http = Http::new(http).with_token(MANAGEMENT);
-        Host { name: name.to_owned(), http, dns: Dns::new(dns), gossip, agent: None, folder }
+        Host {
+            name: name.to_owned(),
+            http,
+            dns: Dns::new(dns),
+            gossip,
+            agent: None,
+            folder,
+        }
     }
 
     pub(super) fn shell(&self, script: &str) -> Session {
         let programs = [binaries::control(), tools::CONSUL.program()];
-        let path = programs.map(|program| program.parent().expect("a directory").display().to_string()).join(":");
+        let path = programs
+            .map(|program| program.parent().expect("a directory").display().to_string())
+            .join(":");
         let mut bash = Command::new(needs::program("bash"));
         bash.current_dir(self.folder.path());
-        bash.env("CONSUL_HTTP_ADDR", self.http.address.to_string()).env("CONSUL_HTTP_TOKEN", MANAGEMENT);
+        bash.env("CONSUL_HTTP_ADDR", self.http.address.to_string())
+            .env("CONSUL_HTTP_TOKEN", MANAGEMENT);
         Session::start(bash, &format!("export PATH='{path}':\"$PATH\"\n{script}"))
     }
 
     fn is_registered(&self) -> bool {
-        let reply = self.http.request("GET", &format!("/v1/health/node/{}", self.name), b"");
+        let reply = self
+            .http
+            .request("GET", &format!("/v1/health/node/{}", self.name), b"");
         reply.is_ok_and(|reply| reply.text().contains("Agent alive"))
     }
 }
@@ -75,17 +94,28 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) fn new() -> Stage {
-        let [consul, callboard] = [("consul", ""), ("callboard", "-grpc-tls-port -1")].map(|(program, flags)| {
-            let mut host = Host::new(&format!("{program}-1"), &json!({"master": MANAGEMENT, "agent": MANAGEMENT}));
-            host.agent =
-                Some(host.shell(&format!("exec {program} agent -config-dir consul.d -server -bootstrap {flags}")));
-            host
-        });
+        let [consul, callboard] =
+            [("consul", ""), ("callboard", "-grpc-tls-port -1")].map(|(program, flags)| {
+                let mut host = Host::new(
+                    &format!("{program}-1"),
+                    &json!({"master": MANAGEMENT, "agent": MANAGEMENT}),
+                );
+                host.agent = Some(host.shell(&format!(
+                    "exec {program} agent -config-dir consul.d -server -bootstrap {flags}"
+                )));
+                host
+            });
         wait::until_true("both servers in their catalogs", LIMIT, || {
             consul.is_registered() && callboard.is_registered()
         });
-        let page = fs::read_to_string(binaries::workspace().join("control/docs/migrate.md")).expect("the page exists");
-        Stage { consul, callboard, others: Vec::new(), page: page.replace(":9510", ":0") }
+        let page = fs::read_to_string(binaries::workspace().join("control/docs/migrate.md"))
+            .expect("the page exists");
+        Stage {
+            consul,
+            callboard,
+            others: Vec::new(),
+            page: page.replace(":9510", ":0"),
+        }
     }
 
     /// Gives Consul two more servers, with the same HTTP port on other addresses.
@@ -97,31 +127,50 @@ impl Stage {
         );
         for number in [2, 3] {
             let address = SocketAddr::from(([127, 0, 0, number], first.address.port()));
-            let mut host = Host::at(&format!("consul-{number}"), &json!({"agent": MANAGEMENT}), address);
-            host.agent =
-                Some(host.shell(&format!(
-                    "exec consul agent -config-dir consul.d -server -retry-join {}",
-                    self.consul.gossip
-                )));
+            let mut host = Host::at(
+                &format!("consul-{number}"),
+                &json!({"agent": MANAGEMENT}),
+                address,
+            );
+            host.agent = Some(host.shell(&format!(
+                "exec consul agent -config-dir consul.d -server -retry-join {}",
+                self.consul.gossip
+            )));
             self.others.push(host);
         }
         wait::until_true("three voters", LIMIT, || {
-            first.get("/v1/operator/raft/configuration").text().matches(r#""Voter":true"#).count() == 3
+            first
+                .get("/v1/operator/raft/configuration")
+                .text()
+                .matches(r#""Voter":true"#)
+                .count()
+                == 3
         });
     }
 
     /// Starts the command of the page that begins with these words.
     pub(super) fn start(&self, at: &Host, words: &str, node: &str) -> Session {
-        let command = commands(&self.page).into_iter().find(|block| block.starts_with(words)).expect("the page has it");
+        let command = commands(&self.page)
+            .into_iter()
+            .find(|block| block.starts_with(words))
+            .expect("the page has it");
         let consul = self.others.first().unwrap_or(&self.consul).http.address;
         let [old, new] = [self.consul.gossip, self.callboard.gossip];
-        at.shell(&format!("CONSUL={consul} CONSUL_SERVER={old} CALLBOARD_SERVER={new} NODE={node}\nexec {command}"))
+        at.shell(&format!(
+            "CONSUL={consul} CONSUL_SERVER={old} CALLBOARD_SERVER={new} NODE={node}\nexec \
+             {command}"
+        ))
     }
 
     #[track_caller]
     pub(super) fn run(&self, at: &Host, words: &str, node: &str) {
         let mut session = self.start(at, words, node);
-        assert!(session.0.wait(LIMIT).success(), "{words}: {}{}", session.0.stdout(), session.0.stderr());
+        assert!(
+            session.0.wait(LIMIT).success(),
+            "{words}: {}{}",
+            session.0.stdout(),
+            session.0.stderr()
+        );
     }
 
     #[track_caller]
@@ -142,7 +191,8 @@ impl Stage {
         self.start_agent(host, start);
     }
 
-    /// Starts a client agent. One of Consul 1.7.3 can crash in a race of its own start, and is then started again.
+    /// Starts a client agent. One of Consul 1.7.3 can crash in a race of its own start, and is then
+    /// started again.
     pub(super) fn start_agent(&self, host: &mut Host, words: &str) {
         let mut agent = self.start(host, words, "");
         wait::until_true(&format!("{} in the catalog", host.name), LIMIT, || {
@@ -160,7 +210,13 @@ impl Stage {
 
     pub(super) fn until_moves_end(&self) {
         wait::until_true("the stand-ins to end", LIMIT, || {
-            self.sides().iter().all(|side| !side.get("/v1/catalog/nodes").ok().text().contains("-moving"))
+            self.sides().iter().all(|side| {
+                !side
+                    .get("/v1/catalog/nodes")
+                    .ok()
+                    .text()
+                    .contains("-moving")
+            })
         });
     }
 }

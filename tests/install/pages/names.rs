@@ -1,5 +1,5 @@
-//! The commands and flags that pages name are in the help of the binaries: also within sentences, and in blocks that no
-//! test can run.
+//! The commands and flags that pages name are in the help of the binaries: also within sentences,
+//! and in blocks that no test can run.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -19,14 +19,22 @@ struct Help(BTreeMap<Vec<String>, String>);
 impl Help {
     fn of(&mut self, command: &[String]) -> &str {
         self.0.entry(command.to_vec()).or_insert_with(|| {
-            succeed(Command::new(binaries::control().with_file_name(&command[0])).args(&command[1..]).arg("--help"))
+            succeed(
+                Command::new(binaries::control().with_file_name(&command[0]))
+                    .args(&command[1..])
+                    .arg("--help"),
+            )
         })
     }
 
     /// The first unknown word of a simple command.
     fn unknown<'c>(&mut self, call: &'c str) -> Option<&'c str> {
-        let mut words = call.split_whitespace().skip_while(|word| PREFIXES.contains(word) || word.contains('='));
-        let binary = words.next().filter(|word| ["callboard", "callboard-sidecar"].contains(word))?;
+        let mut words = call
+            .split_whitespace()
+            .skip_while(|word| PREFIXES.contains(word) || word.contains('='));
+        let binary = words
+            .next()
+            .filter(|word| ["callboard", "callboard-sidecar"].contains(word))?;
         let (mut command, mut has_flags) = (vec![binary.to_owned()], false);
         for word in words.take_while(|word| !["--", "#"].contains(word)) {
             let help = self.of(&command);
@@ -36,7 +44,9 @@ impl Help {
             }
             if word.starts_with('-') {
                 has_flags = true;
-                let mut flags = help.split([' ', '\n', ',', '[', '=']).filter(|word| word.starts_with('-'));
+                let mut flags = help
+                    .split([' ', '\n', ',', '[', '='])
+                    .filter(|word| word.starts_with('-'));
                 if !flags.any(|flag| flag.trim_start_matches('-') == name) {
                     return Some(word);
                 }
@@ -51,14 +61,28 @@ impl Help {
     }
 
     fn mistakes(&mut self, page: &Page) -> Vec<String> {
-        let blocks = page.blocks.iter().filter(|block| block.language == "sh").map(|block| block.text.as_str());
-        let code = blocks.chain(page.prose.split('`').skip(1).step_by(2)).collect::<Vec<_>>().join("\n");
+        let blocks = page
+            .blocks
+            .iter()
+            .filter(|block| block.language == "sh")
+            .map(|block| block.text.as_str());
+        let code = blocks
+            .chain(page.prose.split('`').skip(1).step_by(2))
+            .collect::<Vec<_>>()
+            .join("\n");
         let code = code.replace("\\\n", " ");
         // This word selects the exit codes of Consul, and is no command.
         let code = code.replace("callboard consul ", "callboard ");
         let calls = code.split(['\n', ';', '|', '&', '(', ')']);
         calls
-            .filter_map(|call| Some(format!("{}: `{}` in `{}`", page.path, self.unknown(call)?, call.trim())))
+            .filter_map(|call| {
+                Some(format!(
+                    "{}: `{}` in `{}`",
+                    page.path,
+                    self.unknown(call)?,
+                    call.trim()
+                ))
+            })
             .collect()
     }
 }
@@ -66,10 +90,17 @@ impl Help {
 #[test]
 fn the_commands_and_flags_on_all_pages_exist() {
     let mut help = Help::default();
-    let mistakes: Vec<String> = Page::all().iter().flat_map(|page| help.mistakes(page)).collect();
-    assert!(mistakes.is_empty(), "not in the help:\n{}", mistakes.join("\n"));
+    let mistakes: Vec<String> = Page::all()
+        .iter()
+        .flat_map(|page| help.mistakes(page))
+        .collect();
+    assert!(
+        mistakes.is_empty(),
+        "not in the help:\n{}",
+        mistakes.join("\n")
+    );
 
-    let wrong =
-        "`callboard kv\nnope` `callboard-sidecar run --nope`\n```sh\nA=$(sudo callboard kv get \\\n -nope a)\n```";
+    let wrong = "`callboard kv\nnope` `callboard-sidecar run --nope`\n```sh\nA=$(sudo callboard \
+                 kv get \\\n -nope a)\n```";
     assert_eq!(help.mistakes(&Page::parse("wrong", wrong)).len(), 3);
 }

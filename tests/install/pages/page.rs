@@ -29,7 +29,8 @@ pub(crate) struct Page {
 impl Page {
     /// All pages, except those that tests write by running or parsing their commands.
     pub(crate) fn all() -> Vec<Page> {
-        let is_generated = |path: &str| path.contains("/conformance/") || path == "control/docs/commands.md";
+        let is_generated =
+            |path: &str| path.contains("/conformance/") || path == "control/docs/commands.md";
         sources("md")
             .iter()
             .filter(|(path, _)| !is_generated(path))
@@ -38,17 +39,36 @@ impl Page {
     }
 
     pub(crate) fn parse(path: &str, text: &str) -> Page {
-        let mut page = Page { path: path.to_owned(), blocks: Vec::new(), prose: String::new() };
+        let mut page = Page {
+            path: path.to_owned(),
+            blocks: Vec::new(),
+            prose: String::new(),
+        };
         let (mut lines, mut previous) = (text.lines().zip(1..), "");
         while let Some((current, line)) = lines.next() {
-            if let Some((indent, language)) = current.split_once("```").filter(|(indent, _)| indent.trim().is_empty()) {
-                let inside = lines.by_ref().map(|(text, _)| text).take_while(|text| text.trim() != "```");
-                let text = inside.flat_map(|text| [text.strip_prefix(indent).unwrap_or(text), "\n"]).collect();
-                let comment =
-                    previous.strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->")?.split_once(": "));
+            if let Some((indent, language)) = current
+                .split_once("```")
+                .filter(|(indent, _)| indent.trim().is_empty())
+            {
+                let inside = lines
+                    .by_ref()
+                    .map(|(text, _)| text)
+                    .take_while(|text| text.trim() != "```");
+                let text = inside
+                    .flat_map(|text| [text.strip_prefix(indent).unwrap_or(text), "\n"])
+                    .collect();
+                let comment = previous
+                    .strip_prefix("<!-- ")
+                    .and_then(|rest| rest.strip_suffix(" -->")?.split_once(": "));
                 let mark = comment.map(|(key, value)| (key.to_owned(), value.to_owned()));
                 let is_adjacent = previous.starts_with("```");
-                page.blocks.push(Block { line, language: language.to_owned(), text, mark, is_adjacent });
+                page.blocks.push(Block {
+                    line,
+                    language: language.to_owned(),
+                    text,
+                    mark,
+                    is_adjacent,
+                });
             } else {
                 page.prose.extend([current, " "]);
             }

@@ -9,11 +9,26 @@ use super::page::{Block, Page, read};
 
 /// Pages whose `sh` blocks need more than one development node, and the test that runs them.
 const TUTORIALS: &[(&str, &str)] = &[
-    ("control/docs/kubernetes.md", "tests/install/kubernetes/mod.rs"),
-    ("control/docs/migrate.md", "tests/install/migration/stage.rs"),
-    ("control/docs/secure-cluster.md", "tests/install/secure_cluster.rs"),
-    ("control/docs/manage-datacenters.md", "tests/install/secure_cluster.rs"),
-    ("sidecar/docs/first-steps.md", "tests/install/first_steps.rs"),
+    (
+        "control/docs/kubernetes.md",
+        "tests/install/kubernetes/mod.rs",
+    ),
+    (
+        "control/docs/migrate.md",
+        "tests/install/migration/stage.rs",
+    ),
+    (
+        "control/docs/secure-cluster.md",
+        "tests/install/secure_cluster.rs",
+    ),
+    (
+        "control/docs/manage-datacenters.md",
+        "tests/install/secure_cluster.rs",
+    ),
+    (
+        "sidecar/docs/first-steps.md",
+        "tests/install/first_steps.rs",
+    ),
 ];
 
 /// Commands that act outside the directory and the network of a test.
@@ -31,17 +46,29 @@ pub(super) struct Step {
 pub(super) fn steps(page: &Page) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     for (at, block) in page.blocks.iter().enumerate() {
-        let script = script(page, block).map_err(|error| format!("{}:{}: {error}", page.path, block.line))?;
-        let output = page.blocks.get(at + 1).filter(|next| next.is_adjacent && next.language == "text");
+        let script = script(page, block)
+            .map_err(|error| format!("{}:{}: {error}", page.path, block.line))?;
+        let output = page
+            .blocks
+            .get(at + 1)
+            .filter(|next| next.is_adjacent && next.language == "text");
         let shown = output.map(|output| output.text.clone()).unwrap_or_default();
-        steps.extend(script.map(|script| Step { line: block.line, script, shown }));
+        steps.extend(script.map(|script| Step {
+            line: block.line,
+            script,
+            shown,
+        }));
     }
     Ok(steps)
 }
 
 fn script(page: &Page, block: &Block) -> Result<Option<String>, String> {
     let text = &block.text;
-    let input_of = |command: &str| Ok(Some(format!("{command} <<'END_OF_BLOCK'\n{text}END_OF_BLOCK")));
+    let input_of = |command: &str| {
+        Ok(Some(format!(
+            "{command} <<'END_OF_BLOCK'\n{text}END_OF_BLOCK"
+        )))
+    };
     if let Some((key, value)) = &block.mark {
         return match key.as_str() {
             "not run" => Ok(None),
@@ -51,61 +78,107 @@ fn script(page: &Page, block: &Block) -> Result<Option<String>, String> {
             _ => Err(format!("unknown mark `{key}`")),
         };
     }
-    let has_line = |starts: &[&str]| text.lines().any(|line| starts.iter().any(|start| line.starts_with(start)));
+    let has_line = |starts: &[&str]| {
+        text.lines()
+            .any(|line| starts.iter().any(|start| line.starts_with(start)))
+    };
     match block.language.as_str() {
         "sh" => match TUTORIALS.iter().find(|(path, _)| *path == page.path) {
             Some((_, test)) => is_read_by(page, test).map(|()| None),
-            None if has_line(&["$ "]) || text.split_whitespace().any(|word| HOST_COMMANDS.contains(&word)) => {
+            None if has_line(&["$ "])
+                || text
+                    .split_whitespace()
+                    .any(|word| HOST_COMMANDS.contains(&word)) =>
+            {
                 Err("a test cannot paste this block; mark it".to_owned())
             }
             None if text.starts_with("callboard agent ") => Ok(Some(format!("start_node {text}"))),
             None => Ok(Some(text.clone())),
         },
         "hcl" | "json" if has_line(&["Kind ", "{\"Kind\""]) => input_of("callboard config write -"),
-        "toml" if has_line(&["[dependencies]", "[dev-dependencies]"]) => names_the_sdk(text).map(|()| None),
+        "toml" if has_line(&["[dependencies]", "[dev-dependencies]"]) => {
+            names_the_sdk(text).map(|()| None)
+        }
         "hcl" | "toml" | "dnsmasq" | "nginx" => input_of(&format!("check_{}", block.language)),
         "text" if has_line(&["$ ", "callboard ", "callboard-sidecar ", "curl "]) => {
             Err("commands belong in an `sh` block".to_owned())
         }
         "text" => Ok(None),
         "" | "rust" | "no_run" | "rust,no_run" if has_doctests(page) => Ok(None),
-        language => Err(format!("no rule for this `{language}` block; see CONTRIBUTING.md#pages")),
+        language => Err(format!(
+            "no rule for this `{language}` block; see CONTRIBUTING.md#pages"
+        )),
     }
 }
 
 fn is_read_by(page: &Page, test: &str) -> Result<(), String> {
-    let name = Path::new(&page.path).file_stem().expect("a page has a name").to_string_lossy();
-    if read(test)?.contains(&*name) { Ok(()) } else { Err(format!("{test} does not name this page")) }
+    let name = Path::new(&page.path)
+        .file_stem()
+        .expect("a page has a name")
+        .to_string_lossy();
+    if read(test)?.contains(&*name) {
+        Ok(())
+    } else {
+        Err(format!("{test} does not name this page"))
+    }
 }
 
 fn is_excerpt(text: &str, path: &str) -> Result<(), String> {
     let whole = read(path)?;
     let mut lines = whole.lines().map(str::trim);
-    let missing = text.lines().find(|line| !lines.any(|other| other == line.trim()));
-    missing.map_or(Ok(()), |line| Err(format!("{path} lacks the line {line:?}")))
+    let missing = text
+        .lines()
+        .find(|line| !lines.any(|other| other == line.trim()));
+    missing.map_or(Ok(()), |line| {
+        Err(format!("{path} lacks the line {line:?}"))
+    })
 }
 
 /// Checks the path and the features of the SDK in a part of a `Cargo.toml`.
 fn names_the_sdk(text: &str) -> Result<(), String> {
     let manifest = read("sdk/Cargo.toml")?;
-    let features = manifest.split("\n[").find(|table| table.starts_with("features]")).expect("the SDK has features");
-    let line = text.lines().find(|line| line.starts_with("callboard = ")).ok_or("no dependency on the SDK")?;
-    let is_known = |value: &str| value == "../callboard/sdk" || features.contains(&format!("\n{value} = "));
-    let unknown = line.split('"').skip(1).step_by(2).find(|value| !is_known(value));
-    unknown.map_or(Ok(()), |value| Err(format!("{value} is neither the path nor a feature of the SDK")))
+    let features = manifest
+        .split("\n[")
+        .find(|table| table.starts_with("features]"))
+        .expect("the SDK has features");
+    let line = text
+        .lines()
+        .find(|line| line.starts_with("callboard = "))
+        .ok_or("no dependency on the SDK")?;
+    let is_known =
+        |value: &str| value == "../callboard/sdk" || features.contains(&format!("\n{value} = "));
+    let unknown = line
+        .split('"')
+        .skip(1)
+        .step_by(2)
+        .find(|value| !is_known(value));
+    unknown.map_or(Ok(()), |value| {
+        Err(format!(
+            "{value} is neither the path nor a feature of the SDK"
+        ))
+    })
 }
 
 /// Whether the page is part of the SDK's documentation, whose examples `cargo test` compiles.
 fn has_doctests(page: &Page) -> bool {
     static SDK: LazyLock<String> = LazyLock::new(|| {
-        sources("rs").into_iter().filter(|(path, _)| path.starts_with("sdk/src/")).map(|(_, text)| text).collect()
+        sources("rs")
+            .into_iter()
+            .filter(|(path, _)| path.starts_with("sdk/src/"))
+            .map(|(_, text)| text)
+            .collect()
     });
-    page.path.strip_prefix("sdk/").is_some_and(|path| SDK.contains(&format!("../{path}\")]")))
+    page.path
+        .strip_prefix("sdk/")
+        .is_some_and(|path| SDK.contains(&format!("../{path}\")]")))
 }
 
 #[test]
 fn every_block_is_tried_or_has_a_reason() {
-    let errors: Vec<String> = Page::all().iter().filter_map(|page| steps(page).err()).collect();
+    let errors: Vec<String> = Page::all()
+        .iter()
+        .filter_map(|page| steps(page).err())
+        .collect();
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
 
@@ -114,12 +187,21 @@ fn a_block_without_a_rule_is_an_error() {
     for (text, error) in [
         ("- item\n\n  ```yaml\n  a: 1\n  ```", "page:3: no rule"),
         ("```rust\nlet a = 1;\n```", "no rule"),
-        ("```text\n$ callboard members\n```", "belong in an `sh` block"),
+        (
+            "```text\n$ callboard members\n```",
+            "belong in an `sh` block",
+        ),
         ("```sh\nsudo true\n```", "mark it"),
-        ("```toml\n[dependencies]\ncallboard = \"0.1\"\n```", "neither the path"),
+        (
+            "```toml\n[dependencies]\ncallboard = \"0.1\"\n```",
+            "neither the path",
+        ),
         ("<!-- skip: slow -->\n```sh\n```", "unknown mark"),
         ("<!-- run by: rustfmt.toml -->\n```sh\n```", "does not name"),
-        ("<!-- excerpt of: rustfmt.toml -->\n```toml\nother\n```", "lacks the line"),
+        (
+            "<!-- excerpt of: rustfmt.toml -->\n```toml\nother\n```",
+            "lacks the line",
+        ),
     ] {
         let found = steps(&Page::parse("page", text)).expect_err(text);
         assert!(found.contains(error), "{found}");

@@ -1,7 +1,7 @@
 //! A week of planned changes, by the commands of the manual, while no call or lookup may fail.
 //!
-//! `shop` (SDK) posts to `web` (Node), which calls `users` (Python) and `greeter` (tonic). Both hosts have an instance of each
-//! service. `lone` is only on the second one.
+//! `shop` (SDK) posts to `web` (Node), which calls `users` (Python) and `greeter` (tonic). Both
+//! hosts have an instance of each service. `lone` is only on the second one.
 
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
@@ -24,8 +24,8 @@ const HOSTS: [(&str, &str); 6] = [
 ];
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const APPS: [&str; 2] = ["app1", "app2"];
-const NAMES: &str =
-    "printf '127.0.0.1 localhost\\n10.0.0.11 app1\\n10.0.0.12 app2\\n' >/run/hosts; mount --bind /run/hosts /etc/hosts";
+const NAMES: &str = "printf '127.0.0.1 localhost\\n10.0.0.11 app1\\n10.0.0.12 app2\\n' \
+                     >/run/hosts; mount --bind /run/hosts /etc/hosts";
 const READY: &str = "curl -fsS http://127.0.0.1:8500/v1/status/ready";
 /// Longer than gossip and autopilot together take to give a server up.
 const REBOOT: Duration = Duration::from_secs(20);
@@ -44,8 +44,10 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
     if roles::play() {
         return;
     }
-    let mut week =
-        Week::begin(&format!("mount --bind '{}' /run/bin/callboard", binaries::released("ed799add").display()));
+    let mut week = Week::begin(&format!(
+        "mount --bind '{}' /run/bin/callboard",
+        binaries::released("ed799add").display()
+    ));
     for host in SERVERS.into_iter().chain(APPS) {
         // As the page about upgrades says, a client agent of that release must not get SIGTERM.
         let stop = if APPS.contains(&host) {
@@ -53,7 +55,11 @@ fn long_planned_changes_after_an_upgrade_lose_no_call() {
         } else {
             "systemctl stop callboard"
         };
-        week.site.check(host, &format!("umount -l /run/bin/callboard; {stop}; systemctl start callboard"), "");
+        week.site.check(
+            host,
+            &format!("umount -l /run/bin/callboard; {stop}; systemctl start callboard"),
+            "",
+        );
         week.site.check(host, READY, "");
     }
     week.expect_no_failure("the upgrade");
@@ -67,36 +73,75 @@ struct Week {
 impl Week {
     /// Sets everything up, and starts the calls. `prepare` runs first on each host.
     fn begin(prepare: &str) -> Week {
-        for program in ["bash", "curl", "jq", "node", "prometheus", "promtool", "python3", "setpriv", "useradd"] {
+        for program in [
+            "bash",
+            "curl",
+            "jq",
+            "node",
+            "prometheus",
+            "promtool",
+            "python3",
+            "setpriv",
+            "useradd",
+        ] {
             needs::program(program);
         }
-        let mut week = Week { site: Site::new(&HOSTS) };
+        let mut week = Week {
+            site: Site::new(&HOSTS),
+        };
         let site = &mut week.site;
-        site.check(OWN, "callboard init -server s1=10.0.0.1 -server s2=10.0.0.2 -server s3=10.0.0.3", "");
-        let install = |host| format!("{prepare}\n{NAMES}; sh {host}/install.sh; systemctl start callboard");
-        SERVERS.into_iter().for_each(|host| site.check(host, &install(host), ""));
+        site.check(
+            OWN,
+            "callboard init -server s1=10.0.0.1 -server s2=10.0.0.2 -server s3=10.0.0.3",
+            "",
+        );
+        let install =
+            |host| format!("{prepare}\n{NAMES}; sh {host}/install.sh; systemctl start callboard");
+        SERVERS
+            .into_iter()
+            .for_each(|host| site.check(host, &install(host), ""));
         let prepare_cluster = "cd cluster; . ./env.sh; sh finish.sh; callboard init -prometheus
             callboard init -client app1=10.0.0.11 -service users=8080 -upstream users=9101
             callboard init -client app2=10.0.0.12 -service users=8080 -upstream users=9101
-            callboard intention create -allow web users; callboard intention create -allow users users
+            callboard intention create -allow web users; callboard intention create -allow users \
+                               users
             for name in web greeter shop lone; do
-              callboard acl token create -service-identity $name -format json | jq -r .SecretID | tee app{1,2}/$name.token
+              callboard acl token create -service-identity $name -format json | jq -r .SecretID | \
+                               tee app{1,2}/$name.token
             done";
         site.check(OWN, &format!("{NAMES}; {prepare_cluster}"), "");
         let sources = binaries::workspace().join("tests/install/week");
         for host in APPS {
             site.check(host, &install(host), "");
-            site.check(host, &format!("cp {host}/*.token .; sh '{0}/applications.sh' '{0}'", sources.display()), "");
+            site.check(
+                host,
+                &format!(
+                    "cp {host}/*.token .; sh '{0}/applications.sh' '{0}'",
+                    sources.display()
+                ),
+                "",
+            );
             site.check(host, READY, "");
             site.check(
                 host,
-                &format!("touch /run/report; {}; systemctl start users callboard-sidecar greeter web", unit("greeter")),
+                &format!(
+                    "touch /run/report; {}; systemctl start users callboard-sidecar greeter web",
+                    unit("greeter")
+                ),
                 "",
             );
         }
-        site.check("app2", "callboard services register -token-file lone.token -name lone -port 1", "");
+        site.check(
+            "app2",
+            "callboard services register -token-file lone.token -name lone -port 1",
+            "",
+        );
         for port in ["app1:9102", "app1:9103", "app2:9102", "app2:9103"] {
-            site.check(OWN, &format!("curl -fsS 'http://{port}/ready?application'"), "");
+            site.check(
+                OWN,
+                &format!("curl -fsS 'http://{port}/ready?application'"),
+                "",
+            );
         }
         let home = site.host("app1").home.path().display().to_string();
         site.check(OWN, &format!("scp() {{ cp \"$1\" '{home}'; }}"), "");
@@ -105,7 +150,11 @@ impl Week {
             "prometheus --config.file prometheus/prometheus.yml --storage.tsdb.path data 2>log &",
             "",
         );
-        site.check("app1", &format!("{}; systemctl start shop", unit("shop")), "");
+        site.check(
+            "app1",
+            &format!("{}; systemctl start shop", unit("shop")),
+            "",
+        );
         week
     }
 
@@ -114,17 +163,31 @@ impl Week {
         self.site.check(OWN, "cp management.token first.token", "");
         self.follow("control/docs/rotate.md");
         self.reboot(absences);
-        self.site.refused(OWN, "callboard kv put -token-file first.token a b", "ACL not found");
+        self.site.refused(
+            OWN,
+            "callboard kv put -token-file first.token a b",
+            "ACL not found",
+        );
         self.follow("sidecar/docs/mesh.md");
-        self.site.check(OWN, "curl -si http://app1:21001/", "HTTP/1.1 403 …");
-        self.site.check(OWN, "curl -fsS http://app1:21001/metrics", "well");
+        self.site
+            .check(OWN, "curl -si http://app1:21001/", "HTTP/1.1 403 …");
+        self.site
+            .check(OWN, "curl -fsS http://app1:21001/metrics", "well");
         self.restore();
-        self.site.check("app2", "systemctl restart greeter; cat /run/report", "drained");
+        self.site.check(
+            "app2",
+            "systemctl restart greeter; cat /run/report",
+            "drained",
+        );
         self.expect_no_failure("restarting a gRPC server");
         self.restart_under_default_allow();
         self.site.check(OWN, "callboard doctor", "");
         self.expect_no_alert();
-        self.site.check("app1", "systemctl stop shop; cat /run/report", "finished … calls and lookups");
+        self.site.check(
+            "app1",
+            "systemctl stop shop; cat /run/report",
+            "finished … calls and lookups",
+        );
         self.expect_no_failure("the end");
     }
 
@@ -149,17 +212,26 @@ impl Week {
         }
         self.expect_no_failure("rebooting the servers");
         self.site.follow(agents);
-        self.site.check(OWN, "for port in app{1,2}:910{2,3}; do curl -fsS http://$port/ready; done", "");
+        self.site.check(
+            OWN,
+            "for port in app{1,2}:910{2,3}; do curl -fsS http://$port/ready; done",
+            "",
+        );
         self.expect_no_failure("restarting the client agents");
     }
 
     fn restore(&mut self) {
-        let steps = "index() { callboard kv get -detailed fence | awk '/^ModifyIndex/ {print $2}'; }
+        let steps = "index() { callboard kv get -detailed fence | awk '/^ModifyIndex/ {print \
+                     $2}'; }
             callboard kv put fence 1; saved=$(index); callboard snapshot save week.snap
             callboard kv put fence 2; before=$(index); callboard snapshot restore -yes week.snap
             [ $(callboard kv get fence) = 1 ]; [ $(index) -gt $before ]";
         self.site.check(OWN, steps, "");
-        self.site.refused(OWN, "callboard kv put -cas -modify-index $saved fence 3", "CAS");
+        self.site.refused(
+            OWN,
+            "callboard kv put -cas -modify-index $saved fence 3",
+            "CAS",
+        );
         self.expect_no_failure("restoring a snapshot");
     }
 
@@ -167,13 +239,16 @@ impl Week {
         for host in SERVERS {
             self.site.check(
                 host,
-                "sed -i s/deny/allow/ /etc/callboard/control/callboard.hcl; systemctl restart callboard",
+                "sed -i s/deny/allow/ /etc/callboard/control/callboard.hcl; systemctl restart \
+                 callboard",
                 "",
             );
             self.site.check(host, READY, "");
         }
         let first_answer = "systemctl restart callboard
-            while status=$(curl -s -o /dev/null -w '%{http_code}' 'http://127.0.0.1:8500/v1/kv/away?stale'); [[ $status = [05]* ]]; do :; done
+            while status=$(curl -s -o /dev/null \
+                            -w '%{http_code}' 'http://127.0.0.1:8500/v1/kv/away?stale'); [[ \
+                            $status = [05]* ]]; do :; done
             echo $status";
         self.site.check("s1", first_answer, "200");
         self.expect_no_failure("restarting servers under default allow");
@@ -185,11 +260,15 @@ impl Week {
             ("sum(up)", 9),
             ("sum(callboard_problems)", 0),
             ("count(callboard_certificate_expiry_timestamp_seconds)", 5),
-            ("max(callboard_client_snapshot_age_seconds{service=~\"inbound:.*\"})", 0),
+            (
+                "max(callboard_client_snapshot_age_seconds{service=~\"inbound:.*\"})",
+                0,
+            ),
             ("ALERTS or on() vector(0)", 0),
         ] {
             let command = format!("promtool query instant http://127.0.0.1:9090 '{query}'");
-            self.site.check("prometheus", &command, &format!("{{}} => {value} @[…]"));
+            self.site
+                .check("prometheus", &command, &format!("{{}} => {value} @[…]"));
         }
     }
 
@@ -203,9 +282,17 @@ impl Week {
 /// The command that writes the unit for a role.
 fn unit(role: &str) -> String {
     let test = binaries::this_test();
-    let words: Vec<_> =
-        [test.get_program()].into_iter().chain(test.get_args()).map(|it| it.to_string_lossy()).collect();
-    let variables =
-        format!("{}={role} CALLBOARD_CALLER={role} CALLBOARD_HTTP_TOKEN_FILE=$PWD/{role}.token", roles::ROLE);
-    format!("echo \"User=root\nExecStart=env {variables} {}\" >/etc/systemd/system/{role}.service", words.join(" "))
+    let words: Vec<_> = [test.get_program()]
+        .into_iter()
+        .chain(test.get_args())
+        .map(|it| it.to_string_lossy())
+        .collect();
+    let variables = format!(
+        "{}={role} CALLBOARD_CALLER={role} CALLBOARD_HTTP_TOKEN_FILE=$PWD/{role}.token",
+        roles::ROLE
+    );
+    format!(
+        "echo \"User=root\nExecStart=env {variables} {}\" >/etc/systemd/system/{role}.service",
+        words.join(" ")
+    )
 }

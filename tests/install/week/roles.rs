@@ -1,4 +1,5 @@
-//! The programs with the SDK. Each is the test itself, started on a host with its role in a variable.
+//! The programs with the SDK. Each is the test itself, started on a host with its role in a
+//! variable.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,10 +20,16 @@ const SLOW: u32 = 3000;
 
 /// Plays the role of this process; false if it has none.
 pub(super) fn play() -> bool {
-    let Ok(role) = std::env::var(ROLE) else { return false };
+    let Ok(role) = std::env::var(ROLE) else {
+        return false;
+    };
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = Client::from_env().unwrap();
-        if role == "greeter" { greeter(&client).await } else { shop(&client).await }
+        if role == "greeter" {
+            greeter(&client).await
+        } else {
+            shop(&client).await
+        }
     });
     true
 }
@@ -30,12 +37,26 @@ pub(super) fn play() -> bool {
 /// A gRPC server to which one client stays connected without a word.
 async fn greeter(client: &Client) {
     let listener = TcpListener::bind("0.0.0.0:0").await.unwrap();
-    let _silent = TcpStream::connect(("127.0.0.1", listener.local_addr().unwrap().port())).await.unwrap();
-    let greet =
-        axum::routing::post(async |_: bytes::Bytes| [("content-type", "application/grpc"), ("grpc-status", "0")]);
-    let server = callboard::tonic::serve(listener, Router::new().route("/Greeter/Greet", greet).into());
-    let drained = server.register(client, Service::new("greeter")).run_until_drained(signal::shutdown()).await.unwrap();
-    report(if drained.finished { "drained" } else { "failed: the drain ran out of time" });
+    let _silent = TcpStream::connect(("127.0.0.1", listener.local_addr().unwrap().port()))
+        .await
+        .unwrap();
+    let greet = axum::routing::post(async |_: bytes::Bytes| {
+        [("content-type", "application/grpc"), ("grpc-status", "0")]
+    });
+    let server = callboard::tonic::serve(
+        listener,
+        Router::new().route("/Greeter/Greet", greet).into(),
+    );
+    let drained = server
+        .register(client, Service::new("greeter"))
+        .run_until_drained(signal::shutdown())
+        .await
+        .unwrap();
+    report(if drained.finished {
+        "drained"
+    } else {
+        "failed: the drain ran out of time"
+    });
 }
 
 /// Calls and looks up until it is stopped, and reports each failure.
@@ -46,11 +67,17 @@ async fn shop(client: &Client) {
         let slow = |turn| if number % 5 == turn { SLOW } else { 0 };
         calls.spawn(call(web.clone(), format!("{} {}", slow(0), slow(1))));
         calls.spawn(async move { spawn_blocking(move || look_up(number)).await.unwrap() });
-        if tokio::time::timeout(Duration::from_millis(100), &mut stop).await.is_ok() {
+        if tokio::time::timeout(Duration::from_millis(100), &mut stop)
+            .await
+            .is_ok()
+        {
             break;
         }
     }
-    report(&format!("finished {} calls and lookups", calls.join_all().await.len()));
+    report(&format!(
+        "finished {} calls and lookups",
+        calls.join_all().await.len()
+    ));
 }
 
 async fn call(web: ServiceClient, waits: String) {
@@ -60,19 +87,36 @@ async fn call(web: ServiceClient, waits: String) {
     }
 }
 
-/// As a resolver does, this repeats a query that gets no response. Any response without an address is a failure.
+/// As a resolver does, this repeats a query that gets no response. Any response without an address
+/// is a failure.
 fn look_up(number: u32) {
-    let name = ["web.service.consul.", "users.service.consul.", "lone.service.consul."][number as usize % 3];
-    let (agent, query) = (Dns::new(SocketAddr::from(([127, 0, 0, 1], 8600))), question(name, RecordType::A, None));
-    let response = wait::within(Duration::from_secs(15), || agent.udp_within(&query, Duration::from_secs(1)).ok());
+    let name = [
+        "web.service.consul.",
+        "users.service.consul.",
+        "lone.service.consul.",
+    ][number as usize % 3];
+    let (agent, query) = (
+        Dns::new(SocketAddr::from(([127, 0, 0, 1], 8600))),
+        question(name, RecordType::A, None),
+    );
+    let response = wait::within(Duration::from_secs(15), || {
+        agent.udp_within(&query, Duration::from_secs(1)).ok()
+    });
     match response.map(|bytes| Message::from_vec(&bytes).unwrap()) {
         Some(message) if !message.answers.is_empty() => {}
-        other => report(&format!("failed: looking up {name}: {:?}", other.map(|message| message.response_code))),
+        other => report(&format!(
+            "failed: looking up {name}: {:?}",
+            other.map(|message| message.response_code)
+        )),
     }
 }
 
 fn report(line: &str) {
     use std::io::Write as _;
-    let mut file = std::fs::File::options().create(true).append(true).open("/run/report").unwrap();
+    let mut file = std::fs::File::options()
+        .create(true)
+        .append(true)
+        .open("/run/report")
+        .unwrap();
     file.write_all(format!("{line}\n").as_bytes()).unwrap();
 }

@@ -1,4 +1,5 @@
-//! Gives the same files to `validate` of both programs. Every difference must be listed with its reason.
+//! Gives the same files to `validate` of both programs. Every difference must be listed with its
+//! reason.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +13,11 @@ const CASES: &str = include_str!("settings.txt");
 #[ignore = "needs Consul: cargo verify"]
 fn both_accept_the_same_settings() {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("base.hcl"), "data_dir = \"data\"\nbind_addr = \"127.0.0.1\"\n").unwrap();
+    std::fs::write(
+        folder.path().join("base.hcl"),
+        "data_dir = \"data\"\nbind_addr = \"127.0.0.1\"\n",
+    )
+    .unwrap();
     let (consul, mut expected, mut unlisted) = (tools::CONSUL.program(), None, Vec::new());
     for line in CASES.lines().filter(|line| !line.is_empty()) {
         if let Some(heading) = line.strip_prefix("# ") {
@@ -25,16 +30,28 @@ fn both_accept_the_same_settings() {
             });
             continue;
         }
-        let name = if line.starts_with('{') { "case.json" } else { "case.hcl" };
+        let name = if line.starts_with('{') {
+            "case.json"
+        } else {
+            "case.hcl"
+        };
         std::fs::write(folder.path().join(name), line.replace("\\n", "\n")).unwrap();
         let validate = |program: &Path| {
-            let output =
-                Command::new(program).current_dir(&folder).args(["validate", "base.hcl", name]).output().unwrap();
-            (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+            let output = Command::new(program)
+                .current_dir(&folder)
+                .args(["validate", "base.hcl", name])
+                .output()
+                .unwrap();
+            (
+                output.status.success(),
+                String::from_utf8_lossy(&output.stderr).into_owned(),
+            )
         };
         let (theirs, ours) = (validate(consul.as_ref()), validate(&binaries::control()));
         if Some((theirs.0, ours.0)) != expected {
-            unlisted.push(format!("{line}\n  Consul: {theirs:?}\n  Callboard: {ours:?}"));
+            unlisted.push(format!(
+                "{line}\n  Consul: {theirs:?}\n  Callboard: {ours:?}"
+            ));
         }
     }
     assert!(unlisted.is_empty(), "{}", unlisted.join("\n"));

@@ -1,4 +1,5 @@
-//! Envoy as the proxy of a service: its connection to the agent, its open connections, and the effect of its settings.
+//! Envoy as the proxy of a service: its connection to the agent, its open connections, and the
+//! effect of its settings.
 
 mod agent_tls;
 mod connections;

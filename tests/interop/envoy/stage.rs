@@ -1,4 +1,5 @@
-//! What the tests of Envoy share: proxies, an application behind them, and connections through them.
+//! What the tests of Envoy share: proxies, an application behind them, and connections through
+//! them.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -23,16 +24,24 @@ pub(super) fn at(port: u16) -> Http {
 
 pub(super) fn until_status(port: u16, path: &str, status: u16) {
     wait::until_true(&format!("status {status} for {path}"), LONG, || {
-        at(port).request("GET", path, b"").is_ok_and(|reply| reply.status == status)
+        at(port)
+            .request("GET", path, b"")
+            .is_ok_and(|reply| reply.status == status)
     });
 }
 
 pub(super) fn set_protocol(http: &Http, service: &str, protocol: &str) {
-    http.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": service, "Protocol": protocol}));
+    http.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-defaults", "Name": service, "Protocol": protocol}),
+    );
 }
 
 pub(super) fn deny(http: &Http, caller: &str) {
-    http.put_json(&format!("/v1/connect/intentions/exact?source={caller}&destination=*"), &json!({"Action": "deny"}));
+    http.put_json(
+        &format!("/v1/connect/intentions/exact?source={caller}&destination=*"),
+        &json!({"Action": "deny"}),
+    );
 }
 
 pub(super) fn upstream(service: &str, port: u16) -> Value {
@@ -78,19 +87,41 @@ impl Envoy {
 
     pub(super) fn run(command: &mut Command) -> Envoy {
         let admin = at(free_port());
-        command.arg("-envoy-binary").arg(tools::ENVOY.program()).args(["-admin-bind", &admin.address.to_string()]);
-        Envoy { process: Process::start(command.args(["--", "--log-level", "warning", "--concurrency", "1"])), admin }
+        command
+            .arg("-envoy-binary")
+            .arg(tools::ENVOY.program())
+            .args(["-admin-bind", &admin.address.to_string()]);
+        Envoy {
+            process: Process::start(command.args([
+                "--",
+                "--log-level",
+                "warning",
+                "--concurrency",
+                "1",
+            ])),
+            admin,
+        }
     }
 
     /// The sum of the statistics whose names end so.
     pub(super) fn stat(&self, end: &str) -> u64 {
-        let text = self.admin.request("GET", &format!("/stats?filter={end}$"), b"").map(|reply| reply.text());
-        text.unwrap_or_default().lines().filter_map(|line| line.rsplit_once(": ")?.1.parse::<u64>().ok()).sum()
+        let text = self
+            .admin
+            .request("GET", &format!("/stats?filter={end}$"), b"")
+            .map(|reply| reply.text());
+        text.unwrap_or_default()
+            .lines()
+            .filter_map(|line| line.rsplit_once(": ")?.1.parse::<u64>().ok())
+            .sum()
     }
 
     pub(super) fn until(&self, stat: &str, least: u64) {
         let reached = wait::within(LONG, || (self.stat(stat) >= least).then_some(()));
-        assert!(reached.is_some(), "{stat} stays below {least}: {}", self.process.stderr());
+        assert!(
+            reached.is_some(),
+            "{stat} stays below {least}: {}",
+            self.process.stderr()
+        );
     }
 
     pub(super) fn config(&self) -> String {
@@ -98,15 +129,20 @@ impl Envoy {
     }
 
     pub(super) fn until_config_has(&self, text: &str) {
-        wait::until_true(&format!("{text} in the configuration"), LONG, || self.config().contains(text));
+        wait::until_true(&format!("{text} in the configuration"), LONG, || {
+            self.config().contains(text)
+        });
     }
 }
 
-/// Starts an application and returns its port. It echoes lines, and responds to HTTP requests: never to `/silent`, after
-/// 16 s to `/slow`, and with an echo to `/socket` and `/stream`.
+/// Starts an application and returns its port. It echoes lines, and responds to HTTP requests:
+/// never to `/silent`, after 16 s to `/slow`, and with an echo to `/socket` and `/stream`.
 pub(super) fn application() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
-    let port = listener.local_addr().expect("a bound listener has an address").port();
+    let port = listener
+        .local_addr()
+        .expect("a bound listener has an address")
+        .port();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             std::thread::spawn(move || serve(&stream));
@@ -118,7 +154,10 @@ pub(super) fn application() -> u16 {
 fn serve(mut stream: &TcpStream) -> io::Result<()> {
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     while let Some(line) = lines.next() {
-        let Some((_, path)) = line.strip_suffix(" HTTP/1.1").and_then(|line| line.split_once(' ')) else {
+        let Some((_, path)) = line
+            .strip_suffix(" HTTP/1.1")
+            .and_then(|line| line.split_once(' '))
+        else {
             stream.write_all(format!("{line}\r\n").as_bytes())?;
             continue;
         };
@@ -147,12 +186,20 @@ impl Echo {
     }
 
     pub(super) fn websocket(port: u16) -> Echo {
-        Echo::http(port, "GET /socket HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: websocket", "HTTP/1.1 101")
+        Echo::http(
+            port,
+            "GET /socket HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: websocket",
+            "HTTP/1.1 101",
+        )
     }
 
     /// A request and a response whose bodies do not end.
     pub(super) fn stream(port: u16) -> Echo {
-        Echo::http(port, "POST /stream HTTP/1.1\r\nTransfer-Encoding: chunked", "HTTP/1.1 200")
+        Echo::http(
+            port,
+            "POST /stream HTTP/1.1\r\nTransfer-Encoding: chunked",
+            "HTTP/1.1 200",
+        )
     }
 
     /// Whether a line comes back. It has the form of a chunk, so that it also fits into a body.
@@ -172,12 +219,18 @@ impl Echo {
 
     fn http(port: u16, head: &str, status: &str) -> Echo {
         let mut echo = Echo::connect(port).expect("the port is open");
-        assert!(echo.exchange(&format!("{head}\r\nHost: api\r\n\r\n"), status) && echo.is_alive(), "{head}");
+        assert!(
+            echo.exchange(&format!("{head}\r\nHost: api\r\n\r\n"), status) && echo.is_alive(),
+            "{head}"
+        );
         echo
     }
 
     fn exchange(&mut self, sent: &str, expected: &str) -> bool {
         self.0.get_mut().write_all(sent.as_bytes()).is_ok()
-            && (&mut self.0).lines().map_while(Result::ok).any(|line| line.starts_with(expected))
+            && (&mut self.0)
+                .lines()
+                .map_while(Result::ok)
+                .any(|line| line.starts_with(expected))
     }
 }

@@ -1,10 +1,11 @@
 //! Access control on a whole node.
 //!
-//! `matrix` sends every request of the table in `rows` with each kind of token, to a server and to client agents. `agents`
-//! covers what client agents write themselves, `effects` what a permitted write makes others do. `leaks` checks that
-//! blocking queries, cached responses and DNS show no hidden rows, `repeated` that responses which the node keeps do not.
-//! `tokens` covers the life cycle of tokens, `lists` the `filter` parameter. `world` starts the nodes, registers test data and
-//! creates the tokens.
+//! `matrix` sends every request of the table in `rows` with each kind of token, to a server and to
+//! client agents. `agents` covers what client agents write themselves, `effects` what a permitted
+//! write makes others do. `leaks` checks that blocking queries, cached responses and DNS show no
+//! hidden rows, `repeated` that responses which the node keeps do not. `tokens` covers the life
+//! cycle of tokens, `lists` the `filter` parameter. `world` starts the nodes, registers test data
+//! and creates the tokens.
 
 mod agents;
 mod effects;

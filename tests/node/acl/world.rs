@@ -1,4 +1,5 @@
-//! A node that denies by default, with test data for two groups of names and a token for each kind of caller.
+//! A node that denies by default, with test data for two groups of names and a token for each kind
+//! of caller.
 
 use std::path::Path;
 use std::process::Command;
@@ -32,8 +33,13 @@ pub(crate) enum Caller {
 
 impl Caller {
     /// In the order of the requests: callers that can change data come last.
-    pub(crate) const ALL: [Caller; 5] =
-        [Caller::Anonymous, Caller::UnknownToken, Caller::Other, Caller::Reader, Caller::Writer];
+    pub(crate) const ALL: [Caller; 5] = [
+        Caller::Anonymous,
+        Caller::UnknownToken,
+        Caller::Other,
+        Caller::Reader,
+        Caller::Writer,
+    ];
 }
 
 /// The node that the requests are sent to.
@@ -59,16 +65,24 @@ pub(crate) struct World {
 /// Rules for the service `web`, the node `n1`, and every resource without a name.
 fn web_rules(policy: &str) -> String {
     let named = ["service", "node", "session", "agent", "event", "query"].map(|kind| {
-        let name = if ["node", "session", "agent"].contains(&kind) { "n1" } else { "web" };
-        let more = if kind == "service" { format!(" intentions = \"{policy}\"") } else { String::new() };
+        let name = if ["node", "session", "agent"].contains(&kind) {
+            "n1"
+        } else {
+            "web"
+        };
+        let more = if kind == "service" {
+            format!(" intentions = \"{policy}\"")
+        } else {
+            String::new()
+        };
         format!("{kind} \"{name}\" {{ policy = \"{policy}\"{more} }}\n")
     });
-    let plain = ["operator", "acl", "keyring", "mesh", "peering"].map(|kind| format!("{kind} = \"{policy}\"\n"));
+    let plain = ["operator", "acl", "keyring", "mesh", "peering"]
+        .map(|kind| format!("{kind} = \"{policy}\"\n"));
     let keys = if policy == "read" { "list" } else { policy };
     format!(
-        "{}{}key_prefix \"a/\" {{ policy = \"{keys}\" }}\n\
-         service \"web-gone\" {{ policy = \"{policy}\" }}\n\
-         node \"gone\" {{ policy = \"{policy}\" }}\n",
+        "{}{}key_prefix \"a/\" {{ policy = \"{keys}\" }}\nservice \"web-gone\" {{ policy = \
+         \"{policy}\" }}\nnode \"gone\" {{ policy = \"{policy}\" }}\n",
         named.concat(),
         plain.concat()
     )
@@ -96,9 +110,22 @@ fn command(folder: &Path, name: &str, settings: &Value, flags: &[&str]) -> Comma
     let file = folder.join(format!("{name}.json"));
     std::fs::write(&file, settings.to_string()).expect("writing the configuration succeeds");
     let mut command = Command::new(binaries::control());
-    command.arg("agent").args(flags).args(["-node", name, "-bind", "127.0.0.1", "-client", "127.0.0.1"]);
-    command.arg("-data-dir").arg(folder.join(name)).arg("-config-file").arg(file);
-    command.args(["-http-port", "0", "-dns-port", "0"]).args(FREE_NODE_PORTS);
+    command.arg("agent").args(flags).args([
+        "-node",
+        name,
+        "-bind",
+        "127.0.0.1",
+        "-client",
+        "127.0.0.1",
+    ]);
+    command
+        .arg("-data-dir")
+        .arg(folder.join(name))
+        .arg("-config-file")
+        .arg(file);
+    command
+        .args(["-http-port", "0", "-dns-port", "0"])
+        .args(FREE_NODE_PORTS);
     command
 }
 
@@ -110,25 +137,44 @@ impl World {
             acl[name] = value.clone();
         }
         let node = Node::guarded(folder.path(), acl);
-        World { node, _server: None, secrets: Default::default(), folder }.with_tokens()
+        World {
+            node,
+            _server: None,
+            secrets: Default::default(),
+            folder,
+        }
+        .with_tokens()
     }
 
     /// A client agent of a server that denies by default.
     fn of_agent(asked: Asked) -> World {
-        let own = if asked == Asked::Agent { json!({"acl": closed()}) } else { json!({}) };
+        let own = if asked == Asked::Agent {
+            json!({"acl": closed()})
+        } else {
+            json!({})
+        };
         World::beside_server(&own, |_| {}).with_tokens()
     }
 
-    /// A client agent with these settings, without tokens for the callers. `prepare` uses the server before the agent starts.
+    /// A client agent with these settings, without tokens for the callers. `prepare` uses the
+    /// server before the agent starts.
     pub(crate) fn beside_server(own: &Value, prepare: impl FnOnce(Http)) -> World {
         let folder = tempfile::tempdir().expect("a temporary directory can be made");
         let settings = json!({"acl": closed()});
-        let server = Process::start(&mut command(folder.path(), "s1", &settings, &["-server", "-bootstrap"]));
+        let server = Process::start(&mut command(
+            folder.path(),
+            "s1",
+            &settings,
+            &["-server", "-bootstrap"],
+        ));
         let http = Http::new(addresses(&server).http);
         let mut joined = None;
         wait::until_true("the management token", START_LIMIT, || {
             let own = http.request_as(Some(MANAGEMENT), "GET", "/v1/agent/self", b"");
-            let own = own.ok().filter(|reply| reply.status == 200).map(|reply| reply.json());
+            let own = own
+                .ok()
+                .filter(|reply| reply.status == 200)
+                .map(|reply| reply.json());
             joined = own.map(|own| format!("127.0.0.1:{}", own["Member"]["Port"]));
             joined.is_some()
         });
@@ -136,32 +182,54 @@ impl World {
         let joined = joined.expect("the server has a gossip port");
         let mut agent = command(folder.path(), "n1", own, &["-retry-join", &joined]);
         let node = Node::from_command(&mut agent, None);
-        World { node, _server: Some(server), secrets: Default::default(), folder }
+        World {
+            node,
+            _server: Some(server),
+            secrets: Default::default(),
+            folder,
+        }
     }
 
-    /// Whether a file in a data directory contains a text. The directory is `data`, beside a server `n1`, that of the server `s1`.
+    /// Whether a file in a data directory contains a text. The directory is `data`, beside a server
+    /// `n1`, that of the server `s1`.
     pub(crate) fn stores(&self, folder: &str, text: &str) -> bool {
-        let files = std::fs::read_dir(self.folder.path().join(folder)).expect("the directory exists").flatten();
-        files.map(|entry| entry.path()).filter(|path| path.is_file()).any(|path| {
-            let bytes = std::fs::read(path).expect("reading the file succeeds");
-            bytes.windows(text.len()).any(|window| window == text.as_bytes())
-        })
+        let files = std::fs::read_dir(self.folder.path().join(folder))
+            .expect("the directory exists")
+            .flatten();
+        files
+            .map(|entry| entry.path())
+            .filter(|path| path.is_file())
+            .any(|path| {
+                let bytes = std::fs::read(path).expect("reading the file succeeds");
+                bytes
+                    .windows(text.len())
+                    .any(|window| window == text.as_bytes())
+            })
     }
 
     fn with_tokens(mut self) -> World {
-        self.secrets = [web_rules("read"), web_rules("write"), OTHER_RULES.to_owned()].map(|rules| self.token(&rules));
+        self.secrets = [
+            web_rules("read"),
+            web_rules("write"),
+            OTHER_RULES.to_owned(),
+        ]
+        .map(|rules| self.token(&rules));
         self
     }
 
-    /// As `new`, with test data: `web` on the node itself, `db` on `n2`, `web-gone` on `gone`; keys, config entries,
-    /// intentions, sessions and events.
+    /// As `new`, with test data: `web` on the node itself, `db` on `n2`, `web-gone` on `gone`;
+    /// keys, config entries, intentions, sessions and events.
     pub(crate) fn with_rows() -> World {
         World::with_rows_at(Asked::Server)
     }
 
     /// The same data, with requests to another kind of node.
     pub(crate) fn with_rows_at(asked: Asked) -> World {
-        let world = if asked == Asked::Server { World::new(json!({})) } else { World::of_agent(asked) };
+        let world = if asked == Asked::Server {
+            World::new(json!({}))
+        } else {
+            World::of_agent(asked)
+        };
         let put = |path: &str, body: Value| {
             world.root("PUT", path, &body.to_string());
         };
@@ -169,9 +237,18 @@ impl World {
             "/v1/agent/service/register",
             json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h", "CheckID": "web-ttl"}}),
         );
-        put("/v1/agent/service/register", json!({"ID": "web-2", "Name": "web", "Port": 81}));
-        put("/v1/agent/check/register", json!({"Name": "disk", "TTL": "1h"}));
-        put("/v1/agent/check/register", json!({"Name": "old", "TTL": "1h"}));
+        put(
+            "/v1/agent/service/register",
+            json!({"ID": "web-2", "Name": "web", "Port": 81}),
+        );
+        put(
+            "/v1/agent/check/register",
+            json!({"Name": "disk", "TTL": "1h"}),
+        );
+        put(
+            "/v1/agent/check/register",
+            json!({"Name": "old", "TTL": "1h"}),
+        );
         put(
             "/v1/catalog/register",
             json!({
@@ -179,24 +256,45 @@ impl World {
                 "Check": {"CheckID": "db-check", "Name": "db", "ServiceID": "db", "Status": "passing"},
             }),
         );
-        put("/v1/catalog/register", json!({"Node": "gone", "Address": "10.0.0.3", "Service": {"Service": "web-gone"}}));
+        put(
+            "/v1/catalog/register",
+            json!({"Node": "gone", "Address": "10.0.0.3", "Service": {"Service": "web-gone"}}),
+        );
         world.root("PUT", "/v1/decisions/weight/n2?instance=db&passing=2", "");
-        put("/v1/config", json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
-        put("/v1/config", json!({"Kind": "service-defaults", "Name": "db", "Protocol": "tcp"}));
+        put(
+            "/v1/config",
+            json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
+        );
+        put(
+            "/v1/config",
+            json!({"Kind": "service-defaults", "Name": "db", "Protocol": "tcp"}),
+        );
         put(
             "/v1/config",
             json!({"Kind": "terminating-gateway", "Name": "web-gone", "Services": [{"Name": "web"}, {"Name": "db"}]}),
         );
         let intention = json!({"SourceName": "a", "DestinationName": "web", "Action": "allow"});
         world.root("POST", "/v1/connect/intentions", &intention.to_string());
-        put("/v1/connect/intentions/exact?source=b&destination=db", json!({"Action": "allow"}));
+        put(
+            "/v1/connect/intentions/exact?source=b&destination=db",
+            json!({"Action": "allow"}),
+        );
         for key in ["a/1", "a/2", "b/1"] {
             world.root("PUT", &format!("/v1/kv/{key}"), "hidden-value");
         }
         world.root("PUT", "/v1/session/create", r#"{"Name": "session-n1"}"#);
-        let coordinate = r#"{"Vec": [0, 0, 0, 0, 0, 0, 0, 1], "Error": 1, "Adjustment": 0, "Height": 1e-5}"#;
-        world.root("PUT", "/v1/coordinate/update", &format!(r#"{{"Node": "n2", "Coord": {coordinate}}}"#));
-        world.root("PUT", "/v1/session/create", r#"{"Name": "session-n2", "Node": "n2", "Checks": []}"#);
+        let coordinate =
+            r#"{"Vec": [0, 0, 0, 0, 0, 0, 0, 1], "Error": 1, "Adjustment": 0, "Height": 1e-5}"#;
+        world.root(
+            "PUT",
+            "/v1/coordinate/update",
+            &format!(r#"{{"Node": "n2", "Coord": {coordinate}}}"#),
+        );
+        world.root(
+            "PUT",
+            "/v1/session/create",
+            r#"{"Name": "session-n2", "Node": "n2", "Checks": []}"#,
+        );
         world.root("PUT", "/v1/event/fire/web", "");
         world.root("PUT", "/v1/event/fire/other", "");
         world
@@ -205,9 +303,20 @@ impl World {
     /// Creates a policy with these rules and a token with this policy; returns its secret.
     pub(crate) fn token(&self, rules: &str) -> String {
         let name = format!("p{}", fastrand::u64(..));
-        self.root("PUT", "/v1/acl/policy", &json!({"Name": name, "Rules": rules}).to_string());
-        let token = self.root("PUT", "/v1/acl/token", &json!({"Policies": [{"Name": name}]}).to_string());
-        token.json()["SecretID"].as_str().expect("a new token shows its secret").to_owned()
+        self.root(
+            "PUT",
+            "/v1/acl/policy",
+            &json!({"Name": name, "Rules": rules}).to_string(),
+        );
+        let token = self.root(
+            "PUT",
+            "/v1/acl/token",
+            &json!({"Policies": [{"Name": name}]}).to_string(),
+        );
+        token.json()["SecretID"]
+            .as_str()
+            .expect("a new token shows its secret")
+            .to_owned()
     }
 
     /// Sends a request with the management token; panics unless the response is 200.
@@ -218,7 +327,10 @@ impl World {
     }
 
     pub(crate) fn ask(&self, token: Option<&str>, method: &str, path: &str, body: &str) -> Reply {
-        let reply = self.node.http.request_as(token, method, path, body.as_bytes());
+        let reply = self
+            .node
+            .http
+            .request_as(token, method, path, body.as_bytes());
         reply.unwrap_or_else(|error| panic!("{method} {path}: {error}"))
     }
 

@@ -1,4 +1,5 @@
-//! The documentation lists each metric of a control node, and no other. Servers that collect metrics get the same.
+//! The documentation lists each metric of a control node, and no other. Servers that collect
+//! metrics get the same.
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -11,25 +12,41 @@ use callboard_tests::wait;
 
 #[test]
 fn every_metric_is_documented() {
-    let page = std::fs::read_to_string(workspace().join("control/docs/metrics.md")).expect("the page exists");
-    let names = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once(" | ")).map(|(names, _)| names);
-    let listed: BTreeSet<String> =
-        names.flat_map(|names| names.split(", ")).map(|name| name.trim_matches('`').to_owned()).collect();
+    let page = std::fs::read_to_string(workspace().join("control/docs/metrics.md"))
+        .expect("the page exists");
+    let names = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split_once(" | "))
+        .map(|(names, _)| names);
+    let listed: BTreeSet<String> = names
+        .flat_map(|names| names.split(", "))
+        .map(|name| name.trim_matches('`').to_owned())
+        .collect();
     let node = Node::dev();
     let own = node.http.get("/metrics").ok().text();
-    let own =
-        own.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')).map(|(name, _)| name.to_owned());
+    let own = own
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
+        .map(|(name, _)| name.to_owned());
     // The leader knows the health of the servers a moment after its start.
     let consul = wait::until("the health of the servers", START_LIMIT, || {
         let metrics = node.http.get("/v1/agent/metrics").ok();
-        metrics.text().contains("autopilot.healthy").then(|| metrics.json())
+        metrics
+            .text()
+            .contains("autopilot.healthy")
+            .then(|| metrics.json())
     });
     let of_kind = |kind: &str| consul[kind].as_array().expect("a list").clone();
     let name = |metric: &serde_json::Value| metric["Name"].as_str().expect("a name").to_owned();
     let gauges = of_kind("Gauges").iter().map(name).collect::<Vec<_>>();
     // Each gauge has one name with the host and one with the node.
-    let gauges = gauges.iter().filter_map(|name| Some(format!("consul.{}", name.strip_prefix("consul.n1.")?)));
-    let others = ["Counters", "Samples"].into_iter().flat_map(of_kind).map(|metric| name(&metric));
+    let gauges = gauges
+        .iter()
+        .filter_map(|name| Some(format!("consul.{}", name.strip_prefix("consul.n1.")?)));
+    let others = ["Counters", "Samples"]
+        .into_iter()
+        .flat_map(of_kind)
+        .map(|metric| name(&metric));
     let found: BTreeSet<String> = own.chain(gauges).chain(others).collect();
     assert_eq!(found, listed);
 }
@@ -39,11 +56,17 @@ const SENT_LIMIT: Duration = Duration::from_secs(40);
 
 /// The metrics that arrive until one begins with `last`.
 fn datagrams_until(socket: &UdpSocket, last: &str) -> Vec<String> {
-    socket.set_read_timeout(Some(SENT_LIMIT)).expect("a timeout is possible");
+    socket
+        .set_read_timeout(Some(SENT_LIMIT))
+        .expect("a timeout is possible");
     let (mut lines, mut buffer) = (Vec::new(), [0; 2048]);
     while !lines.iter().any(|line: &String| line.starts_with(last)) {
         let length = socket.recv(&mut buffer).expect("metrics arrive");
-        lines.extend(String::from_utf8_lossy(&buffer[..length]).lines().map(str::to_owned));
+        lines.extend(
+            String::from_utf8_lossy(&buffer[..length])
+                .lines()
+                .map(str::to_owned),
+        );
     }
     lines
 }
@@ -70,11 +93,18 @@ fn statsd_dogstatsd_and_statsite_get_the_metrics() {
     for gauge in shown["Gauges"].as_array().expect("a list") {
         let name = format!("{}:", gauge["Name"].as_str().expect("a name"));
         // The health of the servers is known a moment after the start.
-        let sent = lines.iter().any(|line| line.starts_with(&name) && line.ends_with("|g"));
+        let sent = lines
+            .iter()
+            .any(|line| line.starts_with(&name) && line.ends_with("|g"));
         assert!(sent || name.contains("autopilot"), "{name} in {lines:#?}");
     }
     let has = |lines: &[String], begin: &str, end: &str| {
-        assert!(lines.iter().any(|line| line.starts_with(begin) && line.ends_with(end)), "{begin}…{end} in {lines:#?}");
+        assert!(
+            lines
+                .iter()
+                .any(|line| line.starts_with(begin) && line.ends_with(end)),
+            "{begin}…{end} in {lines:#?}"
+        );
     };
     has(&lines, "consul.n1.state.kv_entries:1", "|g");
     has(&lines, "consul.client.rpc:", "|c");
@@ -88,20 +118,38 @@ fn statsd_dogstatsd_and_statsite_get_the_metrics() {
     while !lines.contains("\nconsul.kvs.apply:") {
         // Each interval has its connection.
         let (mut stream, _) = statsite.accept().expect("the node connects");
-        stream.read_to_string(&mut lines).expect("the lines are text");
+        stream
+            .read_to_string(&mut lines)
+            .expect("the lines are text");
     }
-    assert!(lines.contains("\nconsul.n1.state.kv_entries:1|g\n"), "{lines}");
+    assert!(
+        lines.contains("\nconsul.n1.state.kv_entries:1|g\n"),
+        "{lines}"
+    );
 }
 
 #[test]
 fn the_metrics_have_the_format_that_their_content_type_names() {
     let reply = Node::dev().http.get("/metrics").ok();
-    assert_eq!(reply.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
+    assert_eq!(
+        reply.header("content-type"),
+        Some("text/plain; version=0.0.4; charset=utf-8")
+    );
     let text = reply.text();
-    for line in text.lines().filter(|line| !line.starts_with("# HELP ") && !line.starts_with("# TYPE ")) {
+    for line in text
+        .lines()
+        .filter(|line| !line.starts_with("# HELP ") && !line.starts_with("# TYPE "))
+    {
         let name = line.split([' ', '{']).next().unwrap();
-        let family = ["_bucket", "_sum", "_count"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(name);
-        assert!(text.contains(&format!("# HELP {family} ")) && text.contains(&format!("# TYPE {family} ")), "{line}");
+        let family = ["_bucket", "_sum", "_count"]
+            .iter()
+            .find_map(|end| name.strip_suffix(end))
+            .unwrap_or(name);
+        assert!(
+            text.contains(&format!("# HELP {family} "))
+                && text.contains(&format!("# TYPE {family} ")),
+            "{line}"
+        );
     }
 }
 
@@ -122,9 +170,20 @@ fn scrape_targets_are_the_ports_that_prometheus_can_reach() {
             row["Service"]["Meta"]["callboard-admin-host"] = host.into();
         }
         let _ = node.http.put_json("/v1/catalog/register", &row).ok();
-        assert_eq!(targets("sidecars")[0]["targets"][0].as_str(), expected, "{row}");
+        assert_eq!(
+            targets("sidecars")[0]["targets"][0].as_str(),
+            expected,
+            "{row}"
+        );
     }
-    let labels = serde_json::json!({"node": "far", "instance": "web-1", "__meta_callboard_service": "web"});
-    assert_eq!(targets("services?tag=metrics"), serde_json::json!([{"targets": ["localhost:80"], "labels": labels}]));
-    assert_eq!(node.http.get("/v1/prometheus/agents?port=https").status, 400);
+    let labels =
+        serde_json::json!({"node": "far", "instance": "web-1", "__meta_callboard_service": "web"});
+    assert_eq!(
+        targets("services?tag=metrics"),
+        serde_json::json!([{"targets": ["localhost:80"], "labels": labels}])
+    );
+    assert_eq!(
+        node.http.get("/v1/prometheus/agents?port=https").status,
+        400
+    );
 }

@@ -31,15 +31,26 @@ fn fill(http: &Http) {
 }
 
 fn data(http: &Http) -> [Value; 3] {
-    ["/v1/kv/?recurse", "/v1/catalog/node/outside", "/v1/health/node/outside"].map(|path| http.get(path).ok().json())
+    [
+        "/v1/kv/?recurse",
+        "/v1/catalog/node/outside",
+        "/v1/health/node/outside",
+    ]
+    .map(|path| http.get(path).ok().json())
 }
 
 fn send(http: &Http, method: &str, path: &str, body: &Value) -> Reply {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    http.request(method, path, body.as_bytes()).unwrap_or_else(|error| panic!("{method} {path}: {error}"))
+    let body = if body.is_null() {
+        String::new()
+    } else {
+        body.to_string()
+    };
+    http.request(method, path, body.as_bytes())
+        .unwrap_or_else(|error| panic!("{method} {path}: {error}"))
 }
 
-/// Every operation: its method, its path with an argument, and its description. The one that stops the node is last.
+/// Every operation: its method, its path with an argument, and its description. The one that stops
+/// the node is last.
 fn operations(http: &Http) -> Vec<(String, String, Value)> {
     let mut all = Vec::new();
     for (path, operations) in description::paths(http, Some(MANAGEMENT)) {
@@ -62,9 +73,21 @@ fn operations(http: &Http) -> Vec<(String, String, Value)> {
 #[test]
 fn every_write_refuses_or_names_a_misspelt_field() {
     let (_node, http) = world();
-    let query = text(&send(&http, "POST", "/v1/query", &json!({"Service": {"Service": "web"}})).ok().json()["ID"]);
+    let query = text(
+        &send(
+            &http,
+            "POST",
+            "/v1/query",
+            &json!({"Service": {"Service": "web"}}),
+        )
+        .ok()
+        .json()["ID"],
+    );
     let (before, mut wrong, mut free) = (data(&http), Vec::new(), Vec::new());
-    for (method, path, operation) in operations(&http).into_iter().filter(|(method, ..)| method != "GET") {
+    for (method, path, operation) in operations(&http)
+        .into_iter()
+        .filter(|(method, ..)| method != "GET")
+    {
         assert_eq!(data(&http), before, "before {method} {path}");
         let content = &operation["requestBody"]["content"];
         if content.is_object() && content["application/json"].is_null() {
@@ -81,17 +104,31 @@ fn every_write_refuses_or_names_a_misspelt_field() {
             "/v1/internal/acl/authorize" => json!([{"Misspelt": "x"}]),
             _ => json!({"Misspelt": "x"}),
         };
-        let path = if method == "PUT" { path.replace(&format!("query/{ID}"), &format!("query/{query}")) } else { path };
+        let path = if method == "PUT" {
+            path.replace(&format!("query/{ID}"), &format!("query/{query}"))
+        } else {
+            path
+        };
         let reply = send(&http, &method, &path, &body);
         let is_refused = reply.status == 400 && reply.text().contains("Misspelt");
         if !is_refused && reply.header(IGNORED) != Some("Misspelt") {
-            wrong.push(format!("{method} {path}: {} {}", reply.status, reply.text()));
+            wrong.push(format!(
+                "{method} {path}: {} {}",
+                reply.status,
+                reply.text()
+            ));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert_eq!(
         free,
-        ["/v1/agent/certificate", "/v1/event/fire/", "/v1/kv/", "/v1/snapshot", "/v1/snapshot/check"],
+        [
+            "/v1/agent/certificate",
+            "/v1/event/fire/",
+            "/v1/kv/",
+            "/v1/snapshot",
+            "/v1/snapshot/check"
+        ],
         "the bodies that have no fields"
     );
 }
@@ -111,12 +148,22 @@ fn every_route_that_consul_forwards_refuses_an_unknown_datacenter() {
     for query in ["dc=dc2", "datacenter=dc2", "dc=dc1&dc=dc2"] {
         for (method, path, _) in operations(&http) {
             // These do not end, or end the node.
-            if ["/v1/agent/monitor", "/v1/agent/metrics/stream", "/v1/agent/leave"].contains(&path.as_str()) {
+            if [
+                "/v1/agent/monitor",
+                "/v1/agent/metrics/stream",
+                "/v1/agent/leave",
+            ]
+            .contains(&path.as_str())
+            {
                 continue;
             }
-            let is_local = LOCAL.iter().any(|start| path.starts_with(start)) && !path.contains("/connect/ca/")
+            let is_local = LOCAL.iter().any(|start| path.starts_with(start))
+                && !path.contains("/connect/ca/")
                 || !path.starts_with("/v1/");
-            let target = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
+            let target = format!(
+                "{path}{}{query}",
+                if path.contains('?') { '&' } else { '?' }
+            );
             let reply = send(&http, &method, &target, &Value::Null);
             if is_local == (reply.status == 500 && reply.text() == "No path to datacenter") {
                 wrong.push(format!("{method} {target}: {}", reply.status));
@@ -130,38 +177,90 @@ fn every_route_that_consul_forwards_refuses_an_unknown_datacenter() {
 #[test]
 fn mistakes_widen_no_deletion_and_others_are_named_also_at_a_client_agent() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (server, agent) = (bootstrapped("server", dir.path()), Member::start("agent", dir.path(), &[]));
+    let (server, agent) = (
+        bootstrapped("server", dir.path()),
+        Member::start("agent", dir.path(), &[]),
+    );
     agent.join(&server);
     wait_for_leader(&agent);
     fill(&server.http);
     let before = data(&server.http);
     for http in [server.http, agent.http] {
         for (method, path, body, name) in [
-            ("PUT", "/v1/txn", json!([{"KV": {"Verb": "delete-tree", "Prefix": "scratch/"}}]), "Prefix"),
-            ("PUT", "/v1/txn", json!([{"KVS": {}}, {"KV": {"Verb": "delete", "Key": "kept"}}]), "KVS"),
+            (
+                "PUT",
+                "/v1/txn",
+                json!([{"KV": {"Verb": "delete-tree", "Prefix": "scratch/"}}]),
+                "Prefix",
+            ),
+            (
+                "PUT",
+                "/v1/txn",
+                json!([{"KVS": {}}, {"KV": {"Verb": "delete", "Key": "kept"}}]),
+                "KVS",
+            ),
             (
                 "PUT",
                 "/v1/txn",
                 json!([{"Node": {"Verb": "delete", "Node": {"Node": "outside", "ServiceID": "web"}}}]),
                 "ServiceID",
             ),
-            ("PUT", "/v1/catalog/deregister", json!({"Node": "outside", "ServiceName": "mail"}), "ServiceName"),
-            ("PUT", "/v1/catalog/deregister", json!({"Node": "outside", "Service": {"ID": "mail"}}), "Service"),
-            ("PUT", "/v1/catalog/deregister", json!({"Node": "outside", "PeerName": "far"}), "PeerName"),
-            ("DELETE", "/v1/kv/?recurse&prefix=scratch/", Value::Null, "prefix"),
-            ("DELETE", "/v1/kv/?recurse", json!({"Key": "scratch/"}), "Key"),
-            ("PUT", "/v1/decisions/maintenance/outside?service=mail", Value::Null, "service"),
+            (
+                "PUT",
+                "/v1/catalog/deregister",
+                json!({"Node": "outside", "ServiceName": "mail"}),
+                "ServiceName",
+            ),
+            (
+                "PUT",
+                "/v1/catalog/deregister",
+                json!({"Node": "outside", "Service": {"ID": "mail"}}),
+                "Service",
+            ),
+            (
+                "PUT",
+                "/v1/catalog/deregister",
+                json!({"Node": "outside", "PeerName": "far"}),
+                "PeerName",
+            ),
+            (
+                "DELETE",
+                "/v1/kv/?recurse&prefix=scratch/",
+                Value::Null,
+                "prefix",
+            ),
+            (
+                "DELETE",
+                "/v1/kv/?recurse",
+                json!({"Key": "scratch/"}),
+                "Key",
+            ),
+            (
+                "PUT",
+                "/v1/decisions/maintenance/outside?service=mail",
+                Value::Null,
+                "service",
+            ),
         ] {
             let reply = send(&http, method, path, &body);
-            assert!(reply.status == 400 && reply.text().contains(name), "{path} {body}: {}", reply.text());
+            assert!(
+                reply.status == 400 && reply.text().contains(name),
+                "{path} {body}: {}",
+                reply.text()
+            );
         }
         assert_eq!(data(&http), before);
         let check = json!({"Name": "c", "Definition": {"Intervall": "1s"}});
         let row = json!({"Node": "n", "Address": "192.0.2.2", "Service": {"Service": "s", "Tag": ["a"]}, "Check": check, "a,\r\nü": 1});
         let reply = http.put_json("/v1/catalog/register?cass=1", &row);
-        assert_eq!(reply.header(IGNORED), Some("?cass, a%2C%0D%0A%C3%BC, Service.Tag, Check.Definition.Intervall"));
+        assert_eq!(
+            reply.header(IGNORED),
+            Some("?cass, a%2C%0D%0A%C3%BC, Service.Tag, Check.Definition.Intervall")
+        );
     }
-    wait::until_true("the warning", LONG, || server.process.stderr().contains("Service.Tag"));
+    wait::until_true("the warning", LONG, || {
+        server.process.stderr().contains("Service.Tag")
+    });
 }
 
 #[test]

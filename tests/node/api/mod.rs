@@ -1,10 +1,12 @@
 //! Guarantees of the architecture, checked on one control node.
 //!
-//! `change_streams` covers reads that do not end, `recent_changes` the change log, `server` other reads, writes and DNS; `blocking` blocking queries on every
-//! endpoint; `http2` many of them on one connection; `sessions` locks; `transactions` and `snapshots` what their names say;
-//! `entries_and_events` config entries, slots, events and proxies; `consul_clients` what other programs rely on;
-//! `every_route` the types, headers and defaults that clients expect on all routes; `metrics`, `health_checks` and
-//! `troubleshooting` their documentation; `mistakes` misspelt fields and unknown datacenters.
+//! `change_streams` covers reads that do not end, `recent_changes` the change log, `server` other
+//! reads, writes and DNS; `blocking` blocking queries on every endpoint; `http2` many of them on
+//! one connection; `sessions` locks; `transactions` and `snapshots` what their names say;
+//! `entries_and_events` config entries, slots, events and proxies; `consul_clients` what other
+//! programs rely on; `every_route` the types, headers and defaults that clients expect on all
+//! routes; `metrics`, `health_checks` and `troubleshooting` their documentation; `mistakes`
+//! misspelt fields and unknown datacenters.
 
 mod blocking;
 mod change_streams;

@@ -1,4 +1,5 @@
-//! Guarantees of the control node: indexes, blocking queries, consistency of reads after writes, and DNS.
+//! Guarantees of the control node: indexes, blocking queries, consistency of reads after writes,
+//! and DNS.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,17 +35,23 @@ fn register(http: &Http, id: &str, port: u16) {
 }
 
 fn put_defaults(http: &Http, name: &str, protocol: &str) {
-    let written = http.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol}));
+    let written = http.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol}),
+    );
     assert_eq!(written.json(), json!(true));
 }
 
 fn session(http: &Http) -> String {
-    let made = http.put("/v1/session/create", r#"{"LockDelay":"0s"}"#).ok().json();
+    let made = http
+        .put("/v1/session/create", r#"{"LockDelay":"0s"}"#)
+        .ok()
+        .json();
     made["ID"].as_str().expect("an id").to_owned()
 }
 
-/// During writes of every kind, no reader sees a lower index than before, or a row that is newer than the index of its
-/// response.
+/// During writes of every kind, no reader sees a lower index than before, or a row that is newer
+/// than the index of its response.
 #[test]
 #[ignore = "slow: cargo verify"]
 fn index_only_grows() {
@@ -58,12 +65,17 @@ fn index_only_grows() {
                 let mut connection = Connection::open(http.address).expect("the node listens");
                 let mut last = 0;
                 while !done.load(Ordering::Acquire) {
-                    let reply = connection.request("GET", path, b"").expect("the node responds");
+                    let reply = connection
+                        .request("GET", path, b"")
+                        .expect("the node responds");
                     let index = reply.index();
                     assert!(index >= last, "{path}: {index} after {last}");
                     if reply.status == 200 {
                         let newest = newest(&reply.json());
-                        assert!(newest <= index, "{path}: a row with index {newest} in a response with index {index}");
+                        assert!(
+                            newest <= index,
+                            "{path}: a row with index {newest} in a response with index {index}"
+                        );
                     }
                     last = index;
                 }
@@ -75,20 +87,39 @@ fn index_only_grows() {
                     for round in 0..60_u16 {
                         let id = format!("web-{writer}-{}", round % 3);
                         register(&http, &id, 1000 + round);
-                        let _ = http.put(&format!("/v1/agent/check/fail/service:{id}?note={round}"), "").ok();
-                        let _ = http.put(&format!("/v1/kv/a/{writer}/{}", round % 5), round.to_string()).ok();
-                        let _ = http.delete(&format!("/v1/kv/a/{writer}/{}", (round + 1) % 5)).ok();
-                        let _ = http.put(&format!("/v1/agent/service/deregister/{id}"), "").ok();
+                        let _ = http
+                            .put(
+                                &format!("/v1/agent/check/fail/service:{id}?note={round}"),
+                                "",
+                            )
+                            .ok();
+                        let _ = http
+                            .put(
+                                &format!("/v1/kv/a/{writer}/{}", round % 5),
+                                round.to_string(),
+                            )
+                            .ok();
+                        let _ = http
+                            .delete(&format!("/v1/kv/a/{writer}/{}", (round + 1) % 5))
+                            .ok();
+                        let _ = http
+                            .put(&format!("/v1/agent/service/deregister/{id}"), "")
+                            .ok();
                         let protocol = if round % 2 == 0 { "http" } else { "tcp" };
                         put_defaults(&http, &format!("web-{writer}"), protocol);
                         let session = session(&http);
-                        let _ = http.put(&format!("/v1/kv/a/lock/{writer}?acquire={session}"), "").ok();
+                        let _ = http
+                            .put(&format!("/v1/kv/a/lock/{writer}?acquire={session}"), "")
+                            .ok();
                         let _ = http.put(&format!("/v1/session/destroy/{session}"), "").ok();
                     }
                 })
             })
             .collect();
-        let ended: Vec<bool> = writers.into_iter().map(|writer| writer.join().is_ok()).collect();
+        let ended: Vec<bool> = writers
+            .into_iter()
+            .map(|writer| writer.join().is_ok())
+            .collect();
         done.store(true, Ordering::Release);
         assert!(ended.iter().all(|ended| *ended), "every write succeeds");
     });
@@ -98,7 +129,10 @@ fn index_only_grows() {
 fn newest(value: &serde_json::Value) -> u64 {
     match value {
         serde_json::Value::Object(map) => {
-            let own = map.get("ModifyIndex").and_then(serde_json::Value::as_u64).unwrap_or(0);
+            let own = map
+                .get("ModifyIndex")
+                .and_then(serde_json::Value::as_u64)
+                .unwrap_or(0);
             map.values().map(newest).max().unwrap_or(0).max(own)
         }
         serde_json::Value::Array(list) => list.iter().map(newest).max().unwrap_or(0),
@@ -117,13 +151,20 @@ fn no_change_no_index() {
     let session = session(&http);
     let write = || {
         register(&http, "web-1", 80);
-        let _ = http.put("/v1/agent/check/pass/service:web-1?note=fine", "").ok();
+        let _ = http
+            .put("/v1/agent/check/pass/service:web-1?note=fine", "")
+            .ok();
         http.put_json("/v1/catalog/register", &external);
         http.put_json("/v1/catalog/deregister", &json!({"Node": "unknown"}));
         let _ = http.put("/v1/kv/a/b?flags=3", "text").ok();
         let _ = http.delete("/v1/kv/a/nothing").ok();
         let _ = http.delete("/v1/kv/nothing?recurse").ok();
-        assert_eq!(http.put(&format!("/v1/kv/a/lock?acquire={session}"), "x").ok().json(), json!(true));
+        assert_eq!(
+            http.put(&format!("/v1/kv/a/lock?acquire={session}"), "x")
+                .ok()
+                .json(),
+            json!(true)
+        );
         let _ = http.put(&format!("/v1/session/renew/{session}"), "").ok();
         let _ = http.put("/v1/session/destroy/none", "").ok();
         put_defaults(&http, "web", "http");
@@ -141,11 +182,18 @@ fn no_change_no_index() {
     for _ in 0..3 {
         write();
     }
-    assert_eq!(READS.map(|path| http.get(path).index()), before, "of {READS:?}");
+    assert_eq!(
+        READS.map(|path| http.get(path).index()),
+        before,
+        "of {READS:?}"
+    );
     for (waiter, index) in waiters.into_iter().zip(before) {
         let (begun, reply, ended) = waiter.join().expect("the query gets a response");
         assert_eq!(reply.index(), index);
-        assert!(ended - begun >= Duration::from_secs(3), "{index}: the query ended without a change");
+        assert!(
+            ended - begun >= Duration::from_secs(3),
+            "{index}: the query ended without a change"
+        );
     }
 }
 
@@ -165,15 +213,30 @@ fn removal_wakes() {
     put_defaults(&http, "gone", "http");
     put_defaults(&http, "last", "http");
     let removals: [(&str, &dyn Fn()); 9] = [
-        ("/v1/config/service-defaults/gone", &|| drop(http.delete("/v1/config/service-defaults/gone").ok())),
-        ("/v1/config/service-defaults", &|| drop(http.delete("/v1/config/service-defaults/last").ok())),
-        (&info, &|| drop(http.put(&format!("/v1/session/destroy/{last}"), "").ok())),
-        ("/v1/health/service/web", &|| drop(http.put("/v1/agent/service/deregister/web-1", "").ok())),
-        ("/v1/catalog/service/ext", &|| {
-            drop(http.put_json("/v1/catalog/deregister", &json!({"Node": "e1", "ServiceID": "ext"})));
+        ("/v1/config/service-defaults/gone", &|| {
+            drop(http.delete("/v1/config/service-defaults/gone").ok())
         }),
-        ("/v1/catalog/node/e1", &|| drop(http.put_json("/v1/catalog/deregister", &json!({"Node": "e1"})))),
-        ("/v1/kv/dir/only", &|| drop(http.delete("/v1/kv/dir/only").ok())),
+        ("/v1/config/service-defaults", &|| {
+            drop(http.delete("/v1/config/service-defaults/last").ok())
+        }),
+        (&info, &|| {
+            drop(http.put(&format!("/v1/session/destroy/{last}"), "").ok())
+        }),
+        ("/v1/health/service/web", &|| {
+            drop(http.put("/v1/agent/service/deregister/web-1", "").ok())
+        }),
+        ("/v1/catalog/service/ext", &|| {
+            drop(http.put_json(
+                "/v1/catalog/deregister",
+                &json!({"Node": "e1", "ServiceID": "ext"}),
+            ));
+        }),
+        ("/v1/catalog/node/e1", &|| {
+            drop(http.put_json("/v1/catalog/deregister", &json!({"Node": "e1"})))
+        }),
+        ("/v1/kv/dir/only", &|| {
+            drop(http.delete("/v1/kv/dir/only").ok())
+        }),
         ("/v1/kv/dir/?recurse", &|| {
             let _ = http.put("/v1/kv/dir/again", "1").ok();
         }),
@@ -191,12 +254,20 @@ fn removal_wakes() {
         let begun = Instant::now();
         remove();
         let reply = waiter.join().expect("the query gets a response");
-        assert!(begun.elapsed() < Duration::from_secs(30), "{path}: the query ended late");
-        assert!(reply.index() > index, "{path}: {} after {index}", reply.index());
+        assert!(
+            begun.elapsed() < Duration::from_secs(30),
+            "{path}: the query ended late"
+        );
+        assert!(
+            reply.index() > index,
+            "{path}: {} after {index}",
+            reply.index()
+        );
     }
 }
 
-/// After the response to a write, every read returns it: in every consistency mode, on every connection, and over DNS.
+/// After the response to a write, every read returns it: in every consistency mode, on every
+/// connection, and over DNS.
 #[test]
 fn acked_is_visible() {
     let node = Node::dev();
@@ -209,13 +280,23 @@ fn acked_is_visible() {
                     let key = format!("/v1/kv/seen/{writer}");
                     let _ = http.put(&key, round.to_string()).ok();
                     for mode in ["", "&stale", "&consistent"] {
-                        assert_eq!(http.get(&format!("{key}?raw{mode}")).ok().text(), round.to_string(), "{mode}");
+                        assert_eq!(
+                            http.get(&format!("{key}?raw{mode}")).ok().text(),
+                            round.to_string(),
+                            "{mode}"
+                        );
                     }
                     let name = format!("web-{writer}");
                     let port = 1000 + round;
-                    http.put_json("/v1/agent/service/register", &json!({"Name": name, "Port": port}));
+                    http.put_json(
+                        "/v1/agent/service/register",
+                        &json!({"Name": name, "Port": port}),
+                    );
                     for mode in ["", "?stale", "?consistent"] {
-                        let found = http.get(&format!("/v1/health/service/{name}{mode}")).ok().json();
+                        let found = http
+                            .get(&format!("/v1/health/service/{name}{mode}"))
+                            .ok()
+                            .json();
                         assert_eq!(found[0]["Service"]["Port"], json!(port), "{mode}");
                     }
                     assert_eq!(dns.services(&format!("{name}.service.consul")), [(port, 1)]);
@@ -236,20 +317,31 @@ fn waiter_always_answers() {
     let ask = move |wait: &'static str| {
         thread::spawn(move || {
             let mut connection = Connection::open(http.address).expect("the node listens");
-            connection.request("GET", &format!("/v1/health/service/web?index={index}&wait={wait}"), b"")
+            connection.request(
+                "GET",
+                &format!("/v1/health/service/web?index={index}&wait={wait}"),
+                b"",
+            )
         })
     };
     let woken: Vec<_> = (0..WAITERS).map(|_| ask("60s")).collect();
     node.until_waiters(WAITERS);
     register(&http, "web-1", 81);
     for waiter in woken {
-        let reply = waiter.join().expect("no thread panics").expect("the change ends the query");
+        let reply = waiter
+            .join()
+            .expect("no thread panics")
+            .expect("the change ends the query");
         assert_eq!(reply.ok().json()[0]["Service"]["Port"], json!(81));
     }
     let index = http.get("/v1/health/service/web").index();
     let unchanged: Vec<_> = ["1ms", "50ms", "1s"]
         .into_iter()
-        .map(|wait| thread::spawn(move || http.get(&format!("/v1/health/service/web?index={index}&wait={wait}"))))
+        .map(|wait| {
+            thread::spawn(move || {
+                http.get(&format!("/v1/health/service/web?index={index}&wait={wait}"))
+            })
+        })
         .collect();
     for waiter in unchanged {
         assert_eq!(
@@ -261,7 +353,13 @@ fn waiter_always_answers() {
     // `wait=0s` means the default of five minutes. The query must still end with the node.
     let last: Vec<_> = (0..4)
         .map(|_| {
-            thread::spawn(move || http.request("GET", &format!("/v1/health/service/web?index={index}&wait=0s"), b""))
+            thread::spawn(move || {
+                http.request(
+                    "GET",
+                    &format!("/v1/health/service/web?index={index}&wait=0s"),
+                    b"",
+                )
+            })
         })
         .collect();
     node.until_waiters(4);
@@ -270,7 +368,10 @@ fn waiter_always_answers() {
         // The response may be the old index, an error or a closed connection.
         let _ = waiter.join().expect("no thread panics");
     }
-    assert!(node.process.wait(Duration::from_secs(15)).success(), "the node stops without an error");
+    assert!(
+        node.process.wait(Duration::from_secs(15)).success(),
+        "the node stops without an error"
+    );
 }
 
 /// DNS returns exactly the instances that have no critical check in the health API.
@@ -291,28 +392,69 @@ fn dns_within_health() {
     }
     for _ in 0..60 {
         let instance = dice.u8(..INSTANCES);
-        let verb = *dice.choice(&["pass", "warn", "fail"]).expect("the list is not empty");
+        let verb = *dice
+            .choice(&["pass", "warn", "fail"])
+            .expect("the list is not empty");
         match dice.u8(..10) {
-            0 => drop(http.put(&format!("/v1/agent/maintenance?enable={}", dice.bool()), "").ok()),
+            0 => drop(
+                http.put(&format!("/v1/agent/maintenance?enable={}", dice.bool()), "")
+                    .ok(),
+            ),
             1 => {
-                let path = format!("/v1/agent/service/maintenance/web-{instance}?enable={}", dice.bool());
+                let path = format!(
+                    "/v1/agent/service/maintenance/web-{instance}?enable={}",
+                    dice.bool()
+                );
                 let _ = http.put(&path, "").ok();
             }
-            _ => drop(http.put(&format!("/v1/agent/check/{verb}/service:web-{instance}"), "").ok()),
+            _ => drop(
+                http.put(
+                    &format!("/v1/agent/check/{verb}/service:web-{instance}"),
+                    "",
+                )
+                .ok(),
+            ),
         }
         let rows = http.get("/v1/health/service/web").ok().json();
         let mut available: Vec<IpAddr> = rows
             .as_array()
             .expect("a list")
             .iter()
-            .filter(|row| row["Checks"].as_array().expect("a list").iter().all(|check| check["Status"] != "critical"))
-            .map(|row| row["Service"]["Address"].as_str().expect("text").parse().expect("an address"))
+            .filter(|row| {
+                row["Checks"]
+                    .as_array()
+                    .expect("a list")
+                    .iter()
+                    .all(|check| check["Status"] != "critical")
+            })
+            .map(|row| {
+                row["Service"]["Address"]
+                    .as_str()
+                    .expect("text")
+                    .parse()
+                    .expect("an address")
+            })
             .collect();
         available.sort_unstable();
-        assert_eq!(dns.addresses("web.service.consul"), available, "seed {seed}: {rows}");
-        assert_eq!(dns.services("web.service.consul").len(), available.len(), "seed {seed}");
-        let code = dns.ask("web.service.consul", RecordType::A).metadata.response_code;
-        let expected = if available.is_empty() { ResponseCode::NXDomain } else { ResponseCode::NoError };
+        assert_eq!(
+            dns.addresses("web.service.consul"),
+            available,
+            "seed {seed}: {rows}"
+        );
+        assert_eq!(
+            dns.services("web.service.consul").len(),
+            available.len(),
+            "seed {seed}"
+        );
+        let code = dns
+            .ask("web.service.consul", RecordType::A)
+            .metadata
+            .response_code;
+        let expected = if available.is_empty() {
+            ResponseCode::NXDomain
+        } else {
+            ResponseCode::NoError
+        };
         assert_eq!(code, expected, "seed {seed}");
     }
 }

@@ -1,4 +1,5 @@
-//! Locks and sessions: one holder at a time, release with the session, the lock delay, and restarts.
+//! Locks and sessions: one holder at a time, release with the session, the lock delay, and
+//! restarts.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
@@ -15,11 +16,16 @@ fn session(http: &Http, fields: Value) -> String {
 }
 
 fn acquire(http: &Http, key: &str, session: &str) -> bool {
-    http.put(&format!("/v1/kv/{key}?acquire={session}"), session).ok().json() == json!(true)
+    http.put(&format!("/v1/kv/{key}?acquire={session}"), session)
+        .ok()
+        .json()
+        == json!(true)
 }
 
 fn holder(http: &Http, key: &str) -> Option<String> {
-    http.get(&format!("/v1/kv/{key}")).ok().json()[0]["Session"].as_str().map(str::to_owned)
+    http.get(&format!("/v1/kv/{key}")).ok().json()[0]["Session"]
+        .as_str()
+        .map(str::to_owned)
 }
 
 fn exists(http: &Http, session: &str) -> bool {
@@ -50,52 +56,93 @@ fn a_lock_has_one_holder_at_a_time() {
                     if !acquire(&http, "race", &session) {
                         continue;
                     }
-                    assert_eq!(holders.fetch_add(1, Ordering::SeqCst), 0, "two hold the lock");
+                    assert_eq!(
+                        holders.fetch_add(1, Ordering::SeqCst),
+                        0,
+                        "two hold the lock"
+                    );
                     acquired.fetch_add(1, Ordering::SeqCst);
                     holders.fetch_sub(1, Ordering::SeqCst);
-                    assert_eq!(http.put(&format!("/v1/kv/race?release={session}"), "").json(), json!(true));
+                    assert_eq!(
+                        http.put(&format!("/v1/kv/race?release={session}"), "")
+                            .json(),
+                        json!(true)
+                    );
                 }
             });
         }
     });
     let acquired = acquired.into_inner();
     assert!(acquired > 0);
-    assert_eq!(http.get("/v1/kv/race").json()[0]["LockIndex"], json!(acquired), "LockIndex counts every acquisition");
+    assert_eq!(
+        http.get("/v1/kv/race").json()[0]["LockIndex"],
+        json!(acquired),
+        "LockIndex counts every acquisition"
+    );
 }
 
-/// Renewing changes no index. Without renewal, the session ends after its TTL, releases its locks, and ends the blocking
-/// queries for them.
+/// Renewing changes no index. Without renewal, the session ends after its TTL, releases its locks,
+/// and ends the blocking queries for them.
 #[test]
 fn a_session_exists_as_long_as_it_is_renewed() {
     let (node, _folder) = node_with_short_ttl();
     let http = node.http;
     let kept = session(&http, json!({"TTL": "1s", "NodeChecks": []}));
     let begun = Instant::now();
-    let lost = session(&http, json!({"TTL": "1s", "NodeChecks": [], "Behavior": "delete"}));
+    let lost = session(
+        &http,
+        json!({"TTL": "1s", "NodeChecks": [], "Behavior": "delete"}),
+    );
     assert!(acquire(&http, "kept", &kept) && acquire(&http, "lost", &lost));
     let index = http.get("/v1/kv/lost").index();
     let waiter = thread::spawn(move || http.get(&format!("/v1/kv/lost?index={index}&wait=60s")));
     let sessions = http.get("/v1/session/list").index();
     while exists(&http, &lost) {
-        assert!(begun.elapsed() < Duration::from_secs(20), "a session without renewal expires");
-        assert_eq!(http.put(&format!("/v1/session/renew/{kept}"), "").ok().json()[0]["ID"], json!(kept));
+        assert!(
+            begun.elapsed() < Duration::from_secs(20),
+            "a session without renewal expires"
+        );
+        assert_eq!(
+            http.put(&format!("/v1/session/renew/{kept}"), "")
+                .ok()
+                .json()[0]["ID"],
+            json!(kept)
+        );
         if exists(&http, &lost) {
             assert_eq!(http.get("/v1/session/info/none").json(), json!([]));
         }
     }
-    assert!(begun.elapsed() >= Duration::from_secs(1), "the session does not expire before its TTL");
+    assert!(
+        begun.elapsed() >= Duration::from_secs(1),
+        "the session does not expire before its TTL"
+    );
     assert!(http.get("/v1/session/list").index() > sessions);
-    assert_eq!(waiter.join().expect("the query gets a response").status, 404, "the key is deleted with its session");
-    assert_eq!(http.put(&format!("/v1/session/renew/{lost}"), "").status, 404);
-    assert_eq!(holder(&http, "kept"), Some(kept), "the renewed session keeps its lock");
+    assert_eq!(
+        waiter.join().expect("the query gets a response").status,
+        404,
+        "the key is deleted with its session"
+    );
+    assert_eq!(
+        http.put(&format!("/v1/session/renew/{lost}"), "").status,
+        404
+    );
+    assert_eq!(
+        holder(&http, "kept"),
+        Some(kept),
+        "the renewed session keeps its lock"
+    );
 }
 
-/// A critical check ends the session that depends on it; then the lock cannot be acquired until the delay has passed.
+/// A critical check ends the session that depends on it; then the lock cannot be acquired until the
+/// delay has passed.
 #[test]
 fn a_lost_lock_is_free_after_the_lock_delay() {
     let node = Node::dev();
     let http = node.http;
-    http.put_json("/v1/agent/service/register", &json!({"Name": "web", "Check": {"TTL": "10m", "Status": "passing"}}));
+    http.put_json(
+        "/v1/agent/service/register",
+        &json!({"Name": "web", "Check": {"TTL": "10m", "Status": "passing"}}),
+    );
     let fields = json!({"LockDelay": "1500ms", "ServiceChecks": [{"ID": "service:web"}], "NodeChecks": ["serfHealth"]});
     let first = session(&http, fields);
     let second = session(&http, json!({}));
@@ -103,11 +150,21 @@ fn a_lost_lock_is_free_after_the_lock_delay() {
     let begun = Instant::now();
     let _ = http.put("/v1/agent/check/fail/service:web", "").ok();
     assert!(!exists(&http, &first) && holder(&http, "held").is_none());
-    wait::until_true("the lock", Duration::from_secs(20), || acquire(&http, "held", &second));
-    assert!(begun.elapsed() >= Duration::from_millis(1500), "{:?}", begun.elapsed());
+    wait::until_true("the lock", Duration::from_secs(20), || {
+        acquire(&http, "held", &second)
+    });
+    assert!(
+        begun.elapsed() >= Duration::from_millis(1500),
+        "{:?}",
+        begun.elapsed()
+    );
     // A released lock is free at once.
     let third = session(&http, json!({}));
-    assert_eq!(http.put(&format!("/v1/kv/held?release={second}"), "").json(), json!(true));
+    assert_eq!(
+        http.put(&format!("/v1/kv/held?release={second}"), "")
+            .json(),
+        json!(true)
+    );
     assert!(acquire(&http, "held", &third));
 }
 
@@ -121,6 +178,16 @@ fn a_session_keeps_its_lock_over_a_crash_of_the_node() {
     assert_eq!(holder(&node.http, "lock"), Some(mine.clone()));
     let other = session(&node.http, json!({}));
     assert!(!acquire(&node.http, "lock", &other));
-    assert_eq!(node.http.put(&format!("/v1/session/renew/{mine}"), "").status, 200);
-    assert_eq!(node.http.put(&format!("/v1/kv/lock?release={mine}"), "").json(), json!(true));
+    assert_eq!(
+        node.http
+            .put(&format!("/v1/session/renew/{mine}"), "")
+            .status,
+        200
+    );
+    assert_eq!(
+        node.http
+            .put(&format!("/v1/kv/lock?release={mine}"), "")
+            .json(),
+        json!(true)
+    );
 }

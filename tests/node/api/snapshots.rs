@@ -1,4 +1,5 @@
-//! Snapshots over the API: a restore replaces all data and ends all blocking queries; a damaged file changes nothing.
+//! Snapshots over the API: a restore replaces all data and ends all blocking queries; a damaged
+//! file changes nothing.
 
 use std::thread;
 
@@ -16,7 +17,9 @@ fn a_restore_replaces_the_data_and_ends_all_blocking_queries() {
     let node = Node::dev();
     let http = node.http;
     let _ = http.put("/v1/kv/a", "then").ok();
-    let _ = http.put_json("/v1/session/create", &json!({"Name": "kept"})).ok();
+    let _ = http
+        .put_json("/v1/session/create", &json!({"Name": "kept"}))
+        .ok();
     let saved = http.get("/v1/snapshot").ok();
     assert_eq!(saved.header("content-type"), Some("application/x-gzip"));
     assert_eq!(saved.body[..2], [0x1f, 0x8b]);
@@ -25,27 +28,49 @@ fn a_restore_replaces_the_data_and_ends_all_blocking_queries() {
     }
     let now = http.put("/v1/kv/a", "now");
     assert_eq!(now.status, 200);
-    let (key, nodes) = (http.get("/v1/kv/a").index(), http.get("/v1/catalog/nodes").index());
+    let (key, nodes) = (
+        http.get("/v1/kv/a").index(),
+        http.get("/v1/catalog/nodes").index(),
+    );
     let (woken, listed) = thread::scope(|scope| {
         let key = scope.spawn(move || http.get(&format!("/v1/kv/a?index={key}&wait=25s")));
-        let nodes = scope.spawn(move || http.get(&format!("/v1/catalog/nodes?index={nodes}&wait=25s")));
+        let nodes =
+            scope.spawn(move || http.get(&format!("/v1/catalog/nodes?index={nodes}&wait=25s")));
         node.until_waiters(2);
         let mut damaged = saved.body.clone();
         let middle = damaged.len() / 2;
-        // More than one byte: a single one may only change from which run of zeros the padding is copied.
-        damaged[middle..][..32].iter_mut().for_each(|byte| *byte ^= 0x55);
+        // More than one byte: a single one may only change from which run of zeros the padding is
+        // copied.
+        damaged[middle..][..32]
+            .iter_mut()
+            .for_each(|byte| *byte ^= 0x55);
         for broken in [&damaged[..], &saved.body[..middle], b"junk"] {
-            let refused = http.request("PUT", "/v1/snapshot", broken).expect("the node responds");
+            let refused = http
+                .request("PUT", "/v1/snapshot", broken)
+                .expect("the node responds");
             assert_eq!(refused.status, 500, "{}", refused.text());
-            assert_eq!(value(&http, "a").as_deref(), Some("now"), "a damaged snapshot changes nothing");
+            assert_eq!(
+                value(&http, "a").as_deref(),
+                Some("now"),
+                "a damaged snapshot changes nothing"
+            );
         }
-        let restored = http.request("PUT", "/v1/snapshot", &saved.body).expect("the node responds");
+        let restored = http
+            .request("PUT", "/v1/snapshot", &saved.body)
+            .expect("the node responds");
         assert_eq!((restored.status, restored.text().as_str()), (200, ""));
         assert_eq!(value(&http, "a").as_deref(), Some("then"));
         assert_eq!(value(&http, "later/0"), None);
-        (key.join().expect("the thread does not panic"), nodes.join().expect("the thread does not panic"))
+        (
+            key.join().expect("the thread does not panic"),
+            nodes.join().expect("the thread does not panic"),
+        )
     });
-    assert!(woken.index() > key, "indexes only rise: {} after {key}", woken.index());
+    assert!(
+        woken.index() > key,
+        "indexes only rise: {} after {key}",
+        woken.index()
+    );
     assert_eq!(woken.json()[0]["Value"], "dGhlbg==");
     assert_eq!(listed.status, 200);
     assert_eq!(http.get("/v1/session/list").ok().json()[0]["Name"], "kept");
@@ -53,6 +78,10 @@ fn a_restore_replaces_the_data_and_ends_all_blocking_queries() {
     let _ = http.put("/v1/kv/a", "after").ok();
     assert!(http.get("/v1/kv/a").index() > woken.index());
     let other = Node::dev();
-    let _ = other.http.request("PUT", "/v1/snapshot", &saved.body).expect("the node responds").ok();
+    let _ = other
+        .http
+        .request("PUT", "/v1/snapshot", &saved.body)
+        .expect("the node responds")
+        .ok();
     assert_eq!(value(&other.http, "a").as_deref(), Some("then"));
 }

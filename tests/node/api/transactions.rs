@@ -1,4 +1,5 @@
-//! Transactions over the API: atomic with one index, subject to the lock delay, and limited in size.
+//! Transactions over the API: atomic with one index, subject to the lock delay, and limited in
+//! size.
 
 use std::thread;
 
@@ -7,7 +8,8 @@ use callboard_tests::node::Node;
 use serde_json::{Value, json};
 
 fn txn(http: &Http, ops: &Value) -> Reply {
-    http.request("PUT", "/v1/txn", ops.to_string().as_bytes()).expect("the node responds")
+    http.request("PUT", "/v1/txn", ops.to_string().as_bytes())
+        .expect("the node responds")
 }
 
 fn errors(reply: &Reply) -> Vec<(u64, String)> {
@@ -16,26 +18,41 @@ fn errors(reply: &Reply) -> Vec<(u64, String)> {
     assert_eq!(body["Results"], Value::Null);
     let errors = body["Errors"].as_array().expect("a list of errors");
     let error = |error: &Value| {
-        (error["OpIndex"].as_u64().expect("an index"), error["What"].as_str().expect("a text").to_owned())
+        (
+            error["OpIndex"].as_u64().expect("an index"),
+            error["What"].as_str().expect("a text").to_owned(),
+        )
     };
     errors.iter().map(error).collect()
 }
 
-/// Threads move amounts between two keys. Every read sees the same sum, and the same index for both keys.
+/// Threads move amounts between two keys. Every read sees the same sum, and the same index for both
+/// keys.
 #[test]
 fn a_transaction_is_atomic() {
     let node = Node::dev();
     let http = node.http;
-    let set = |key: &str, value: i64| json!({"KV": {"Verb": "set", "Key": key, "Value": base64(value)}});
-    assert_eq!(txn(&http, &json!([set("sum/a", 100), set("sum/b", 0)])).status, 200);
+    let set =
+        |key: &str, value: i64| json!({"KV": {"Verb": "set", "Key": key, "Value": base64(value)}});
+    assert_eq!(
+        txn(&http, &json!([set("sum/a", 100), set("sum/b", 0)])).status,
+        200
+    );
     let read = || {
         let rows = http.get("/v1/kv/sum/?recurse").ok().json();
         let row = |at: usize| {
             let value = rows[at]["Value"].as_str().expect("a value").to_owned();
-            (number(&value), rows[at]["ModifyIndex"].as_u64().expect("an index"))
+            (
+                number(&value),
+                rows[at]["ModifyIndex"].as_u64().expect("an index"),
+            )
         };
         let ((a, a_index), (b, b_index)) = (row(0), row(1));
-        assert_eq!((a + b, a_index), (100, b_index), "a read shows half a transaction");
+        assert_eq!(
+            (a + b, a_index),
+            (100, b_index),
+            "a read shows half a transaction"
+        );
         (a, b, a_index)
     };
     let moved = thread::scope(|scope| {
@@ -58,7 +75,10 @@ fn a_transaction_is_atomic() {
                 })
             })
             .collect();
-        movers.into_iter().map(|mover| mover.join().expect("the thread does not panic")).sum::<i64>()
+        movers
+            .into_iter()
+            .map(|mover| mover.join().expect("the thread does not panic"))
+            .sum::<i64>()
     });
     assert_eq!((read().0, read().1), (100 - moved, moved));
 }
@@ -69,7 +89,9 @@ fn base64(value: i64) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let text = format!("{value:03}");
     assert_eq!(text.len(), 3);
-    let word = text.bytes().fold(0_usize, |word, byte| word << 8 | usize::from(byte));
+    let word = text
+        .bytes()
+        .fold(0_usize, |word, byte| word << 8 | usize::from(byte));
     let mut out = String::new();
     for shift in [18, 12, 6, 0] {
         let _ = write!(out, "{}", char::from(LETTERS[word >> shift & 63]));
@@ -78,7 +100,9 @@ fn base64(value: i64) -> String {
 }
 
 fn number(text: &str) -> i64 {
-    (0..1000).find(|value| base64(*value) == text).expect("a number of three digits")
+    (0..1000)
+        .find(|value| base64(*value) == text)
+        .expect("a number of three digits")
 }
 
 #[test]
@@ -86,7 +110,10 @@ fn a_transaction_respects_the_lock_delay() {
     let node = Node::dev();
     let http = node.http;
     let session = |delay: &str| {
-        let made = http.put_json("/v1/session/create", &json!({"LockDelay": delay})).ok().json();
+        let made = http
+            .put_json("/v1/session/create", &json!({"LockDelay": delay}))
+            .ok()
+            .json();
         made["ID"].as_str().expect("an id").to_owned()
     };
     let (first, second) = (session("50s"), session("0s"));
@@ -98,10 +125,16 @@ fn a_transaction_respects_the_lock_delay() {
     };
     let held = txn(&http, &lock(&first)).ok().json();
     assert_eq!(held["Results"][1]["KV"]["Session"], json!(first));
-    let refused = [(1, "failed to lock key \"k\", lock is already held".to_owned())];
+    let refused = [(
+        1,
+        "failed to lock key \"k\", lock is already held".to_owned(),
+    )];
     assert_eq!(errors(&txn(&http, &lock(&second))), refused);
     let end = json!([{"Session": {"Verb": "delete", "Session": {"ID": first}}}]);
-    assert_eq!(txn(&http, &end).ok().json(), json!({"Results": [], "Errors": null}));
+    assert_eq!(
+        txn(&http, &end).ok().json(),
+        json!({"Results": [], "Errors": null})
+    );
     let refused = [(1, "failed to lock key \"k\" due to lock delay".to_owned())];
     assert_eq!(errors(&txn(&http, &lock(&second))), refused);
     assert_eq!(http.get("/v1/kv/k").ok().json()[0].get("Session"), None);
@@ -116,19 +149,48 @@ fn the_limits_of_a_transaction_are_in_the_error_text() {
     let node = Node::dev_with(&["-config-file", file.to_str().expect("the path is UTF-8")]);
     let http = node.http;
     let many = |count: usize| {
-        Value::Array((0..count).map(|at| json!({"KV": {"Verb": "get-or-empty", "Key": format!("k{at}")}})).collect())
+        Value::Array(
+            (0..count)
+                .map(|at| json!({"KV": {"Verb": "get-or-empty", "Key": format!("k{at}")}}))
+                .collect(),
+        )
     };
-    assert_eq!(txn(&http, &many(128)).ok().json()["Results"].as_array().map(Vec::len), Some(128));
+    assert_eq!(
+        txn(&http, &many(128)).ok().json()["Results"]
+            .as_array()
+            .map(Vec::len),
+        Some(128)
+    );
     let reply = txn(&http, &many(129));
-    assert_eq!((reply.status, reply.text().as_str()), (413, "Transaction contains too many operations (129 > 128)"));
+    assert_eq!(
+        (reply.status, reply.text().as_str()),
+        (413, "Transaction contains too many operations (129 > 128)")
+    );
     let set = |letters: usize| json!([{"KV": {"Verb": "set", "Key": "k", "Value": "AAAA".repeat(letters / 4)}}]);
     let reply = txn(&http, &set(136));
-    assert_eq!((reply.status, reply.text().as_str()), (413, "Value for key \"k\" is too large (102 > 100 bytes)"));
+    assert_eq!(
+        (reply.status, reply.text().as_str()),
+        (413, "Value for key \"k\" is too large (102 > 100 bytes)")
+    );
     assert_eq!(txn(&http, &set(132)).status, 200);
     let reply = txn(&http, &set(20_000));
     assert_eq!(reply.status, 413);
-    assert!(reply.text().starts_with("Request body too large, max size: 20000 bytes."), "{}", reply.text());
-    let reply = http.request("PUT", "/v1/kv/k", &[0; 101]).expect("the node responds");
+    assert!(
+        reply
+            .text()
+            .starts_with("Request body too large, max size: 20000 bytes."),
+        "{}",
+        reply.text()
+    );
+    let reply = http
+        .request("PUT", "/v1/kv/k", &[0; 101])
+        .expect("the node responds");
     assert_eq!(reply.status, 413);
-    assert!(reply.text().starts_with("Request body(101 bytes) too large, max size: 100 bytes."), "{}", reply.text());
+    assert!(
+        reply
+            .text()
+            .starts_with("Request body(101 bytes) too large, max size: 100 bytes."),
+        "{}",
+        reply.text()
+    );
 }

@@ -19,8 +19,12 @@ fn sources(folder: &Path, into: &mut String) {
 
 #[test]
 fn quoted_messages_exist() {
-    let page = std::fs::read_to_string(workspace().join("control/docs/troubleshoot.md")).expect("the page exists");
-    let messages: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    let page = std::fs::read_to_string(workspace().join("control/docs/troubleshoot.md"))
+        .expect("the page exists");
+    let messages: Vec<&str> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
+        .collect();
     assert!(messages.len() > 10, "{messages:?}");
     let mut all = String::new();
     for package in [

@@ -1,7 +1,8 @@
-//! Writes the page that lists, for each operation of the API description, the rows on the other pages.
+//! Writes the page that lists, for each operation of the API description, the rows on the other
+//! pages.
 //!
-//! Every operation needs a row about permissions, one about blocking queries if it supports them, and at least one request:
-//! from a recording, a test vector, a client library or schemathesis.
+//! Every operation needs a row about permissions, one about blocking queries if it supports them,
+//! and at least one request: from a recording, a test vector, a client library or schemathesis.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,14 @@ use serde_json::{Map, Value};
 /// Operations that no page covers, and the test that does.
 const COVERED_ELSEWHERE: &[(&str, &str)] = &[
     ("GET /ui/{name}", "a web page: suite `e2e`, `operation`"),
-    ("GET /v1/agent/metrics/stream", "an endless response: suite `e2e`, `configuration`"),
-    ("GET /v1/agent/presence", "an endless response: suite `presence`"),
+    (
+        "GET /v1/agent/metrics/stream",
+        "an endless response: suite `e2e`, `configuration`",
+    ),
+    (
+        "GET /v1/agent/presence",
+        "an endless response: suite `presence`",
+    ),
     ("GET /v1/openapi.json", "the API description: this suite"),
 ];
 
@@ -38,10 +45,18 @@ struct Coverage {
 impl Coverage {
     fn read(paths: &Map<String, Value>) -> Self {
         let mut found = Coverage::default();
-        for row in ["http", "acl"].into_iter().flat_map(written).flat_map(|(_, rows)| rows) {
+        for row in ["http", "acl"]
+            .into_iter()
+            .flat_map(written)
+            .flat_map(|(_, rows)| rows)
+        {
             let count: u32 = row[2].parse().expect("a count");
             let (equal, intended) = found.recorded.entry(row[0].clone()).or_default();
-            *if row[3] == "as recorded" { equal } else { intended } += count;
+            *if row[3] == "as recorded" {
+                equal
+            } else {
+                intended
+            } += count;
         }
         for row in written("vectors").into_values().flatten() {
             let number = row[0].parse().expect("a vector has a number");
@@ -51,7 +66,8 @@ impl Coverage {
         }
         for (title, rows) in written("rights") {
             for row in rows {
-                *found.permissions.entry(row[0].clone()).or_default() += u32::from(title == "Required permissions");
+                *found.permissions.entry(row[0].clone()).or_default() +=
+                    u32::from(title == "Required permissions");
             }
         }
         for row in written("waiting").into_values().flatten() {
@@ -80,20 +96,28 @@ impl Coverage {
             (0, intended) => format!("{intended} different"),
             (equal, intended) => format!("{equal} equal, {intended} different"),
         });
-        let vectors = self.vectors.get(operation).map(|numbers| listed(numbers.iter()));
+        let vectors = self
+            .vectors
+            .get(operation)
+            .map(|numbers| listed(numbers.iter()));
         let permissions = self.permissions.get(operation).map(|count| match count {
             0 => "exempt".to_owned(),
             count => rows(*count),
         });
         let methods = self.methods.get(operation);
-        let methods = methods.map(|of| listed(of.iter().map(|(client, count)| format!("{client} {count}"))));
+        let methods =
+            methods.map(|of| listed(of.iter().map(|(client, count)| format!("{client} {count}"))));
         let skipped = self.skipped.get(operation);
-        let covered = recorded.is_some() || vectors.is_some() || methods.is_some() || skipped.is_none();
+        let covered =
+            recorded.is_some() || vectors.is_some() || methods.is_some() || skipped.is_none();
         let cells = [
             recorded.unwrap_or_default(),
             vectors.unwrap_or_default(),
             permissions.unwrap_or_default(),
-            self.waiting.get(operation).map(|count| rows(*count)).unwrap_or_default(),
+            self.waiting
+                .get(operation)
+                .map(|count| rows(*count))
+                .unwrap_or_default(),
             methods.unwrap_or_default(),
             skipped.map_or_else(|| "tested".to_owned(), |why| format!("skipped: {why}")),
         ];
@@ -102,18 +126,33 @@ impl Coverage {
 }
 
 fn rows(count: u32) -> String {
-    if count == 1 { "1 row".to_owned() } else { format!("{count} rows") }
+    if count == 1 {
+        "1 row".to_owned()
+    } else {
+        format!("{count} rows")
+    }
 }
 
 fn listed<T: ToString>(things: impl Iterator<Item = T>) -> String {
-    things.map(|thing| thing.to_string()).collect::<Vec<_>>().join(", ")
+    things
+        .map(|thing| thing.to_string())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// The operations in a text, each a method followed by a path.
 fn operations(paths: &Map<String, Value>, text: &str) -> Vec<String> {
     let words: Vec<&str> = text.split([' ', ',']).collect();
     let named = words.windows(2).filter(|pair| METHODS.contains(&pair[0]));
-    named.filter_map(|pair| Some(format!("{} {}", pair[0], description::template(paths, pair[1])?))).collect()
+    named
+        .filter_map(|pair| {
+            Some(format!(
+                "{} {}",
+                pair[0],
+                description::template(paths, pair[1])?
+            ))
+        })
+        .collect()
 }
 
 #[test]
@@ -134,8 +173,8 @@ fn the_pages_cover_every_operation() {
         ],
     )
     .about(
-        "The numbers of equal and different responses are those of `http.md` and `acl.md`, which give the reason for each \
-         difference.",
+        "The numbers of equal and different responses are those of `http.md` and `acl.md`, which \
+         give the reason for each difference.",
     );
     let mut wrong = Vec::new();
     let mut described = BTreeSet::new();
@@ -154,26 +193,49 @@ fn the_pages_cover_every_operation() {
             let elsewhere = COVERED_ELSEWHERE.iter().any(|(known, _)| *known == name);
             match (covered, elsewhere) {
                 (false, false) => wrong.push(format!("{name}: no suite sends a request")),
-                (true, true) => wrong.push(format!("{name}: in COVERED_ELSEWHERE, but covered here")),
+                (true, true) => {
+                    wrong.push(format!("{name}: in COVERED_ELSEWHERE, but covered here"))
+                }
                 _ => {}
             }
             page.row(std::iter::once(name.clone()).chain(cells));
             described.insert(name);
         }
     }
-    // An operation on a page must exist. Client libraries also send requests to unknown paths, which have no operation.
-    let is_operation = |name: &str| METHODS.iter().any(|method| name.starts_with(&format!("{method} /")));
-    let shown = [found.permissions.keys(), found.waiting.keys()].into_iter().flatten();
-    let shown: BTreeSet<&String> = shown.chain(found.methods.keys()).filter(|name| is_operation(name)).collect();
+    // An operation on a page must exist. Client libraries also send requests to unknown paths,
+    // which have no operation.
+    let is_operation = |name: &str| {
+        METHODS
+            .iter()
+            .any(|method| name.starts_with(&format!("{method} /")))
+    };
+    let shown = [found.permissions.keys(), found.waiting.keys()]
+        .into_iter()
+        .flatten();
+    let shown: BTreeSet<&String> = shown
+        .chain(found.methods.keys())
+        .filter(|name| is_operation(name))
+        .collect();
     wrong.extend(
         shown
             .into_iter()
             .filter(|name| !described.contains(*name))
             .map(|name| format!("{name}: not in the API description")),
     );
-    assert!(wrong.is_empty(), "{} rows are missing or obsolete:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} rows are missing or obsolete:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
     page.hold();
-    let mut page = Section::new("endpoints", "Covered by other tests", &["Operation", "Test"]);
-    COVERED_ELSEWHERE.iter().for_each(|(name, place)| page.row([*name, *place]));
+    let mut page = Section::new(
+        "endpoints",
+        "Covered by other tests",
+        &["Operation", "Test"],
+    );
+    COVERED_ELSEWHERE
+        .iter()
+        .for_each(|(name, place)| page.row([*name, *place]));
     page.hold();
 }

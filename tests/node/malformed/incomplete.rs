@@ -1,5 +1,5 @@
-//! Incomplete HTTP requests, and bytes that are not HTTP: the node responds with a 4xx status or closes the connection, and
-//! applies nothing.
+//! Incomplete HTTP requests, and bytes that are not HTTP: the node responds with a 4xx status or
+//! closes the connection, and applies nothing.
 
 use std::time::Duration;
 
@@ -40,7 +40,11 @@ pub(crate) fn check(http: &Http) -> Vec<String> {
             && !(400..500).contains(&reply.status)
         {
             let sent = String::from_utf8_lossy(bytes);
-            wrong.push(format!("{sent:?}: answered {} {}", reply.status, reply.text()));
+            wrong.push(format!(
+                "{sent:?}: answered {} {}",
+                reply.status,
+                reply.text()
+            ));
         }
     }
     let found = http.get("/v1/agent/services").ok().json();

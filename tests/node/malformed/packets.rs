@@ -1,5 +1,5 @@
-//! Invalid DNS packets: the node responds with FORMERR, NOTIMP or REFUSED, or drops packets that it must ignore, such
-//! as responses and packets without a complete id.
+//! Invalid DNS packets: the node responds with FORMERR, NOTIMP or REFUSED, or drops packets that it
+//! must ignore, such as responses and packets without a complete id.
 
 use std::time::Duration;
 
@@ -22,7 +22,9 @@ pub(crate) fn check(dns: Dns) -> Vec<String> {
         match (dns.udp(&packet), codes.is_empty()) {
             (Ok(answer), false) => {
                 let code = answer.get(3).map(|byte| byte & 0x0f);
-                if answer.get(..2) != packet.get(..2) || code.is_none_or(|code| !codes.contains(&code)) {
+                if answer.get(..2) != packet.get(..2)
+                    || code.is_none_or(|code| !codes.contains(&code))
+                {
                     wrong.push(format!("DNS, {what}: answered {answer:?}"));
                 }
             }
@@ -56,7 +58,14 @@ fn table() -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
         packet
     };
     let end = valid.len();
-    let raw = |name: &[u8]| [&[0x12, 0x34, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0], name, &[0, 1, 0, 1]].concat();
+    let raw = |name: &[u8]| {
+        [
+            &[0x12, 0x34, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0],
+            name,
+            &[0, 1, 0, 1],
+        ]
+        .concat()
+    };
     vec![
         ("opcode STATUS", with(2, 0x11), vec![NOTIMP]),
         ("opcode NOTIFY", with(2, 0x21), vec![NOTIMP]),
@@ -67,12 +76,20 @@ fn table() -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
         ("answers announced", with(7, 3), vec![FORMERR]),
         ("cut in the header", valid[..14].to_vec(), vec![FORMERR]),
         ("cut in the name", valid[..18].to_vec(), vec![FORMERR]),
-        ("cut before the class", valid[..end - 2].to_vec(), vec![FORMERR]),
+        (
+            "cut before the class",
+            valid[..end - 2].to_vec(),
+            vec![FORMERR],
+        ),
         ("class CHAOS", with(end - 1, 3), vec![REFUSED]),
         ("zone transfer", with(end - 3, 252), vec![NOTIMP]),
         ("a label beyond the end", raw(&[63, b'a']), vec![FORMERR]),
         ("a pointer to itself", raw(&[0xc0, 12]), vec![FORMERR]),
         ("unassigned label type", raw(&[0x80, 1, 0]), vec![FORMERR]),
-        ("name in another domain", question("www.example.org", RecordType::A, None), vec![REFUSED]),
+        (
+            "name in another domain",
+            question("www.example.org", RecordType::A, None),
+            vec![REFUSED],
+        ),
     ]
 }

@@ -1,7 +1,9 @@
-//! The readers of what users write: configuration, definitions, policies, config entries, prepared queries and filters.
+//! The readers of what users write: configuration, definitions, policies, config entries, prepared
+//! queries and filters.
 //!
-//! Valid texts with random changes are read or refused, without a panic, and ten times the size does not take much more than
-//! ten times the time. The seed is in the message of a failure; `CALLBOARD_SEED` sets it.
+//! Valid texts with random changes are read or refused, without a panic, and ten times the size
+//! does not take much more than ten times the time. The seed is in the message of a failure;
+//! `CALLBOARD_SEED` sets it.
 
 use std::panic::catch_unwind;
 use std::time::Duration;
@@ -28,7 +30,8 @@ const READERS: [(&str, Read, &str, Long); 6] = [
     (
         "configuration",
         |text| hcl::parse(text).is_ok(),
-        "node_name = \"n\"\nports { http = 8500 }\nservice { name = \"web\" tags = [\"a\", \"b\"] }\nx = <<END\n a\nEND\n",
+        "node_name = \"n\"\nports { http = 8500 }\nservice { name = \"web\" tags = [\"a\", \"b\"] \
+         }\nx = <<END\n a\nEND\n",
         |count| "service { name = \"web\" port = 80 }\n".repeat(count),
     ),
     (
@@ -49,15 +52,23 @@ const READERS: [(&str, Read, &str, Long); 6] = [
     (
         "policy",
         |text| RuleSet::read(text).is_ok(),
-        "key_prefix \"a/\" { policy = \"write\" }\noperator = \"read\"\nservice \"web\" { policy = \"read\" intentions = \"deny\" }",
-        |count| (0..count.min(4000)).map(|number| format!("key \"{number}\" {{ policy = \"read\" }}\n")).collect(),
+        "key_prefix \"a/\" { policy = \"write\" }\noperator = \"read\"\nservice \"web\" { policy \
+         = \"read\" intentions = \"deny\" }",
+        |count| {
+            (0..count.min(4000))
+                .map(|number| format!("key \"{number}\" {{ policy = \"read\" }}\n"))
+                .collect()
+        },
     ),
     (
         "config entry",
         |text| ConfigEntry::parse(text.as_bytes()).is_ok(),
         r#"{"Kind": "service-router", "Name": "web", "Routes": [{"Match": {"HTTP": {"PathPrefix": "/a"}}, "Destination": {"Service": "b"}}]}"#,
         |count| {
-            format!(r#"{{"Kind": "proxy-defaults", "Name": "global", "Config": {{"list": [{}]}}}}"#, numbers(count))
+            format!(
+                r#"{{"Kind": "proxy-defaults", "Name": "global", "Config": {{"list": [{}]}}}}"#,
+                numbers(count)
+            )
         },
     ),
     (
@@ -67,7 +78,12 @@ const READERS: [(&str, Read, &str, Long); 6] = [
             query.is_ok_and(|query| query.validate().is_ok())
         },
         r#"{"Name": "q", "Service": {"Service": "web", "Tags": ["a"], "Failover": {"Datacenters": ["dc1"]}}, "DNS": {"TTL": "10s"}}"#,
-        |count| format!(r#"{{"Name": "q", "Service": {{"Service": "web", "IgnoreCheckIDs": [{}]}}}}"#, texts(count)),
+        |count| {
+            format!(
+                r#"{{"Name": "q", "Service": {{"Service": "web", "IgnoreCheckIDs": [{}]}}}}"#,
+                texts(count)
+            )
+        },
     ),
     (
         "filter",
@@ -123,8 +139,12 @@ fn changed(text: &str, random: &mut fastrand::Rng) -> String {
 
 /// The time that this thread has run. Other programs on the machine do not change it.
 fn processor_time() -> Duration {
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("the kernel counts the time of threads");
-    let nanoseconds = text.split(' ').next().and_then(|number| number.parse().ok());
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat")
+        .expect("the kernel counts the time of threads");
+    let nanoseconds = text
+        .split(' ')
+        .next()
+        .and_then(|number| number.parse().ok());
     Duration::from_nanos(nanoseconds.expect("the first number is the time"))
 }
 
@@ -142,7 +162,10 @@ fn changed_texts_are_read_or_refused() {
                 Err(_) => panic!("{name}: panicked with CALLBOARD_SEED={seed} at {text:?}"),
             }
         }
-        assert!(refused > 0 && refused < ROUNDS, "{name}: {refused} of {ROUNDS} refused with CALLBOARD_SEED={seed}");
+        assert!(
+            refused > 0 && refused < ROUNDS,
+            "{name}: {refused} of {ROUNDS} refused with CALLBOARD_SEED={seed}"
+        );
     }
 }
 
@@ -153,15 +176,23 @@ fn ten_times_the_size_takes_about_ten_times_the_time() {
         let time = |text: &str, runs: usize| {
             let begin = processor_time();
             for _ in 0..runs {
-                assert!(read(text), "{name}: a text of {} bytes is valid", text.len());
+                assert!(
+                    read(text),
+                    "{name}: a text of {} bytes is valid",
+                    text.len()
+                );
             }
             processor_time() - begin
         };
         // Filters are short, so that their usual size is smaller.
         let count = if name == "filter" { 70 } else { 400 };
         let (usual, longer) = (time(&make(count), 200), time(&make(count * 10), 20));
-        // Both read as much text. If the time were quadratic, the longer ones would take ten times as long.
+        // Both read as much text. If the time were quadratic, the longer ones would take ten times
+        // as long.
         let limit = usual * 3 + Duration::from_millis(20);
-        assert!(longer <= limit, "{name}: {usual:?} for 200 texts, and {longer:?} for 20 of ten times the size");
+        assert!(
+            longer <= limit,
+            "{name}: {usual:?} for 200 texts, and {longer:?} for 20 of ten times the size"
+        );
     }
 }

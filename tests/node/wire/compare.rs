@@ -1,4 +1,5 @@
-//! Finds the differences between two JSON values, as paths such as `[].Service.PeerName`, where `[]` is any element.
+//! Finds the differences between two JSON values, as paths such as `[].Service.PeerName`, where
+//! `[]` is any element.
 //!
 //! Of values that vary between runs (indexes, ids, hashes) only the format is compared.
 
@@ -39,13 +40,20 @@ fn compare(place: &str, recorded: &Value, ours: &Value, found: &mut BTreeSet<(St
         (Value::Number(a), Value::Number(b)) if a.as_f64() == b.as_f64() => {}
         _ if recorded == ours => {}
         _ => {
-            found.insert((place.to_owned(), format!("recorded {recorded}, ours {ours}")));
+            found.insert((
+                place.to_owned(),
+                format!("recorded {recorded}, ours {ours}"),
+            ));
         }
     }
 }
 
 fn join(place: &str, key: &str) -> String {
-    if place.is_empty() { key.to_owned() } else { format!("{place}.{key}") }
+    if place.is_empty() {
+        key.to_owned()
+    } else {
+        format!("{place}.{key}")
+    }
 }
 
 /// Whether the values of this key vary between runs, and have the same format.
@@ -62,24 +70,32 @@ fn varies(key: &str, recorded: &Value, ours: &Value) -> bool {
         "ID" | "AccessorID" => uuid(recorded) && uuid(ours),
         "ExternalTrustDomain" => uuid(recorded) && uuid(ours),
         "ActiveRootID" | "SigningKeyID" => is_fingerprint(recorded) && is_fingerprint(ours),
-        "CertPEM" | "PrivateKeyPEM" | "RootCert" => ours.as_str().is_some_and(|text| text.starts_with("-----BEGIN ")),
+        "CertPEM" | "PrivateKeyPEM" | "RootCert" => ours
+            .as_str()
+            .is_some_and(|text| text.starts_with("-----BEGIN ")),
         "NotBefore" | "NotAfter" | "ValidAfter" | "ValidBefore" => {
             let length = |value: &Value| value.as_str().map(str::len);
-            length(recorded) == length(ours) && ours.as_str().is_some_and(|text| text.ends_with('Z'))
+            length(recorded) == length(ours)
+                && ours.as_str().is_some_and(|text| text.ends_with('Z'))
         }
         "SerialNumber" => match (recorded, ours) {
             (Value::Number(_), Value::Number(_)) => true,
             _ => is_fingerprint(recorded) && is_fingerprint(ours),
         },
-        "TrustDomain" => ours.as_str().is_some_and(|text| text.len() == 43 && text.ends_with(".consul")),
+        "TrustDomain" => ours
+            .as_str()
+            .is_some_and(|text| text.len() == 43 && text.ends_with(".consul")),
         // Error texts that contain an index.
         "What" => match (recorded.as_str(), ours.as_str()) {
             (Some(recorded), Some(ours)) => without_numbers(recorded) == without_numbers(ours),
             _ => false,
         },
         "Hash" | "CreateTime" | "ExpirationTime" => recorded.is_string() && ours.is_string(),
-        // Secrets are removed from the recording. Ours are UUIDs, except the configured one and that of the anonymous token.
-        "SecretID" => recorded == "(secret uuid)" && (uuid(ours) || ours == "root" || ours == "anonymous"),
+        // Secrets are removed from the recording. Ours are UUIDs, except the configured one and
+        // that of the anonymous token.
+        "SecretID" => {
+            recorded == "(secret uuid)" && (uuid(ours) || ours == "root" || ours == "anonymous")
+        }
         "ContentHash" => recorded.is_string() && ours.as_str().is_some_and(|text| !text.is_empty()),
         _ => false,
     }
@@ -93,7 +109,9 @@ fn is_fingerprint(value: &Value) -> bool {
 
 /// The parts of the text between numbers.
 fn without_numbers(text: &str) -> Vec<&str> {
-    text.split(|letter: char| letter.is_ascii_digit()).filter(|part| !part.is_empty()).collect()
+    text.split(|letter: char| letter.is_ascii_digit())
+        .filter(|part| !part.is_empty())
+        .collect()
 }
 
 /// Whether a text is a UUID.
@@ -109,6 +127,9 @@ pub(crate) fn is_uuid(text: &str) -> bool {
 fn differences_are_reported_by_path() {
     let recorded = serde_json::json!([{"A": 1, "CreateIndex": 7, "B": {"C": null}}]);
     let ours = serde_json::json!([{"A": 1.0, "CreateIndex": 9, "B": {"C": []}, "D": true}]);
-    let places: Vec<String> = differences(&recorded, &ours).into_iter().map(|(place, _)| place).collect();
+    let places: Vec<String> = differences(&recorded, &ours)
+        .into_iter()
+        .map(|(place, _)| place)
+        .collect();
     assert_eq!(places, ["[].B.C", "[].D"]);
 }

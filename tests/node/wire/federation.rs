@@ -1,4 +1,5 @@
-//! The nodes of the recording of several datacenters, and what happened to them between its exchanges.
+//! The nodes of the recording of several datacenters, and what happened to them between its
+//! exchanges.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -23,13 +24,24 @@ pub(crate) struct Federation {
 impl Federation {
     pub(crate) fn new() -> Self {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-        Self { servers: BTreeMap::new(), client: None, addresses: Vec::new(), folder }
+        Self {
+            servers: BTreeMap::new(),
+            client: None,
+            addresses: Vec::new(),
+            folder,
+        }
     }
 
     /// The node that the recording calls `dc1` or `dc1-client`.
     pub(crate) fn node(&self, name: &str) -> &Member {
-        let server = self.servers.values().find(|server| server.datacenter == name);
-        server.map(|server| &server.member).or(self.client.as_ref()).expect("the node has been started")
+        let server = self
+            .servers
+            .values()
+            .find(|server| server.datacenter == name);
+        server
+            .map(|server| &server.member)
+            .or(self.client.as_ref())
+            .expect("the node has been started")
     }
 
     /// Brings about a state of the recording, from the one before it.
@@ -84,7 +96,14 @@ impl Federation {
             settings["acl"] = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
             settings["tls"] = tls(self.folder.path(), &datacenter, "server");
         }
-        let flags = ["-datacenter", &datacenter, "-dns-port", "0", "-server-port", &server_port.to_string()];
+        let flags = [
+            "-datacenter",
+            &datacenter,
+            "-dns-port",
+            "0",
+            "-server-port",
+            &server_port.to_string(),
+        ];
         let member = Member::at(
             &lan,
             Command::new(binaries::control()),
@@ -96,15 +115,35 @@ impl Federation {
         if leads {
             member::wait_for_leader(&member);
         }
-        self.addresses.push((format!("{lan}:180{number}0"), format!("{lan}:{server_port}")));
-        for recorded in [format!("180{number}2"), format!("190{number}2"), "18052".to_owned()] {
-            self.addresses.push((format!("{wan}:{recorded}"), format!("{wan}:{port}")));
+        self.addresses.push((
+            format!("{lan}:180{number}0"),
+            format!("{lan}:{server_port}"),
+        ));
+        for recorded in [
+            format!("180{number}2"),
+            format!("190{number}2"),
+            "18052".to_owned(),
+        ] {
+            self.addresses
+                .push((format!("{wan}:{recorded}"), format!("{wan}:{port}")));
         }
-        self.servers.insert(number, WanServer { member, datacenter, wan: format!("{wan}:{port}") });
+        self.servers.insert(
+            number,
+            WanServer {
+                member,
+                datacenter,
+                wan: format!("{wan}:{port}"),
+            },
+        );
     }
 
     fn kill(&mut self, number: u8) {
-        self.servers.get_mut(&number).expect("the server has been started").member.process.kill();
+        self.servers
+            .get_mut(&number)
+            .expect("the server has been started")
+            .member
+            .process
+            .kill();
     }
 
     fn until_linked(&self) {
@@ -113,7 +152,10 @@ impl Federation {
                 server.until_reached(&other.datacenter);
             }
             wait::until_true("the primary's roots", START_LIMIT, || {
-                let root = |node: &Member| node.get("/v1/connect/ca/roots").map(|roots| roots["ActiveRootID"].clone());
+                let root = |node: &Member| {
+                    node.get("/v1/connect/ca/roots")
+                        .map(|roots| roots["ActiveRootID"].clone())
+                };
                 root(&server.member).is_some_and(|own| Some(own) == root(self.node("dc1")))
             });
         }
@@ -123,7 +165,9 @@ impl Federation {
         wait::until_true(&format!("another status of {name}"), START_LIMIT, || {
             let members = self.node("dc1").http.get("/v1/agent/members?wan=1").json();
             let mut members = members.as_array().into_iter().flatten();
-            members.any(|member| member["Name"] == name && member["Status"].as_u64().is_some_and(is_wanted))
+            members.any(|member| {
+                member["Name"] == name && member["Status"].as_u64().is_some_and(is_wanted)
+            })
         });
     }
 }

@@ -17,7 +17,12 @@ fn responses_equal_the_recording_or_differ_as_intended() {
     assert!(played.rows.len() > 150, "the recording is complete");
     played.check();
     let (rows, unexplained) = names::ask_all(node.dns());
-    assert!(unexplained.is_empty(), "{} unexplained DNS responses:\n{}", unexplained.len(), unexplained.join("\n"));
+    assert!(
+        unexplained.is_empty(),
+        "{} unexplained DNS responses:\n{}",
+        unexplained.len(),
+        unexplained.join("\n")
+    );
     table::write("http", "HTTP API without access control", &played.rows);
     table::write("dns", "DNS", &rows);
 }
@@ -29,5 +34,9 @@ fn responses_with_access_control_equal_the_recording_or_differ_as_intended() {
     let played = replay::play(ACL, node.http, acl_differences::all());
     assert!(played.rows.len() > 80, "the recording is complete");
     played.check();
-    table::write("acl", "HTTP API with access control, default policy deny", &played.rows);
+    table::write(
+        "acl",
+        "HTTP API with access control, default policy deny",
+        &played.rows,
+    );
 }

@@ -1,7 +1,7 @@
 //! Replays recorded HTTP requests on a new node and compares each response with the recorded one.
 //!
-//! A difference that is not listed is an error, and so is a listed one that does not occur. Ids in recorded responses are
-//! replaced by the ids of our responses in all later requests.
+//! A difference that is not listed is an error, and so is a listed one that does not occur. Ids in
+//! recorded responses are replaced by the ids of our responses in all later requests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,7 +38,11 @@ impl Replay {
             self.unexplained.len(),
             self.unexplained.join("\n")
         );
-        assert!(self.unused.is_empty(), "listed differences that did not occur: {:#?}", self.unused);
+        assert!(
+            self.unused.is_empty(),
+            "listed differences that did not occur: {:#?}",
+            self.unused
+        );
     }
 }
 
@@ -54,34 +58,56 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
     // The secret of the token with the description "limited".
     let mut limited = None;
     for line in recording.lines() {
-        let line = ids.iter().fold(line.to_owned(), |line, (recorded, ours)| line.replace(recorded, ours));
+        let line = ids.iter().fold(line.to_owned(), |line, (recorded, ours)| {
+            line.replace(recorded, ours)
+        });
         let exchange: Value = serde_json::from_str(&line).expect("the recording is JSON");
-        let method = exchange["request"]["method"].as_str().expect("a request has a method");
-        let path = exchange["request"]["path"].as_str().expect("a request has a path");
-        // The recording shows checks before their first run. A long interval keeps them from running here, too.
+        let method = exchange["request"]["method"]
+            .as_str()
+            .expect("a request has a method");
+        let path = exchange["request"]["path"]
+            .as_str()
+            .expect("a request has a path");
+        // The recording shows checks before their first run. A long interval keeps them from
+        // running here, too.
         let body = exchange["request"]["body"].as_str().unwrap_or_default();
         let body = ["10s", "5s"].iter().fold(body.to_owned(), |body, time| {
             ["\"Interval\": ", "\"interval\": "]
                 .iter()
-                .fold(body, |body, key| body.replace(&format!("{key}\"{time}\""), &format!("{key}\"1000h\"")))
+                .fold(body, |body, key| {
+                    body.replace(&format!("{key}\"{time}\""), &format!("{key}\"1000h\""))
+                })
         });
         let request = format!("{method} {path}");
         let recorded_token = exchange["request"]["token"].as_str();
         let token: Option<String> = match recorded_token {
             None => None,
             Some("(management)") => Some(MANAGEMENT.to_owned()),
-            Some("(limited)") => Some(limited.clone().expect("an earlier request created the limited token")),
+            Some("(limited)") => Some(
+                limited
+                    .clone()
+                    .expect("an earlier request created the limited token"),
+            ),
             Some(_) => Some(UNKNOWN_SECRET.to_owned()),
         };
-        let explained = |place: &str| listed.iter().position(|difference| difference.explains(&request, &body, place));
+        let explained = |place: &str| {
+            listed
+                .iter()
+                .position(|difference| difference.explains(&request, &body, place))
+        };
         let ask = || {
             let reply = http.request_as(token.as_deref(), method, path, body.as_bytes());
             let reply = reply.unwrap_or_else(|error| panic!("{request}: {error}"));
-            (compare_reply(&exchange, &reply), serde_json::from_slice::<Value>(&reply.body).unwrap_or_default())
+            (
+                compare_reply(&exchange, &reply),
+                serde_json::from_slice::<Value>(&reply.body).unwrap_or_default(),
+            )
         };
         let (mut found, given) = ask();
         for key in ["ID", "AccessorID", "TrustDomain"] {
-            if let (Some(recorded), Some(ours)) = (exchange["json"][key].as_str(), given[key].as_str()) {
+            if let (Some(recorded), Some(ours)) =
+                (exchange["json"][key].as_str(), given[key].as_str())
+            {
                 ids.push((recorded.to_owned(), ours.to_owned()));
             }
         }
@@ -89,7 +115,8 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
             limited = given["SecretID"].as_str().map(str::to_owned);
         }
         if method == "GET" {
-            // Alias checks change a moment after the service they follow, so a read that differs is repeated.
+            // Alias checks change a moment after the service they follow, so a read that differs is
+            // repeated.
             let _ = wait::within(RETRY, || {
                 if found.iter().any(|(place, _)| explained(place).is_none()) {
                     found = ask().0;
@@ -105,42 +132,72 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
                     used.insert(at);
                     reasons.insert(listed[at].reason);
                 }
-                None => unexplained
-                    .push(format!("{request} {} {body}\n    {place}: {what}", recorded_token.unwrap_or_default())),
+                None => unexplained.push(format!(
+                    "{request} {} {body}\n    {place}: {what}",
+                    recorded_token.unwrap_or_default()
+                )),
             }
         }
-        let status = exchange["status"].as_u64().expect("a response has a status");
+        let status = exchange["status"]
+            .as_u64()
+            .expect("a response has a status");
         rows.push(Row {
-            endpoint: format!("{method} {}", description::template(&paths, path).unwrap_or("unknown path")),
+            endpoint: format!(
+                "{method} {}",
+                description::template(&paths, path).unwrap_or("unknown path")
+            ),
             request: describe(path, recorded_token, status),
             explained: reasons,
         });
     }
-    let unused =
-        listed.into_iter().enumerate().filter(|(at, _)| !used.contains(at)).map(|(_, listed)| listed).collect();
-    Replay { rows, unexplained, unused }
+    let unused = listed
+        .into_iter()
+        .enumerate()
+        .filter(|(at, _)| !used.contains(at))
+        .map(|(_, listed)| listed)
+        .collect();
+    Replay {
+        rows,
+        unexplained,
+        unused,
+    }
 }
 
-/// The differences from the recorded response, each at `status`, `header X`, `text`, `json` or a path in the JSON.
+/// The differences from the recorded response, each at `status`, `header X`, `text`, `json` or a
+/// path in the JSON.
 pub(crate) fn compare_reply(exchange: &Value, reply: &Reply) -> BTreeSet<(String, String)> {
     let mut found = BTreeSet::new();
-    let status = exchange["status"].as_u64().expect("a response has a status");
+    let status = exchange["status"]
+        .as_u64()
+        .expect("a response has a status");
     if status != u64::from(reply.status) {
-        found.insert(("status".to_owned(), format!("recorded {status}, ours {} {}", reply.status, reply.text())));
+        found.insert((
+            "status".to_owned(),
+            format!("recorded {status}, ours {} {}", reply.status, reply.text()),
+        ));
     }
     compare_headers(&exchange["headers"], reply, &mut found);
     if let Some(text) = exchange.get("text").and_then(Value::as_str) {
         if text != reply.text() {
-            found.insert(("text".to_owned(), format!("recorded {text:?}, ours {:?}", reply.text())));
+            found.insert((
+                "text".to_owned(),
+                format!("recorded {text:?}, ours {:?}", reply.text()),
+            ));
         }
     } else if let Some(recorded) = exchange.get("json") {
         match serde_json::from_slice::<Value>(&reply.body) {
             Ok(ours) => {
                 let path = exchange["request"]["path"].as_str().unwrap_or_default();
-                found.extend(compare::differences(&normalized(path, recorded), &normalized(path, &ours)));
+                found.extend(compare::differences(
+                    &normalized(path, recorded),
+                    &normalized(path, &ours),
+                ));
             }
             Err(error) => {
-                found.insert(("json".to_owned(), format!("{error} in ours: {}", reply.text())));
+                found.insert((
+                    "json".to_owned(),
+                    format!("{error} in ours: {}", reply.text()),
+                ));
             }
         }
     }
@@ -150,12 +207,18 @@ pub(crate) fn compare_reply(exchange: &Value, reply: &Reply) -> BTreeSet<(String
 /// Compares the names of the headers, and the values that do not vary.
 fn compare_headers(recorded: &Value, reply: &Reply, found: &mut BTreeSet<(String, String)>) {
     // Headers of the transport may differ.
-    let compared = |name: &str| !["content-length", "transfer-encoding", "date", "connection"].contains(&name);
+    let compared =
+        |name: &str| !["content-length", "transfer-encoding", "date", "connection"].contains(&name);
     let recorded: Vec<(String, String)> = recorded
         .as_object()
         .expect("headers are an object")
         .iter()
-        .map(|(name, value)| (name.to_lowercase(), value.as_str().unwrap_or_default().to_owned()))
+        .map(|(name, value)| {
+            (
+                name.to_lowercase(),
+                value.as_str().unwrap_or_default().to_owned(),
+            )
+        })
         .filter(|(name, _)| compared(name))
         .collect();
     for (name, value) in &recorded {
@@ -188,16 +251,31 @@ fn compare_headers(recorded: &Value, reply: &Reply, found: &mut BTreeSet<(String
     }
 }
 
-/// The value without parts that differ between processes, such as addresses and the details of `agent/self`.
+/// The value without parts that differ between processes, such as addresses and the details of
+/// `agent/self`.
 fn normalized(path: &str, value: &Value) -> Value {
     match path {
         "/v1/status/leader" => is_address(value),
-        "/v1/status/peers" => Value::Array(value.as_array().into_iter().flatten().map(is_address).collect()),
+        "/v1/status/peers" => Value::Array(
+            value
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(is_address)
+                .collect(),
+        ),
         "/v1/agent/self" => {
             let mut kept = value.clone();
             for part in ["Coord", "Stats", "Member", "DebugConfig"] {
                 if let Some(inside) = kept.get_mut(part) {
-                    *inside = Value::String(if inside.is_object() { "an object" } else { "no object" }.to_owned());
+                    *inside = Value::String(
+                        if inside.is_object() {
+                            "an object"
+                        } else {
+                            "no object"
+                        }
+                        .to_owned(),
+                    );
                 }
             }
             for name in ["NodeID", "Version", "Revision"] {
@@ -213,30 +291,42 @@ fn normalized(path: &str, value: &Value) -> Value {
         // Later versions add the partition to ids.
         path if path.starts_with("/v1/discovery-chain/") => {
             let text = (1..=3).fold(value.to_string(), |text, n| {
-                text.replace(&format!(".default.default.dc{n}\""), &format!(".default.dc{n}\""))
+                text.replace(
+                    &format!(".default.default.dc{n}\""),
+                    &format!(".default.dc{n}\""),
+                )
             });
             serde_json::from_str(&text).expect("the text is still JSON")
         }
         // Sessions are listed by id, which is random; compare them by age.
-        path if path.starts_with("/v1/session/") => {
-            sorted(value, &|value| format!("{:020}", value["CreateIndex"].as_u64().unwrap_or_default()))
-        }
+        path if path.starts_with("/v1/session/") => sorted(value, &|value| {
+            format!("{:020}", value["CreateIndex"].as_u64().unwrap_or_default())
+        }),
         // These are ordered by round trip, or not at all.
-        "/v1/catalog/datacenters" | "/v1/agent/members?wan=1" => sorted(value, &|value| value.to_string()),
-        path if path.contains("/execute") => {
-            sorted(value, &|value| format!("{}{}", value["Service"]["ID"], value["CheckID"]))
+        "/v1/catalog/datacenters" | "/v1/agent/members?wan=1" => {
+            sorted(value, &|value| value.to_string())
         }
-        path if path.starts_with("/v1/catalog/services") => sorted(value, &|value| value.to_string()),
-        _ => sorted(value, &|value| format!("{}{}", value["ServiceID"], value["CheckID"])),
+        path if path.contains("/execute") => sorted(value, &|value| {
+            format!("{}{}", value["Service"]["ID"], value["CheckID"])
+        }),
+        path if path.starts_with("/v1/catalog/services") => {
+            sorted(value, &|value| value.to_string())
+        }
+        _ => sorted(value, &|value| {
+            format!("{}{}", value["ServiceID"], value["CheckID"])
+        }),
     }
 }
 
-/// The value with every list sorted by `key`: Consul does not guarantee the order of checks and tags.
+/// The value with every list sorted by `key`: Consul does not guarantee the order of checks and
+/// tags.
 fn sorted(value: &Value, key: &dyn Fn(&Value) -> String) -> Value {
     match value {
-        Value::Object(map) => {
-            Value::Object(map.iter().map(|(name, value)| (name.clone(), sorted(value, key))).collect())
-        }
+        Value::Object(map) => Value::Object(
+            map.iter()
+                .map(|(name, value)| (name.clone(), sorted(value, key)))
+                .collect(),
+        ),
         Value::Array(list) => {
             let mut list: Vec<Value> = list.iter().map(|value| sorted(value, key)).collect();
             list.sort_by_key(|value| key(value));
@@ -249,7 +339,11 @@ fn sorted(value: &Value, key: &dyn Fn(&Value) -> String) -> Value {
 /// The value with type names instead of texts and numbers, and the first element of each list only.
 fn types(value: &Value) -> Value {
     match value {
-        Value::Object(map) => Value::Object(map.iter().map(|(name, value)| (name.clone(), types(value))).collect()),
+        Value::Object(map) => Value::Object(
+            map.iter()
+                .map(|(name, value)| (name.clone(), types(value)))
+                .collect(),
+        ),
         Value::Array(list) => Value::Array(list.iter().take(1).map(types).collect()),
         Value::String(_) => Value::from("text"),
         Value::Number(_) => Value::from("number"),
@@ -257,20 +351,35 @@ fn types(value: &Value) -> Value {
     }
 }
 
-/// The value without parts that differ between servers: address, version, log position, and ids used as keys.
+/// The value without parts that differ between servers: address, version, log position, and ids
+/// used as keys.
 fn servers(value: &Value) -> Value {
     let own = |name: &str, value: &Value| match name {
         "Address" => is_address(value),
         "LastIndex" | "LastTerm" => Value::Bool(value.as_u64().is_some_and(|number| number > 0)),
-        "StableSince" => Value::Bool(value.as_str().is_some_and(|time| time.ends_with('Z') && time.len() >= 20)),
+        "StableSince" => Value::Bool(
+            value
+                .as_str()
+                .is_some_and(|time| time.ends_with('Z') && time.len() >= 20),
+        ),
         "Version" => types(value),
         "Leader" | "Voters" if !value.is_boolean() => types(value),
         _ => servers(value),
     };
     match value {
         Value::Object(map) => {
-            let name = |name: &String| if is_uuid(name) { "an id".to_owned() } else { name.clone() };
-            Value::Object(map.iter().map(|(key, value)| (name(key), own(key, value))).collect())
+            let name = |name: &String| {
+                if is_uuid(name) {
+                    "an id".to_owned()
+                } else {
+                    name.clone()
+                }
+            };
+            Value::Object(
+                map.iter()
+                    .map(|(key, value)| (name(key), own(key, value)))
+                    .collect(),
+            )
         }
         Value::Array(list) => Value::Array(list.iter().map(servers).collect()),
         _ => value.clone(),
@@ -278,5 +387,9 @@ fn servers(value: &Value) -> Value {
 }
 
 fn is_address(value: &Value) -> Value {
-    Value::Bool(value.as_str().is_some_and(|text| text.parse::<std::net::SocketAddr>().is_ok()))
+    Value::Bool(
+        value
+            .as_str()
+            .is_some_and(|text| text.parse::<std::net::SocketAddr>().is_ok()),
+    )
 }

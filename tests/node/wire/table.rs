@@ -18,8 +18,11 @@ pub(crate) struct Row {
 /// Describes a request by the names of its query parameters, its token and the recorded status.
 pub(crate) fn describe(path: &str, token: Option<&str>, status: u64) -> String {
     let query = path.split_once('?').map_or("", |(_, query)| query);
-    let names: BTreeSet<&str> =
-        query.split('&').filter_map(|pair| pair.split('=').next()).filter(|name| !name.is_empty()).collect();
+    let names: BTreeSet<&str> = query
+        .split('&')
+        .filter_map(|pair| pair.split('=').next())
+        .filter(|name| !name.is_empty())
+        .collect();
     let mut names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
     names.extend(token.map(str::to_owned));
     match names.is_empty() {
@@ -32,16 +35,28 @@ pub(crate) fn describe(path: &str, token: Option<&str>, status: u64) -> String {
 pub(crate) fn write(page: &'static str, title: &str, rows: &[Row]) {
     let mut counts: BTreeMap<(&str, &str, &BTreeSet<&'static str>), usize> = BTreeMap::new();
     for row in rows {
-        *counts.entry((&row.endpoint, &row.request, &row.explained)).or_default() += 1;
+        *counts
+            .entry((&row.endpoint, &row.request, &row.explained))
+            .or_default() += 1;
     }
     let equal = rows.iter().filter(|row| row.explained.is_empty()).count();
     let about = format!(
-        "{} responses compared with the recording: {equal} equal, {} different for a stated reason, 0 unexplained.",
+        "{} responses compared with the recording: {equal} equal, {} different for a stated \
+         reason, 0 unexplained.",
         rows.len(),
         rows.len() - equal
     );
-    let mut section =
-        Section::new(page, title, &["Operation", "Parameters and recorded status", "Count", "Response"]).about(&about);
+    let mut section = Section::new(
+        page,
+        title,
+        &[
+            "Operation",
+            "Parameters and recorded status",
+            "Count",
+            "Response",
+        ],
+    )
+    .about(&about);
     for ((endpoint, request, explained), count) in counts {
         let response = match explained.is_empty() {
             true => "as recorded".to_owned(),

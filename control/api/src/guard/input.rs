@@ -10,5 +10,10 @@ pub(crate) fn clip(text: &str) -> String {
 
 /// Parses an index in a query parameter.
 pub(crate) fn index(name: &str, text: &str) -> Result<Index, Failure> {
-    text.parse().map_err(|_| Failure::BadRequest(format!("Invalid {name}: {:?} is not an unsigned number", clip(text))))
+    text.parse().map_err(|_| {
+        Failure::BadRequest(format!(
+            "Invalid {name}: {:?} is not an unsigned number",
+            clip(text)
+        ))
+    })
 }

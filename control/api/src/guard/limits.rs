@@ -1,4 +1,5 @@
-//! Limits of the HTTP API that the operator configures: sizes, rates, paths and networks. A reload can change them.
+//! Limits of the HTTP API that the operator configures: sizes, rates, paths and networks. A reload
+//! can change them.
 //!
 //! Pure: time is an argument.
 
@@ -13,8 +14,8 @@ use parking_lot::Mutex;
 
 use crate::guard::browser::HostNames;
 
-/// The longest wait of a blocking query, and the longest silence of a change stream, at a server that is cut off. Each
-/// response lets the client try another server.
+/// The longest wait of a blocking query, and the longest silence of a change stream, at a server
+/// that is cut off. Each response lets the client try another server.
 pub(crate) const CUT_OFF_WAIT_MAX: Duration = Duration::from_millis(1500);
 
 /// What happens to requests beyond the rate limits.
@@ -30,8 +31,8 @@ pub enum RateMode {
 /// The limits and headers.
 #[derive(Debug)]
 pub struct HttpLimits {
-    /// The maximum number of connections per client address; others are closed after an error response. An HTTP/2
-    /// connection carries up to 1024 requests at a time.
+    /// The maximum number of connections per client address; others are closed after an error
+    /// response. An HTTP/2 connection carries up to 1024 requests at a time.
     pub connections_per_client: usize,
     /// The largest value of a key, in bytes.
     pub kv_value_max: usize,
@@ -92,16 +93,32 @@ impl HttpLimits {
     }
 
     /// Whether a request is accepted. `peer` is `None` for a Unix socket.
-    pub(crate) fn admits(&self, path: &str, writes: bool, peer: Option<IpAddr>) -> Result<(), Rejection> {
-        if self.block_endpoints.iter().any(|blocked| path.starts_with(blocked.as_str())) {
-            return Err((StatusCode::FORBIDDEN, "Endpoint is blocked by agent configuration".to_owned()));
+    pub(crate) fn admits(
+        &self,
+        path: &str,
+        writes: bool,
+        peer: Option<IpAddr>,
+    ) -> Result<(), Rejection> {
+        if self
+            .block_endpoints
+            .iter()
+            .any(|blocked| path.starts_with(blocked.as_str()))
+        {
+            return Err((
+                StatusCode::FORBIDDEN,
+                "Endpoint is blocked by agent configuration".to_owned(),
+            ));
         }
         if writes
             && !self.allow_write_from.is_empty()
             && let Some(peer) = peer.map(|peer| peer.to_canonical())
-            && !self.allow_write_from.iter().any(|network| network.contains(&peer))
+            && !self
+                .allow_write_from
+                .iter()
+                .any(|network| network.contains(&peer))
         {
-            let text = format!("Writes are not accepted from {peer} (http_config.allow_write_http_from)");
+            let text =
+                format!("Writes are not accepted from {peer} (http_config.allow_write_http_from)");
             return Err((StatusCode::FORBIDDEN, text));
         }
         Ok(())
@@ -109,8 +126,14 @@ impl HttpLimits {
 
     /// Counts a request for the rate limits.
     pub(crate) fn count(&self, path: &str, writes: bool, now: Instant) -> Result<(), Rejection> {
-        let (rate, name) = if writes { (&self.writes, "write_rate") } else { (&self.reads, "read_rate") };
-        let Some(rate) = rate.as_ref().filter(|rate| !rate.take(now)) else { return Ok(()) };
+        let (rate, name) = if writes {
+            (&self.writes, "write_rate")
+        } else {
+            (&self.reads, "read_rate")
+        };
+        let Some(rate) = rate.as_ref().filter(|rate| !rate.take(now)) else {
+            return Ok(());
+        };
         match self.rate_mode {
             RateMode::Permissive => {
                 tracing::debug!(path, limit = name, "request exceeds the rate limit");
@@ -118,7 +141,8 @@ impl HttpLimits {
             }
             RateMode::Enforcing => {
                 let text = format!(
-                    "rate limit exceeded, try again later or against a different server (limits.request_limits.{name} = {})",
+                    "rate limit exceeded, try again later or against a different server \
+                     (limits.request_limits.{name} = {})",
                     rate.per_second
                 );
                 Err((StatusCode::TOO_MANY_REQUESTS, text))
@@ -138,7 +162,10 @@ impl Rate {
     /// A rate per second; must be greater than zero.
     #[must_use]
     pub fn new(per_second: f64) -> Rate {
-        Rate { per_second, bucket: Mutex::new(TokenBucket::new(per_second, 0)) }
+        Rate {
+            per_second,
+            bucket: Mutex::new(TokenBucket::new(per_second, 0)),
+        }
     }
 
     fn take(&self, now: Instant) -> bool {
@@ -160,7 +187,10 @@ mod tests {
             ..HttpLimits::default()
         };
         let check = |path: &str, writes: bool, peer: &str, expect: Option<u16>| {
-            let barred = rules.admits(path, writes, peer.parse().ok()).err().map(|barred| barred.0.as_u16());
+            let barred = rules
+                .admits(path, writes, peer.parse().ok())
+                .err()
+                .map(|barred| barred.0.as_u16());
             assert_eq!(barred, expect, "{path} {writes} {peer}");
         };
         check("/v1/acl/token", false, "10.1.1.1", Some(403));
@@ -175,13 +205,28 @@ mod tests {
     #[test]
     fn requests_beyond_the_rate_are_rejected_or_only_logged() {
         let now = Instant::now();
-        let rules = |rate_mode| HttpLimits { rate_mode, reads: Some(Rate::new(2.0)), ..HttpLimits::default() };
-        let is_accepted = |rules: &HttpLimits, path: &str, now| rules.count(path, false, now).is_ok();
+        let rules = |rate_mode| HttpLimits {
+            rate_mode,
+            reads: Some(Rate::new(2.0)),
+            ..HttpLimits::default()
+        };
+        let is_accepted =
+            |rules: &HttpLimits, path: &str, now| rules.count(path, false, now).is_ok();
         let enforcing = rules(RateMode::Enforcing);
-        let first: Vec<bool> = (0..4).map(|_| is_accepted(&enforcing, "/v1/kv/a", now)).collect();
+        let first: Vec<bool> = (0..4)
+            .map(|_| is_accepted(&enforcing, "/v1/kv/a", now))
+            .collect();
         assert_eq!(first, [true, true, false, false]);
-        assert!(is_accepted(&enforcing, "/v1/kv/a", now + Duration::from_millis(500)));
-        assert!(!is_accepted(&enforcing, "/v1/kv/a", now + Duration::from_millis(500)));
+        assert!(is_accepted(
+            &enforcing,
+            "/v1/kv/a",
+            now + Duration::from_millis(500)
+        ));
+        assert!(!is_accepted(
+            &enforcing,
+            "/v1/kv/a",
+            now + Duration::from_millis(500)
+        ));
         let permissive = rules(RateMode::Permissive);
         assert!((0..4).all(|_| is_accepted(&permissive, "/v1/kv/a", now)));
     }

@@ -27,34 +27,56 @@ use crate::route::schema::*;
 use crate::route::{Bridged, Mark, Right, Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    route::put("/v1/config", "Create or update a config entry", |call| Box::pin(put(call)))
-        .bridged(Bridged::Copied)
-        .at_primary()
-        .with(&[CAS])
-        .accepts(schema_of::<ConfigEntry>())
-        .returns(schema_of::<bool>())
-        .marked(Mark::Referring)
-        .needs(Right::Writing(&[Resource::Service, Resource::Intention, Resource::Mesh, Resource::Operator])),
-    query("/v1/config/{kind}", "List the config entries of a kind, or read one", get)
-        .with(&[READ, FILTER])
-        .returns(one_of::<Vec<ConfigShown>, ConfigShown>()),
-    route::delete("/v1/config/{kind}", "Delete a config entry", |call| Box::pin(delete(call)))
-        .bridged(Bridged::Copied)
-        .at_primary()
-        .with(&[CAS])
-        .returns(one_of::<BTreeMap<String, bool>, bool>())
-        .marked(Mark::Referring),
+    route::put("/v1/config", "Create or update a config entry", |call| {
+        Box::pin(put(call))
+    })
+    .bridged(Bridged::Copied)
+    .at_primary()
+    .with(&[CAS])
+    .accepts(schema_of::<ConfigEntry>())
+    .returns(schema_of::<bool>())
+    .marked(Mark::Referring)
+    .needs(Right::Writing(&[
+        Resource::Service,
+        Resource::Intention,
+        Resource::Mesh,
+        Resource::Operator,
+    ])),
+    query(
+        "/v1/config/{kind}",
+        "List the config entries of a kind, or read one",
+        get,
+    )
+    .with(&[READ, FILTER])
+    .returns(one_of::<Vec<ConfigShown>, ConfigShown>()),
+    route::delete("/v1/config/{kind}", "Delete a config entry", |call| {
+        Box::pin(delete(call))
+    })
+    .bridged(Bridged::Copied)
+    .at_primary()
+    .with(&[CAS])
+    .returns(one_of::<BTreeMap<String, bool>, bool>())
+    .marked(Mark::Referring),
 ];
 
 async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
+    let cas = call
+        .params
+        .get("cas")
+        .map(|text| index("cas", text))
+        .transpose()?;
     let body = call.body(BODY_MAX).await?;
     Ok(json(&write(call, &body, cas).await?, call.pretty()))
 }
 
 /// Checks and writes an entry. Returns whether the condition was met.
-pub(super) async fn write(call: &Call<'_>, body: &[u8], cas: Option<Index>) -> Result<bool, Failure> {
-    let entry = decoding(body, ConfigEntry::decode).map_err(|error| Failure::BadRequest(error.to_string()))?;
+pub(super) async fn write(
+    call: &Call<'_>,
+    body: &[u8],
+    cas: Option<Index>,
+) -> Result<bool, Failure> {
+    let entry = decoding(body, ConfigEntry::decode)
+        .map_err(|error| Failure::BadRequest(error.to_string()))?;
     let (resource, guard) = guard(entry.kind(), entry.name());
     let access = call.access()?;
     access.permit(resource, guard, Level::Write)?;
@@ -62,15 +84,24 @@ pub(super) async fn write(call: &Call<'_>, body: &[u8], cas: Option<Index>) -> R
     for service in entry.destinations() {
         access.permit(Resource::Service, service, Level::Read)?;
     }
-    call.api.heavy(|| validate(call, &entry)).await.map_err(Failure::Refused)?;
-    let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();
-    let outcome = call.propose_recorded(Command::ConfigSet { body, cas }).await?;
+    call.api
+        .heavy(|| validate(call, &entry))
+        .await
+        .map_err(Failure::Refused)?;
+    let body = String::from_utf8_lossy(&encode(&entry, false))
+        .as_ref()
+        .into();
+    let outcome = call
+        .propose_recorded(Command::ConfigSet { body, cas })
+        .await?;
     Ok(outcome == Outcome::ConditionMet(true))
 }
 
 fn validate(call: &Call<'_>, entry: &ConfigEntry) -> Result<(), String> {
     pattern_budget::check_entry(entry)?;
-    entry.validate().map_err(|error| EntryError::from(error).to_string())?;
+    entry
+        .validate()
+        .map_err(|error| EntryError::from(error).to_string())?;
     callboard_node::connect::envoy::MeshTls::validate(entry)?;
     check_entry(entry)?;
     callboard::rate_limit::validate(entry)?;
@@ -79,15 +110,40 @@ fn validate(call: &Call<'_>, entry: &ConfigEntry) -> Result<(), String> {
 }
 
 /// Deletes an entry that the caller may write. Returns whether the condition was met.
-pub(super) async fn remove(call: &Call<'_>, kind: EntryKind, name: &str, cas: Option<Index>) -> Result<bool, Failure> {
-    call.api.heavy(|| check_chains(call, kind, name, None)).await.map_err(Failure::Refused)?;
-    Ok(call.propose_recorded(Command::ConfigDelete { kind, name: name.into(), cas }).await?
+pub(super) async fn remove(
+    call: &Call<'_>,
+    kind: EntryKind,
+    name: &str,
+    cas: Option<Index>,
+) -> Result<bool, Failure> {
+    call.api
+        .heavy(|| check_chains(call, kind, name, None))
+        .await
+        .map_err(Failure::Refused)?;
+    Ok(call
+        .propose_recorded(Command::ConfigDelete {
+            kind,
+            name: name.into(),
+            cas,
+        })
+        .await?
         == Outcome::ConditionMet(true))
 }
 
-fn check_chains(call: &Call<'_>, kind: EntryKind, name: &str, entry: Option<&ConfigEntry>) -> Result<(), String> {
+fn check_chains(
+    call: &Call<'_>,
+    kind: EntryKind,
+    name: &str,
+    entry: Option<&ConfigEntry>,
+) -> Result<(), String> {
     let registry = &call.api.cluster.registry();
-    ChainChange { registry, kind, name, entry }.check(&call.api.identity.datacenter)
+    ChainChange {
+        registry,
+        kind,
+        name,
+        entry,
+    }
+    .check(&call.api.identity.datacenter)
 }
 
 /// Checks an entry with its counterpart: the defaults and the resolver of an external service.
@@ -113,25 +169,36 @@ pub(super) fn kind_and_name<'a>(call: &Call<'a>) -> (&'a str, &'a str) {
 
 fn get(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     match kind_and_name(call) {
-        ("", _) => Err(Failure::NotFound("Must provide either a kind or both kind and name".to_owned())),
+        ("", _) => Err(Failure::NotFound(
+            "Must provide either a kind or both kind and name".to_owned(),
+        )),
         (kind, "") => all(parse(kind)?, &options),
         (kind, name) => Ok(one(parse(kind)?, name)),
     }
 }
 
 fn parse(kind: &str) -> Result<EntryKind, Failure> {
-    kind.parse().map_err(|error: callboard_proto::config_entry::UnknownKind| Failure::Refused(error.to_string()))
+    kind.parse()
+        .map_err(|error: callboard_proto::config_entry::UnknownKind| {
+            Failure::Refused(error.to_string())
+        })
 }
 
 async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     let (kind, name) = kind_and_name(call);
     if kind.is_empty() || name.is_empty() {
-        return Err(Failure::NotFound("Must provide both a kind and name to delete".to_owned()));
+        return Err(Failure::NotFound(
+            "Must provide both a kind and name to delete".to_owned(),
+        ));
     }
     let kind = parse(kind)?;
     let (resource, guard) = guard(kind, name);
     call.permit(resource, guard, Level::Write)?;
-    let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
+    let cas = call
+        .params
+        .get("cas")
+        .map(|text| index("cas", text))
+        .transpose()?;
     let is_met = remove(call, kind, name, cas).await?;
     Ok(match cas {
         None => json(&serde_json::Map::new(), call.pretty()),
@@ -167,21 +234,31 @@ pub(super) fn guard(kind: EntryKind, name: &str) -> (Resource, &str) {
 pub(super) fn reading(kind: EntryKind, name: &str) -> Option<(Resource, &str)> {
     match kind {
         EntryKind::ProxyDefaults | EntryKind::Mesh => None,
-        EntryKind::IngressGateway | EntryKind::TerminatingGateway => Some((Resource::Service, name)),
+        EntryKind::IngressGateway | EntryKind::TerminatingGateway => {
+            Some((Resource::Service, name))
+        }
         kind => Some(guard(kind, name)),
     }
 }
 
 fn show(row: &ConfigRow) -> ConfigShown {
-    ConfigShown { entry: (*row.entry).clone(), create_index: row.created, modify_index: row.modified }
+    ConfigShown {
+        entry: (*row.entry).clone(),
+        create_index: row.created,
+        modify_index: row.modified,
+    }
 }
 
 fn all(kind: EntryKind, options: &ReadOptions) -> Result<Query, Failure> {
     let filter = filter::<Document<ConfigEntries>>(options)?;
     let query = Query::json(vec![Topic::Config(kind)], move |registry, access| {
         let may_read = |(resource, name)| access.allows(resource, name, Level::Read);
-        let rows = registry.configs(kind).filter(|row| reading(kind, row.entry.name()).is_none_or(may_read));
-        rows.map(show).filter(|row| filter.matches(&Document::of(row))).collect::<Vec<_>>()
+        let rows = registry
+            .configs(kind)
+            .filter(|row| reading(kind, row.entry.name()).is_none_or(may_read));
+        rows.map(show)
+            .filter(|row| filter.matches(&Document::of(row)))
+            .collect::<Vec<_>>()
     });
     Ok(query.shared())
 }
@@ -191,9 +268,12 @@ fn one(kind: EntryKind, name: &str) -> Query {
     let missing = move || Answer::text(StatusCode::NOT_FOUND, text.clone());
     let shown = Text::from(name);
     let indexed = shown.clone();
-    let query =
-        Query::one(vec![Topic::Config(kind)], move |registry, _| registry.config(kind, &shown).map(show), missing)
-            .indexed(move |registry| Some(registry.config(kind, &indexed)?.modified));
+    let query = Query::one(
+        vec![Topic::Config(kind)],
+        move |registry, _| registry.config(kind, &shown).map(show),
+        missing,
+    )
+    .indexed(move |registry| Some(registry.config(kind, &indexed)?.modified));
     match reading(kind, name) {
         Some((resource, name)) => query.needs(resource, name, Level::Read),
         None => query,

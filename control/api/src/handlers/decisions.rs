@@ -1,4 +1,5 @@
-//! `/v1/decisions`: maintenance and weights that an operator sets, and that outlast the registrations of their subject.
+//! `/v1/decisions`: maintenance and weights that an operator sets, and that outlast the
+//! registrations of their subject.
 
 use std::time::Duration;
 
@@ -7,7 +8,9 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, NodeName, ServiceName};
-use callboard_registry::{Command, DECISION_COMMANDS, DecisionCommand, DecisionRow, DecisionVerb, Outcome};
+use callboard_registry::{
+    Command, DECISION_COMMANDS, DecisionCommand, DecisionRow, DecisionVerb, Outcome,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -25,38 +28,71 @@ const FORGET_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// How long a write waits for a server that has just joined to state what it reads.
 const STATEMENTS_MAX: Duration = Duration::from_secs(1);
 
-const SUBJECT: &[Parameter] = &[parameter("instance", "The id of the instance; without it, the node", Value::Text)];
+const SUBJECT: &[Parameter] = &[parameter(
+    "instance",
+    "The id of the instance; without it, the node",
+    Value::Text,
+)];
 const INSTANCE: &[Parameter] = &[parameter("instance", "The id of the instance", Value::Text)];
-const REASON: &[Parameter] = &[parameter("reason", "The reason, shown in the maintenance check", Value::Text)];
+const REASON: &[Parameter] = &[parameter(
+    "reason",
+    "The reason, shown in the maintenance check",
+    Value::Text,
+)];
 const WEIGHTS: &[Parameter] = &[
-    parameter("passing", "The weight while all checks pass, from 1 to 65535", Value::Number),
-    parameter("warning", "The weight while a check is in warning; default: unchanged", Value::Number),
+    parameter(
+        "passing",
+        "The weight while all checks pass, from 1 to 65535",
+        Value::Number,
+    ),
+    parameter(
+        "warning",
+        "The weight while a check is in warning; default: unchanged",
+        Value::Number,
+    ),
 ];
-const EXPIRY: &[Parameter] =
-    &[parameter("forget-after", "How long the decisions outlast the registration; default 24h", Value::Duration)];
+const EXPIRY: &[Parameter] = &[parameter(
+    "forget-after",
+    "How long the decisions outlast the registration; default 24h",
+    Value::Duration,
+)];
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/decisions", "List the maintenance and the weights that operators have set", |call| Box::pin(list(call)))
-        .with(&[MODES])
-        .returns(schema_of::<Vec<Decision>>())
-        .marked(Mark::Extension),
-    put("/v1/decisions/maintenance/{node}", "Take an instance or a node out of use", |call| Box::pin(maintain(call)))
-        .with(&[SUBJECT, REASON, EXPIRY])
-        .returns(schema_of::<bool>())
-        .marked(Mark::Extension)
-        .marked(Mark::Referring),
-    delete("/v1/decisions/maintenance/{node}", "Put it back into use; false if there was no such decision", |call| {
-        Box::pin(end(call, DecisionVerb::EndMaintenance))
-    })
+    get(
+        "/v1/decisions",
+        "List the maintenance and the weights that operators have set",
+        |call| Box::pin(list(call)),
+    )
+    .with(&[MODES])
+    .returns(schema_of::<Vec<Decision>>())
+    .marked(Mark::Extension),
+    put(
+        "/v1/decisions/maintenance/{node}",
+        "Take an instance or a node out of use",
+        |call| Box::pin(maintain(call)),
+    )
+    .with(&[SUBJECT, REASON, EXPIRY])
+    .returns(schema_of::<bool>())
+    .marked(Mark::Extension)
+    .marked(Mark::Referring),
+    delete(
+        "/v1/decisions/maintenance/{node}",
+        "Put it back into use; false if there was no such decision",
+        |call| Box::pin(end(call, DecisionVerb::EndMaintenance)),
+    )
     .with(&[SUBJECT])
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)
     .marked(Mark::Referring),
-    put("/v1/decisions/weight/{node}", "Set the weights of an instance", |call| Box::pin(weigh(call)))
-        .with(&[INSTANCE, WEIGHTS, EXPIRY])
-        .returns(schema_of::<bool>())
-        .marked(Mark::Extension)
-        .marked(Mark::Referring),
+    put(
+        "/v1/decisions/weight/{node}",
+        "Set the weights of an instance",
+        |call| Box::pin(weigh(call)),
+    )
+    .with(&[INSTANCE, WEIGHTS, EXPIRY])
+    .returns(schema_of::<bool>())
+    .marked(Mark::Extension)
+    .marked(Mark::Referring),
     delete(
         "/v1/decisions/weight/{node}",
         "Use its registered weights again; false if there was no such decision",
@@ -112,9 +148,13 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let access = call.access_in(&view.registry)?;
     let rows = view.registry.decisions().filter(|row| {
         access.allows(Resource::Node, row.node.as_str(), Level::Read)
-            && (row.instance.is_none() || access.allows(Resource::Service, row.service.as_str(), Level::Read))
+            && (row.instance.is_none()
+                || access.allows(Resource::Service, row.service.as_str(), Level::Read))
     });
-    let mut response = call.filtered(&rows.map(|row| Decision::of(row)).collect::<Vec<_>>(), &access);
+    let mut response = call.filtered(
+        &rows.map(|row| Decision::of(row)).collect::<Vec<_>>(),
+        &access,
+    );
     stamp(&mut response, view.registry.index(), &view, &options);
     Ok(response)
 }
@@ -124,8 +164,19 @@ async fn maintain(call: &Call<'_>) -> Result<Response, Failure> {
     let mut check = Box::new(maintenance_check(call, node.clone(), instance.clone())?);
     // Agents of every release leave such a check alone.
     check.set_of_application();
-    let verb = DecisionVerb::Maintain { check, forget_after: forget_after(call)? };
-    write(call, DecisionCommand { node, instance, verb }).await
+    let verb = DecisionVerb::Maintain {
+        check,
+        forget_after: forget_after(call)?,
+    };
+    write(
+        call,
+        DecisionCommand {
+            node,
+            instance,
+            verb,
+        },
+    )
+    .await
 }
 
 async fn weigh(call: &Call<'_>) -> Result<Response, Failure> {
@@ -134,9 +185,22 @@ async fn weigh(call: &Call<'_>) -> Result<Response, Failure> {
         return Err(Failure::BadRequest("Missing value for instance".to_owned()));
     }
     let passing = weight(call, "passing", 1)?;
-    let passing = passing.ok_or_else(|| Failure::BadRequest("Missing value for passing".to_owned()))?;
-    let verb = DecisionVerb::Weigh { passing, warning: weight(call, "warning", 0)?, forget_after: forget_after(call)? };
-    write(call, DecisionCommand { node, instance, verb }).await
+    let passing =
+        passing.ok_or_else(|| Failure::BadRequest("Missing value for passing".to_owned()))?;
+    let verb = DecisionVerb::Weigh {
+        passing,
+        warning: weight(call, "warning", 0)?,
+        forget_after: forget_after(call)?,
+    };
+    write(
+        call,
+        DecisionCommand {
+            node,
+            instance,
+            verb,
+        },
+    )
+    .await
 }
 
 async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
@@ -144,7 +208,9 @@ async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
     let registry = call.api.cluster.registry();
     let decided = registry.decision(&node, &instance);
     let node = decided.map_or(node, |row| row.node.clone());
-    let registered = registry.instance(&node, instance.as_str()).map(|row| &row.service);
+    let registered = registry
+        .instance(&node, instance.as_str())
+        .map(|row| &row.service);
     let service = decided.map(|row| &row.service).or(registered);
     match service {
         _ if instance.is_none() => call.permit(Resource::Node, node.as_str(), Level::Write)?,
@@ -154,31 +220,53 @@ async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
     if decided.is_none() {
         return Ok(json(&false, call.pretty()));
     }
-    write(call, DecisionCommand { node, instance, verb }).await
+    write(
+        call,
+        DecisionCommand {
+            node,
+            instance,
+            verb,
+        },
+    )
+    .await
 }
 
 async fn write(call: &Call<'_>, command: DecisionCommand) -> Result<Response, Failure> {
     let cluster = &call.api.cluster;
-    // Once a decision is stored, every server must read decisions anyway, so a server that is down does not block the
-    // write.
+    // Once a decision is stored, every server must read decisions anyway, so a server that is down
+    // does not block the write.
     let is_in_use = cluster.registry().decisions().next().is_some();
     if !is_in_use && !cluster.all_read(DECISION_COMMANDS, STATEMENTS_MAX).await {
         return Err(Failure::NeedsUpgrade);
     }
     let outcome = call.propose(Command::Decide(command)).await?;
-    Ok(json(&(outcome == Outcome::ConditionMet(true)), call.pretty()))
+    Ok(json(
+        &(outcome == Outcome::ConditionMet(true)),
+        call.pretty(),
+    ))
 }
 
 /// The node and the instance of a request; the instance is none if the request is about the node.
 fn subject(call: &Call<'_>) -> Result<(NodeName, InstanceId), Failure> {
     let node = node_name(call.argument("Missing node name")?)?;
-    // An empty id is an error: a script with an unset variable must not take the whole node out of use.
-    let instance = call.params.get("instance").map(InstanceId::parse).transpose();
-    let instance = instance.map_err(|error| Failure::BadRequest(format!("Invalid instance: {error}")))?;
+    // An empty id is an error: a script with an unset variable must not take the whole node out of
+    // use.
+    let instance = call
+        .params
+        .get("instance")
+        .map(InstanceId::parse)
+        .transpose();
+    let instance =
+        instance.map_err(|error| Failure::BadRequest(format!("Invalid instance: {error}")))?;
     if instance.is_none() {
         call.refuse_unknown("apply to the whole node")?;
     }
-    let node = call.api.cluster.registry().node(&node).map_or(node, |known| known.name.clone());
+    let node = call
+        .api
+        .cluster
+        .registry()
+        .node(&node)
+        .map_or(node, |known| known.name.clone());
     Ok((node, instance.unwrap_or_else(InstanceId::none)))
 }
 
@@ -190,25 +278,41 @@ fn registered_subject(call: &Call<'_>) -> Result<(NodeName, InstanceId), Failure
     if id.is_none() {
         access.permit(Resource::Node, node.as_str(), Level::Write)?;
         let unknown = || Failure::NotFound(format!("Unknown node {:?}", node.as_str()));
-        return registry.node(&node).map(|known| (known.name.clone(), id)).ok_or_else(unknown);
+        return registry
+            .node(&node)
+            .map(|known| (known.name.clone(), id))
+            .ok_or_else(unknown);
     }
-    let instance = registry.instance(&node, id.as_str()).filter(|row| row.service.as_str() != CONSUL_SERVICE);
+    let instance = registry
+        .instance(&node, id.as_str())
+        .filter(|row| row.service.as_str() != CONSUL_SERVICE);
     let instance = instance.ok_or_else(|| Failure::NotFound(unknown_instance(id.as_str())))?;
     access.permit(Resource::Service, instance.service.as_str(), Level::Write)?;
     Ok((node, id))
 }
 
 fn weight(call: &Call<'_>, name: &str, min: u16) -> Result<Option<u16>, Failure> {
-    let Some(text) = call.params.filled(name) else { return Ok(None) };
+    let Some(text) = call.params.filled(name) else {
+        return Ok(None);
+    };
     match text.parse() {
         Ok(weight) if weight >= min => Ok(Some(weight)),
-        _ => Err(Failure::BadRequest(format!("Invalid value for {name}: {text:?}; accepted: {min} to 65535"))),
+        _ => Err(Failure::BadRequest(format!(
+            "Invalid value for {name}: {text:?}; accepted: {min} to 65535"
+        ))),
     }
 }
 
 fn forget_after(call: &Call<'_>) -> Result<Duration, Failure> {
-    let Some(text) = call.params.filled("forget-after") else { return Ok(FORGET_AFTER) };
-    GoDuration::parse(text).ok().and_then(GoDuration::positive).ok_or_else(|| {
-        Failure::BadRequest(format!("Invalid value for forget-after: {text:?}; accepted: a positive time such as 2h"))
-    })
+    let Some(text) = call.params.filled("forget-after") else {
+        return Ok(FORGET_AFTER);
+    };
+    GoDuration::parse(text)
+        .ok()
+        .and_then(GoDuration::positive)
+        .ok_or_else(|| {
+            Failure::BadRequest(format!(
+                "Invalid value for forget-after: {text:?}; accepted: a positive time such as 2h"
+            ))
+        })
 }

@@ -15,16 +15,20 @@ use crate::route::schema::*;
 use crate::route::{Host, Route, get, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    put("/v1/event/fire/{name}", "Fire an event", |call| Box::pin(fire(call)))
-        .with(&[FOR_WHOM])
-        .accepts(Body::Bytes)
-        .returns(schema_of::<UserEvent>())
-        .on(Host::Any),
-    get("/v1/event/list", "List the latest events", |call| Box::pin(list(call)))
-        .with(&[READ, NAMED])
-        .local()
-        .returns(schema_of::<Vec<UserEvent>>())
-        .on(Host::Any),
+    put("/v1/event/fire/{name}", "Fire an event", |call| {
+        Box::pin(fire(call))
+    })
+    .with(&[FOR_WHOM])
+    .accepts(Body::Bytes)
+    .returns(schema_of::<UserEvent>())
+    .on(Host::Any),
+    get("/v1/event/list", "List the latest events", |call| {
+        Box::pin(list(call))
+    })
+    .with(&[READ, NAMED])
+    .local()
+    .returns(schema_of::<Vec<UserEvent>>())
+    .on(Host::Any),
 ];
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
@@ -45,12 +49,18 @@ async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
         name,
     };
     let filters = [&event.node_filter, &event.service_filter, &event.tag_filter];
-    let size = event.name.len() + payload.len() + filters.iter().map(|filter| filter.len()).sum::<usize>();
+    let size =
+        event.name.len() + payload.len() + filters.iter().map(|filter| filter.len()).sum::<usize>();
     if size > EVENT_BYTES_MAX {
-        let text = format!("user event exceeds configured limit of {EVENT_BYTES_MAX} bytes before encoding");
+        let text = format!(
+            "user event exceeds configured limit of {EVENT_BYTES_MAX} bytes before encoding"
+        );
         return Err(Failure::Refused(text));
     }
-    call.api.heavy(|| EventFilter::of(&event)).await.map_err(|error| Failure::Refused(error.to_string()))?;
+    call.api
+        .heavy(|| EventFilter::of(&event))
+        .await
+        .map_err(|error| Failure::Refused(error.to_string()))?;
     call.api.events.fire(&event).await?;
     Ok(json(&event, call.pretty()))
 }
@@ -65,10 +75,14 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
         let access = call.access()?;
         let mut events = call.api.events.list(call.params.filled("name"));
         events.retain(|event| access.allows(Resource::Event, &event.name, Level::Read));
-        let index = events.last().map_or(Index::ZERO.on_wire(), |event| event.list_index());
+        let index = events
+            .last()
+            .map_or(Index::ZERO.on_wire(), |event| event.list_index());
         if options.index != Some(index) || over {
             let mut response = call.filtered(&events, &access);
-            response.headers_mut().insert(INDEX, HeaderValue::from(index.0));
+            response
+                .headers_mut()
+                .insert(INDEX, HeaderValue::from(index.0));
             return Ok(response);
         }
         over = !wait.until(changed.changed()).await;

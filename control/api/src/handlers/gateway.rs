@@ -16,20 +16,32 @@ use crate::route::schema::{FILTER, NODES, PASSING, READ, TAGS, schema_of};
 use crate::route::{Mark, Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    query("/v1/catalog/gateway-services/{gateway}", "List the services of a gateway", gateway_services)
-        .with(&[READ])
-        .returns(schema_of::<Vec<GatewayService>>()),
-    query("/v1/health/ingress/{service}", "List the ingress gateways of a service with their checks", ingress)
-        .with(&[READ, FILTER, NODES, TAGS, PASSING])
-        .returns(schema_of::<Vec<ServiceEntry>>())
-        .marked(Mark::Addresses),
+    query(
+        "/v1/catalog/gateway-services/{gateway}",
+        "List the services of a gateway",
+        gateway_services,
+    )
+    .with(&[READ])
+    .returns(schema_of::<Vec<GatewayService>>()),
+    query(
+        "/v1/health/ingress/{service}",
+        "List the ingress gateways of a service with their checks",
+        ingress,
+    )
+    .with(&[READ, FILTER, NODES, TAGS, PASSING])
+    .returns(schema_of::<Vec<ServiceEntry>>())
+    .marked(Mark::Addresses),
 ];
 
 fn gateway_services(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name = service_name(call.argument("Missing gateway name")?)?;
     Ok(Query::json(gateway::topics(), move |registry, access| {
         let may_see = |name: &str| access.allows(Resource::Service, name, Level::Read);
-        let mut rows = if may_see(name.as_str()) { gateway::services(registry, name.as_str()) } else { Vec::new() };
+        let mut rows = if may_see(name.as_str()) {
+            gateway::services(registry, name.as_str())
+        } else {
+            Vec::new()
+        };
         rows.retain(|row| may_see(&row.service.name));
         rows
     }))
@@ -39,15 +51,29 @@ fn ingress(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let selection = ServiceSelection::of(call, options, false)?;
     let passing = passing(&call.params)?;
     let filter = filter(&selection.options)?;
-    Ok(Query::json(gateway::ingress_topics(), move |registry, access| {
-        let mut entries: Vec<ServiceEntry> = gateway::ingress(registry, selection.name.as_str())
-            .into_iter()
-            .filter(|(node, instance)| selection.selects(access, node, instance))
-            .map(|(node, instance)| service_entry(registry, node, instance, &selection.datacenter))
-            .filter(|entry| !passing || entry.checks.iter().all(|check| check.status == CheckStatus::Passing))
-            .filter(|entry| filter.matches(entry))
-            .collect();
-        sort_near(registry, &selection.options, &mut entries, |entry| &entry.node.node);
-        entries
-    }))
+    Ok(Query::json(
+        gateway::ingress_topics(),
+        move |registry, access| {
+            let mut entries: Vec<ServiceEntry> =
+                gateway::ingress(registry, selection.name.as_str())
+                    .into_iter()
+                    .filter(|(node, instance)| selection.selects(access, node, instance))
+                    .map(|(node, instance)| {
+                        service_entry(registry, node, instance, &selection.datacenter)
+                    })
+                    .filter(|entry| {
+                        !passing
+                            || entry
+                                .checks
+                                .iter()
+                                .all(|check| check.status == CheckStatus::Passing)
+                    })
+                    .filter(|entry| filter.matches(entry))
+                    .collect();
+            sort_near(registry, &selection.options, &mut entries, |entry| {
+                &entry.node.node
+            });
+            entries
+        },
+    ))
 }

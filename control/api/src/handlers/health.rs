@@ -13,23 +13,29 @@ use callboard_registry::{Registry, Topic};
 use crate::query::{Query, SeeRow};
 use crate::read::central_config::CentralConfig;
 use crate::read::change_stream::version;
-use crate::read::row_filter::{ServiceSelection, can_read_check, filter, has_meta, node_name, service_name, sort_near};
+use crate::read::row_filter::{
+    ServiceSelection, can_read_check, filter, has_meta, node_name, service_name, sort_near,
+};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, encode};
 use crate::route::schema::*;
 use crate::route::{Mark, Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    query("/v1/health/service/{service}", "List the instances of a service with their checks", |call, options| {
-        service(call, options, false)
-    })
+    query(
+        "/v1/health/service/{service}",
+        "List the instances of a service with their checks",
+        |call, options| service(call, options, false),
+    )
     .marked(Mark::Copied)
     .with(&[READ, FILTER, NODES, TAGS, PASSING, CENTRAL])
     .returns(schema_of::<Vec<ServiceEntry>>())
     .marked(Mark::Addresses),
-    query("/v1/health/connect/{service}", "List the mesh proxies of a service with their checks", |call, options| {
-        service(call, options, true)
-    })
+    query(
+        "/v1/health/connect/{service}",
+        "List the mesh proxies of a service with their checks",
+        |call, options| service(call, options, true),
+    )
     .marked(Mark::Copied)
     .with(&[READ, FILTER, NODES, TAGS, PASSING, CENTRAL])
     .returns(schema_of::<Vec<ServiceEntry>>())
@@ -37,12 +43,20 @@ pub(crate) const ROUTES: &[Route] = &[
     query("/v1/health/node/{node}", "List the checks on a node", node)
         .with(&[READ, FILTER])
         .returns(schema_of::<Vec<HealthCheck>>()),
-    query("/v1/health/checks/{service}", "List the checks of a service", checks_of_service)
-        .with(&[READ, FILTER, NODES])
-        .returns(schema_of::<Vec<HealthCheck>>()),
-    query("/v1/health/state/{state}", "List the checks with a status", state)
-        .with(&[READ, FILTER, NODES])
-        .returns(schema_of::<Vec<HealthCheck>>()),
+    query(
+        "/v1/health/checks/{service}",
+        "List the checks of a service",
+        checks_of_service,
+    )
+    .with(&[READ, FILTER, NODES])
+    .returns(schema_of::<Vec<HealthCheck>>()),
+    query(
+        "/v1/health/state/{state}",
+        "List the checks with a status",
+        state,
+    )
+    .with(&[READ, FILTER, NODES])
+    .returns(schema_of::<Vec<HealthCheck>>()),
 ];
 
 /// The instances of a service with their checks.
@@ -55,17 +69,38 @@ struct ServiceHealth {
 }
 
 impl ServiceHealth {
-    fn visit(&self, registry: &Registry, node: &Arc<Node>, instance: &Arc<Instance>, see: &mut SeeRow<'_>) {
+    fn visit(
+        &self,
+        registry: &Registry,
+        node: &Arc<Node>,
+        instance: &Arc<Instance>,
+        see: &mut SeeRow<'_>,
+    ) {
         let checks = instance_checks(registry, node, instance).map(|check| check.modified.0);
-        let slot = self.slot(registry, node, instance).map_or(0, |slot| u64::from(slot) + 1);
-        let version = version([node.modified.0, instance.modified.0, slot].into_iter().chain(checks));
-        see(&[node.name.as_str(), instance.id.as_str()], version, &|| {
-            self.show(registry, node, instance, |_| {}).map(|entry| encode(&entry, false))
-        });
+        let slot = self
+            .slot(registry, node, instance)
+            .map_or(0, |slot| u64::from(slot) + 1);
+        let version = version(
+            [node.modified.0, instance.modified.0, slot]
+                .into_iter()
+                .chain(checks),
+        );
+        see(
+            &[node.name.as_str(), instance.id.as_str()],
+            version,
+            &|| {
+                self.show(registry, node, instance, |_| {})
+                    .map(|entry| encode(&entry, false))
+            },
+        );
     }
 
     fn slot(&self, registry: &Registry, node: &Node, instance: &Instance) -> Option<u32> {
-        if self.slots { registry.slot(&node.name, instance) } else { None }
+        if self.slots {
+            registry.slot(&node.name, instance)
+        } else {
+            None
+        }
     }
 
     /// The row of an instance; `None` if its checks or the filter exclude it.
@@ -79,28 +114,49 @@ impl ServiceHealth {
         let mut entry = service_entry(registry, node, instance, &self.selection.datacenter);
         merge(&mut entry);
         entry.service.slot = self.slot(registry, node, instance);
-        let excluded = self.passing && entry.checks.iter().any(|check| check.status != CheckStatus::Passing);
+        let excluded = self.passing
+            && entry
+                .checks
+                .iter()
+                .any(|check| check.status != CheckStatus::Passing);
         (!excluded && self.filter.matches(&entry)).then_some(entry)
     }
 
-    fn rows(&self, registry: &Registry, access: &Access, since: Option<Index>, see: &mut SeeRow<'_>) -> bool {
+    fn rows(
+        &self,
+        registry: &Registry,
+        access: &Access,
+        since: Option<Index>,
+        see: &mut SeeRow<'_>,
+    ) -> bool {
         let wanted = &self.selection;
         // Merged settings and the order by distance can change without the rows.
         if wanted.central == CentralConfig::Merged || wanted.options.near.is_some() {
             return false;
         }
         let Some(index) = since else {
-            wanted.rows(registry, access).for_each(|(node, instance)| self.visit(registry, node, instance, see));
+            wanted
+                .rows(registry, access)
+                .for_each(|(node, instance)| self.visit(registry, node, instance, see));
             return true;
         };
-        let service = registry.service_row(&wanted.name).filter(|_| !wanted.connect);
-        let Some(changed) = service.and_then(|service| service.changed_since(index)) else { return false };
+        let service = registry
+            .service_row(&wanted.name)
+            .filter(|_| !wanted.connect);
+        let Some(changed) = service.and_then(|service| service.changed_since(index)) else {
+            return false;
+        };
         for (name, id) in changed {
-            // The node may have returned with its name in another case, and the instance may belong to another service.
+            // The node may have returned with its name in another case, and the instance may belong
+            // to another service.
             let node = registry.node(name).filter(|node| node.name == *name);
-            let instance =
-                registry.instance(name, id.as_str()).filter(|row| row.service.folded() == wanted.name.folded());
-            match node.zip(instance).filter(|(node, instance)| wanted.selects(access, node, instance)) {
+            let instance = registry
+                .instance(name, id.as_str())
+                .filter(|row| row.service.folded() == wanted.name.folded());
+            match node
+                .zip(instance)
+                .filter(|(node, instance)| wanted.selects(access, node, instance))
+            {
                 Some((node, instance)) => self.visit(registry, node, instance, see),
                 None => see(&[name.as_str(), id.as_str()], 0, &|| None),
             }
@@ -120,14 +176,22 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
     let for_rows = health.clone();
     let query = selection.query(move |registry, access| {
         let mut merger = health.selection.central.merger(registry);
-        let shown = health.selection.rows(registry, access).filter_map(|(node, instance)| {
-            health.show(registry, node, instance, |entry| merger.merge(&instance.kind, &mut entry.service.proxy))
-        });
+        let shown = health
+            .selection
+            .rows(registry, access)
+            .filter_map(|(node, instance)| {
+                health.show(registry, node, instance, |entry| {
+                    merger.merge(&instance.kind, &mut entry.service.proxy)
+                })
+            });
         let mut entries: Vec<ServiceEntry> = shown.collect();
-        sort_near(registry, &health.selection.options, &mut entries, |entry| &entry.node.node);
+        sort_near(registry, &health.selection.options, &mut entries, |entry| {
+            &entry.node.node
+        });
         entries
     });
-    Ok(query.with_rows(move |registry, access, since, see| for_rows.rows(registry, access, since, see)))
+    Ok(query
+        .with_rows(move |registry, access, since, see| for_rows.rows(registry, access, since, see)))
 }
 
 /// A list of checks.
@@ -150,18 +214,32 @@ impl CheckList {
     }
 
     /// The checks that the query and the caller's permissions select.
-    fn selected<'a>(&'a self, registry: &'a Registry, access: &'a Access) -> impl Iterator<Item = &'a Arc<Check>> {
+    fn selected<'a>(
+        &'a self,
+        registry: &'a Registry,
+        access: &'a Access,
+    ) -> impl Iterator<Item = &'a Arc<Check>> {
         let meta = &self.options.node_meta;
-        let on_wanted_node =
-            move |check: &Check| meta.is_empty() || registry.node(&check.node).is_some_and(|node| has_meta(node, meta));
+        let on_wanted_node = move |check: &Check| {
+            meta.is_empty()
+                || registry
+                    .node(&check.node)
+                    .is_some_and(|node| has_meta(node, meta))
+        };
         let rows: Box<dyn Iterator<Item = &'a Arc<Check>> + 'a> = match &self.which {
             Which::Node(name) => Box::new(registry.checks_on(name)),
             Which::Service(name) => Box::new(
-                registry.service(name).flat_map(|(node, instance)| registry.checks_of(&node.name, &instance.id)),
+                registry
+                    .service(name)
+                    .flat_map(|(node, instance)| registry.checks_of(&node.name, &instance.id)),
             ),
             Which::State(status) => {
                 let status = *status;
-                Box::new(registry.checks().filter(move |check| status.is_none_or(|status| check.status == status)))
+                Box::new(
+                    registry
+                        .checks()
+                        .filter(move |check| status.is_none_or(|status| check.status == status)),
+                )
             }
             Which::Nothing => Box::new(std::iter::empty()),
         };
@@ -170,11 +248,22 @@ impl CheckList {
 }
 
 fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
-    let topics = if options.node_meta.is_empty() { vec![Topic::Checks] } else { vec![Topic::Checks, Topic::Nodes] };
-    let list = Arc::new(CheckList { which, filter: filter(&options)?, options });
+    let topics = if options.node_meta.is_empty() {
+        vec![Topic::Checks]
+    } else {
+        vec![Topic::Checks, Topic::Nodes]
+    };
+    let list = Arc::new(CheckList {
+        which,
+        filter: filter(&options)?,
+        options,
+    });
     let rows = list.clone();
     let query = Query::json(topics, move |registry, access| {
-        let mut checks: Vec<_> = list.selected(registry, access).filter_map(|check| list.show(check)).collect();
+        let mut checks: Vec<_> = list
+            .selected(registry, access)
+            .filter_map(|check| list.show(check))
+            .collect();
         sort_near(registry, &list.options, &mut checks, |check| &check.node);
         checks
     });
@@ -184,24 +273,36 @@ fn list(options: ReadOptions, which: Which) -> Result<Query, Failure> {
         }
         for check in rows.selected(registry, access) {
             let encoded = || Some(encode(&rows.show(check)?, false));
-            see(&[check.node.as_str(), check.id.as_str()], check.modified.0, &encoded);
+            see(
+                &[check.node.as_str(), check.id.as_str()],
+                check.modified.0,
+                &encoded,
+            );
         }
         true
     }))
 }
 
 fn node(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
-    list(options, Which::Node(node_name(call.argument("Missing node name")?)?))
+    list(
+        options,
+        Which::Node(node_name(call.argument("Missing node name")?)?),
+    )
 }
 
 fn checks_of_service(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
-    list(options, Which::Service(service_name(call.argument("Missing service name")?)?))
+    list(
+        options,
+        Which::Service(service_name(call.argument("Missing service name")?)?),
+    )
 }
 
 fn state(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let which = match call.argument("Missing check state")? {
         "any" => Which::State(None),
-        text => text.parse().map_or(Which::Nothing, |status| Which::State(Some(status))),
+        text => text
+            .parse()
+            .map_or(Which::Nothing, |status| Which::State(Some(status))),
     };
     list(options, which)
 }

@@ -1,6 +1,7 @@
 //! `/v1/history/…`: lists, restores and purges versions of keys and config entries.
 //!
-//! A rollback is an ordinary conditional write of an old value, with the permissions and checks of one.
+//! A rollback is an ordinary conditional write of an old value, with the permissions and checks of
+//! one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,9 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Content, KvCondition, KvVerb, Note, Outcome, Registry, Subject, TxnOp, Version};
+use callboard_registry::{
+    Command, Content, KvCondition, KvVerb, Note, Outcome, Registry, Subject, TxnOp, Version,
+};
 
 use super::{config_entry, kv};
 use crate::guard::input::index;
@@ -24,43 +27,83 @@ use crate::route::schema::{CAS, MODES, Parameter, Value, one_of, parameter, sche
 use crate::route::{Bridged, Mark, Route, delete, get, put};
 
 const OF_KEYS: &str = "/v1/history/kv/";
-const VERSION: &[Parameter] = &[parameter("version", "The version; for a tree, that of its deletion", Value::Number)];
-const DELETED: &[Parameter] = &[parameter("deleted", "List what is deleted below this prefix", Value::Flag)];
-const PURGES: &[Parameter] = &[parameter("purges", "List the purges; each value names their versions", Value::Flag)];
-const TREE: &[Parameter] = &[parameter("recurse", "Apply to all keys with this prefix", Value::Flag)];
+const VERSION: &[Parameter] = &[parameter(
+    "version",
+    "The version; for a tree, that of its deletion",
+    Value::Number,
+)];
+const DELETED: &[Parameter] = &[parameter(
+    "deleted",
+    "List what is deleted below this prefix",
+    Value::Flag,
+)];
+const PURGES: &[Parameter] = &[parameter(
+    "purges",
+    "List the purges; each value names their versions",
+    Value::Flag,
+)];
+const TREE: &[Parameter] = &[parameter(
+    "recurse",
+    "Apply to all keys with this prefix",
+    Value::Flag,
+)];
 /// A tree is restored in transactions of about this size, in bytes.
 const TRANSACTION_BYTES: usize = 512 * 1024;
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/history/kv/{key}", "List the versions of a key, or read one", |call| Box::pin(read(call)))
-        .marked(Mark::Extension)
-        .with(&[MODES, VERSION, DELETED, PURGES])
-        .returns(one_of::<Vec<VersionShown>, VersionShown>()),
-    put("/v1/history/kv/{key}", "Roll a key back, or restore a deleted tree", |call| Box::pin(roll_back(call)))
-        .bridged(Bridged::Refused)
-        .marked(Mark::Extension)
-        .with(&[VERSION, CAS, TREE])
-        .returns(schema_of::<RolledBack>()),
-    delete("/v1/history/kv/{key}", "Purge the old versions of a key", |call| Box::pin(purge(call)))
-        .marked(Mark::Extension)
-        .with(&[TREE, VERSION])
-        .returns(schema_of::<bool>()),
-    get("/v1/history/config/{entry}", "List the versions of a config entry, or read one", |call| Box::pin(read(call)))
-        .marked(Mark::Extension)
-        .at_primary()
-        .with(&[MODES, VERSION, DELETED, PURGES])
-        .returns(one_of::<Vec<VersionShown>, VersionShown>()),
-    put("/v1/history/config/{entry}", "Roll a config entry back", |call| Box::pin(roll_back(call)))
-        .bridged(Bridged::Refused)
-        .marked(Mark::Extension)
-        .at_primary()
-        .with(&[VERSION, CAS])
-        .returns(schema_of::<RolledBack>()),
-    delete("/v1/history/config/{entry}", "Purge the old versions of a config entry", |call| Box::pin(purge(call)))
-        .marked(Mark::Extension)
-        .at_primary()
-        .with(&[VERSION])
-        .returns(schema_of::<bool>()),
+    get(
+        "/v1/history/kv/{key}",
+        "List the versions of a key, or read one",
+        |call| Box::pin(read(call)),
+    )
+    .marked(Mark::Extension)
+    .with(&[MODES, VERSION, DELETED, PURGES])
+    .returns(one_of::<Vec<VersionShown>, VersionShown>()),
+    put(
+        "/v1/history/kv/{key}",
+        "Roll a key back, or restore a deleted tree",
+        |call| Box::pin(roll_back(call)),
+    )
+    .bridged(Bridged::Refused)
+    .marked(Mark::Extension)
+    .with(&[VERSION, CAS, TREE])
+    .returns(schema_of::<RolledBack>()),
+    delete(
+        "/v1/history/kv/{key}",
+        "Purge the old versions of a key",
+        |call| Box::pin(purge(call)),
+    )
+    .marked(Mark::Extension)
+    .with(&[TREE, VERSION])
+    .returns(schema_of::<bool>()),
+    get(
+        "/v1/history/config/{entry}",
+        "List the versions of a config entry, or read one",
+        |call| Box::pin(read(call)),
+    )
+    .marked(Mark::Extension)
+    .at_primary()
+    .with(&[MODES, VERSION, DELETED, PURGES])
+    .returns(one_of::<Vec<VersionShown>, VersionShown>()),
+    put(
+        "/v1/history/config/{entry}",
+        "Roll a config entry back",
+        |call| Box::pin(roll_back(call)),
+    )
+    .bridged(Bridged::Refused)
+    .marked(Mark::Extension)
+    .at_primary()
+    .with(&[VERSION, CAS])
+    .returns(schema_of::<RolledBack>()),
+    delete(
+        "/v1/history/config/{entry}",
+        "Purge the old versions of a config entry",
+        |call| Box::pin(purge(call)),
+    )
+    .marked(Mark::Extension)
+    .at_primary()
+    .with(&[VERSION])
+    .returns(schema_of::<bool>()),
 ];
 
 async fn read(call: &Call<'_>) -> Result<Response, Failure> {
@@ -68,15 +111,26 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let access = call.access()?;
     let lists_deleted = call.params.has("deleted");
-    let subject = if lists_deleted { listed_prefix(call, &access)? } else { permitted(call, Level::Read)? };
+    let subject = if lists_deleted {
+        listed_prefix(call, &access)?
+    } else {
+        permitted(call, Level::Read)?
+    };
     let view = view(call, options.consistency, options.max_stale).await?;
     let mut response = if lists_deleted {
-        let found = deletions(&view.registry, &subject).filter(|deletion| may_read(&access, deletion.subject));
-        let shown: Vec<_> = found.map(|deletion| VersionShown::of(deletion.subject, &deletion.version, true)).collect();
+        let found = deletions(&view.registry, &subject)
+            .filter(|deletion| may_read(&access, deletion.subject));
+        let shown: Vec<_> = found
+            .map(|deletion| VersionShown::of(deletion.subject, &deletion.version, true))
+            .collect();
         json(&shown, call.pretty())
     } else if call.params.has("purges") {
-        let show = |purge: Arc<Version>| VersionShown::of(&subject, &purge, false).with_value(&purge);
-        json(&view.registry.purges(&subject).map(show).collect::<Vec<_>>(), call.pretty())
+        let show =
+            |purge: Arc<Version>| VersionShown::of(&subject, &purge, false).with_value(&purge);
+        json(
+            &view.registry.purges(&subject).map(show).collect::<Vec<_>>(),
+            call.pretty(),
+        )
     } else {
         let versions = view.registry.versions(&subject);
         let newest = versions.last().map(|last| last.index);
@@ -86,7 +140,10 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
             ..VersionShown::of(&subject, version, Some(version.index) == newest)
         };
         match number(call, "version")? {
-            None => json(&versions.iter().rev().map(show).collect::<Vec<_>>(), call.pretty()),
+            None => json(
+                &versions.iter().rev().map(show).collect::<Vec<_>>(),
+                call.pretty(),
+            ),
             wanted => {
                 let version = find(&subject, &versions, wanted)?;
                 json(&show(version).with_value(version), call.pretty())
@@ -113,37 +170,61 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
     let key = subject.name().clone();
     let (version, content) = match number(call, "version")? {
         None if is_only_created(&registry, &subject, &versions) => (Index::ZERO, None),
-        wanted => find(&subject, &versions, wanted).map(|version| (version.index, version.content.clone()))?,
+        wanted => find(&subject, &versions, wanted)
+            .map(|version| (version.index, version.content.clone()))?,
     };
-    let cas = cas.or(indexes(&registry, &subject).map(|(_, modified)| modified)).unwrap_or(Index::ZERO);
+    let cas = cas
+        .or(indexes(&registry, &subject).map(|(_, modified)| modified))
+        .unwrap_or(Index::ZERO);
     let is_written = match (subject.entry(), content) {
         (Some(_), Some(content)) => config_entry::write(call, &content.value, Some(cas)).await?,
         (Some((kind, name)), None) => config_entry::remove(call, kind, name, Some(cas)).await?,
         (None, content) => {
             let command = match content {
-                Some(Content { value, flags }) => {
-                    Command::KvSet { key, value, flags, condition: KvCondition::Cas(cas) }
-                }
-                None => Command::KvDelete { key, cas: Some(cas) },
+                Some(Content { value, flags }) => Command::KvSet {
+                    key,
+                    value,
+                    flags,
+                    condition: KvCondition::Cas(cas),
+                },
+                None => Command::KvDelete {
+                    key,
+                    cas: Some(cas),
+                },
             };
             call.propose_recorded(command).await? == Outcome::ConditionMet(true)
         }
     };
     if !is_written {
-        return Err(Failure::Conflict(format!("{:?} was changed meanwhile; nothing was written", subject.name())));
+        return Err(Failure::Conflict(format!(
+            "{:?} was changed meanwhile; nothing was written",
+            subject.name()
+        )));
     }
-    Ok(json(&RolledBack { keys: vec![subject.name().clone()], version: version.0, missing: 0 }, call.pretty()))
+    Ok(json(
+        &RolledBack {
+            keys: vec![subject.name().clone()],
+            version: version.0,
+            missing: 0,
+        },
+        call.pretty(),
+    ))
 }
 
 /// The indexes of the creation and the last change of a key or entry.
 fn indexes(registry: &Registry, subject: &Subject) -> Option<(Index, Index)> {
     match subject.entry() {
-        Some((kind, name)) => registry.config(kind, name).map(|row| (row.created, row.modified)),
-        None => registry.kv_get(subject.name()).map(|row| (row.created, row.modified)),
+        Some((kind, name)) => registry
+            .config(kind, name)
+            .map(|row| (row.created, row.modified)),
+        None => registry
+            .kv_get(subject.name())
+            .map(|row| (row.created, row.modified)),
     }
 }
 
-/// Whether the only version is the recorded write that created the subject, and not what a purge has left.
+/// Whether the only version is the recorded write that created the subject, and not what a purge
+/// has left.
 fn is_only_created(registry: &Registry, subject: &Subject, versions: &[Arc<Version>]) -> bool {
     let created = indexes(registry, subject).map(|(created, _)| created);
     matches!(versions, [only] if only.author.is_some() && Some(only.index) == created)
@@ -158,33 +239,74 @@ async fn restore_tree(call: &Call<'_>) -> Result<Response, Failure> {
     let wanted = wanted.or(found.iter().map(|deletion| deletion.version.index).max());
     found.retain(|deletion| Some(deletion.version.index) == wanted);
     let Some(Deletion { version, .. }) = found.first() else {
-        let of = wanted.map(|index| format!(" by version {index}")).unwrap_or_default();
-        return Err(Failure::NotFound(format!("the history has no key below {:?} that is deleted{of}", call.rest)));
+        let of = wanted
+            .map(|index| format!(" by version {index}"))
+            .unwrap_or_default();
+        return Err(Failure::NotFound(format!(
+            "the history has no key below {:?} that is deleted{of}",
+            call.rest
+        )));
     };
-    let missing = version.deleted.saturating_sub(registry.kept_of_deletion(version.index));
-    let keys: Vec<Text> = found.iter().map(|deletion| deletion.subject.name().clone()).collect();
+    let missing = version
+        .deleted
+        .saturating_sub(registry.kept_of_deletion(version.index));
+    let keys: Vec<Text> = found
+        .iter()
+        .map(|deletion| deletion.subject.name().clone())
+        .collect();
     let mut restored = 0;
     for ops in transactions(&found) {
         let count = ops.len();
-        let progress =
-            || format!("{restored} of {} keys are restored; repeat with version {}", keys.len(), version.index);
+        let progress = || {
+            format!(
+                "{restored} of {} keys are restored; repeat with version {}",
+                keys.len(),
+                version.index
+            )
+        };
         match call.propose_recorded(Command::Txn(ops)).await {
             Ok(Outcome::Txn(Ok(_))) => restored += count,
-            Ok(_) => return Err(Failure::Conflict(format!("a key was written meanwhile; {}", progress()))),
+            Ok(_) => {
+                return Err(Failure::Conflict(format!(
+                    "a key was written meanwhile; {}",
+                    progress()
+                )));
+            }
             Err(failure) if restored == 0 => return Err(failure),
-            Err(failure) => return Err(Failure::Refused(format!("{failure}; at least {}", progress()))),
+            Err(failure) => {
+                return Err(Failure::Refused(format!(
+                    "{failure}; at least {}",
+                    progress()
+                )));
+            }
         }
     }
-    Ok(json(&RolledBack { keys, version: version.index.0, missing }, call.pretty()))
+    Ok(json(
+        &RolledBack {
+            keys,
+            version: version.index.0,
+            missing,
+        },
+        call.pretty(),
+    ))
 }
 
 /// The writes that create deleted keys again, in groups that fit into a log entry.
 fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
     let mut all = Vec::<Vec<TxnOp>>::new();
     let mut bytes = 0;
-    for Deletion { subject, content: Content { value, flags }, .. } in deletions {
+    for Deletion {
+        subject,
+        content: Content { value, flags },
+        ..
+    } in deletions
+    {
         let size = size_of::<TxnOp>() + subject.name().len() + value.len();
-        let verb = KvVerb::Set { value: value.clone(), flags: *flags, condition: KvCondition::Cas(Index::ZERO) };
+        let verb = KvVerb::Set {
+            value: value.clone(),
+            flags: *flags,
+            condition: KvCondition::Cas(Index::ZERO),
+        };
         let op = TxnOp::Kv(subject.name().clone(), verb);
         bytes += size;
         match all.last_mut() {
@@ -202,10 +324,21 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
     call.refuse_unknown("purge every old version")?;
     kv::exclusive(call, &["recurse", "version"])?;
     let is_prefix = call.params.has("recurse");
-    let subject = if is_prefix { writable_prefix(call)? } else { permitted(call, Level::Write)? };
-    let versions = call.params.all("version").map(|text| index("version", text)).collect::<Result<Vec<_>, _>>()?;
+    let subject = if is_prefix {
+        writable_prefix(call)?
+    } else {
+        permitted(call, Level::Write)?
+    };
+    let versions = call
+        .params
+        .all("version")
+        .map(|text| index("version", text))
+        .collect::<Result<Vec<_>, _>>()?;
     if !versions.is_empty() {
-        let known = view(call, Consistency::Leader, None).await?.registry.versions(&subject);
+        let known = view(call, Consistency::Leader, None)
+            .await?
+            .registry
+            .versions(&subject);
         for version in &versions {
             if Some(find(&subject, &known, Some(*version))?) == known.last() {
                 return Err(Failure::Conflict(format!(
@@ -216,7 +349,12 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
     }
     let is_upgraded = call.is_upgraded().await;
     let note = match call.author()? {
-        Some(author) if is_upgraded => Note::PurgeBy { subject, is_prefix, versions, author },
+        Some(author) if is_upgraded => Note::PurgeBy {
+            subject,
+            is_prefix,
+            versions,
+            author,
+        },
         _ if versions.is_empty() => Note::Purge { subject, is_prefix },
         _ => return Err(Failure::NeedsUpgrade),
     };
@@ -224,25 +362,50 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(json(&true, call.pretty()))
 }
 
-async fn view(call: &Call<'_>, consistency: Consistency, max_stale: Option<Duration>) -> Result<View, Failure> {
-    let view = call.api.cluster.query_within(consistency, max_stale).await?;
+async fn view(
+    call: &Call<'_>,
+    consistency: Consistency,
+    max_stale: Option<Duration>,
+) -> Result<View, Failure> {
+    let view = call
+        .api
+        .cluster
+        .query_within(consistency, max_stale)
+        .await?;
     match view.registry.history_limits().is_enabled() {
         true => Ok(view),
-        false => Err(Failure::BadRequest("the history is off: the leader has history.enabled = false".to_owned())),
+        false => Err(Failure::BadRequest(
+            "the history is off: the leader has history.enabled = false".to_owned(),
+        )),
     }
 }
 
 fn number(call: &Call<'_>, name: &'static str) -> Result<Option<Index>, Failure> {
-    call.params.get(name).map(|text| index(name, text)).transpose()
+    call.params
+        .get(name)
+        .map(|text| index(name, text))
+        .transpose()
 }
 
 /// A version by its index, or the one before the last change.
-fn find<'v>(subject: &Subject, all: &'v [Arc<Version>], wanted: Option<Index>) -> Result<&'v Arc<Version>, Failure> {
+fn find<'v>(
+    subject: &Subject,
+    all: &'v [Arc<Version>],
+    wanted: Option<Index>,
+) -> Result<&'v Arc<Version>, Failure> {
     let (found, which) = match wanted {
-        Some(index) => (all.iter().find(|version| version.index == index), format!("version {index}")),
+        Some(index) => (
+            all.iter().find(|version| version.index == index),
+            format!("version {index}"),
+        ),
         None => (all.iter().nth_back(1), "earlier version".to_owned()),
     };
-    found.ok_or_else(|| Failure::NotFound(format!("the history has no {which} of {:?}", subject.name())))
+    found.ok_or_else(|| {
+        Failure::NotFound(format!(
+            "the history has no {which} of {:?}",
+            subject.name()
+        ))
+    })
 }
 
 /// A deleted key or entry, with what it held.
@@ -252,11 +415,18 @@ struct Deletion<'a> {
     content: Content,
 }
 
-fn deletions<'a>(registry: &'a Registry, prefix: &'a Subject) -> impl Iterator<Item = Deletion<'a>> {
+fn deletions<'a>(
+    registry: &'a Registry,
+    prefix: &'a Subject,
+) -> impl Iterator<Item = Deletion<'a>> {
     registry.history_under(prefix).filter_map(|subject| {
         let mut versions = registry.versions(subject);
         let version = versions.pop().filter(|last| last.content.is_none())?;
-        Some(Deletion { subject, version, content: versions.pop()?.content.clone()? })
+        Some(Deletion {
+            subject,
+            version,
+            content: versions.pop()?.content.clone()?,
+        })
     })
 }
 
@@ -270,11 +440,16 @@ fn permitted(call: &Call<'_>, level: Level) -> Result<Subject, Failure> {
     }
     let (kind, name) = config_entry::kind_and_name(call);
     if name.is_empty() {
-        return Err(Failure::BadRequest("Must provide both a kind and name".to_owned()));
+        return Err(Failure::BadRequest(
+            "Must provide both a kind and name".to_owned(),
+        ));
     }
     let kind = parse_kind(kind)?;
-    let guard =
-        if level == Level::Read { config_entry::reading(kind, name) } else { Some(config_entry::guard(kind, name)) };
+    let guard = if level == Level::Read {
+        config_entry::reading(kind, name)
+    } else {
+        Some(config_entry::guard(kind, name))
+    };
     if let Some((resource, name)) = guard {
         call.permit(resource, name, level)?;
     }
@@ -282,15 +457,19 @@ fn permitted(call: &Call<'_>, level: Level) -> Result<Subject, Failure> {
 }
 
 fn parse_kind(kind: &str) -> Result<EntryKind, Failure> {
-    kind.parse::<EntryKind>().map_err(|error| Failure::BadRequest(error.to_string()))
+    kind.parse::<EntryKind>()
+        .map_err(|error| Failure::BadRequest(error.to_string()))
 }
 
 fn writable_prefix(call: &Call<'_>) -> Result<Subject, Failure> {
     kv::bounded(call)?;
     if call.route != OF_KEYS {
-        return Err(Failure::BadRequest("recurse applies to keys only".to_owned()));
+        return Err(Failure::BadRequest(
+            "recurse applies to keys only".to_owned(),
+        ));
     }
-    call.access()?.permit_all_under(Resource::Key, call.rest, Level::Write)?;
+    call.access()?
+        .permit_all_under(Resource::Key, call.rest, Level::Write)?;
     Ok(Subject::Key(call.rest.into()))
 }
 

@@ -26,22 +26,31 @@ pub(crate) const ROUTES: &[Route] = &[
         .bridged(Bridged::Forwarded)
         .with(&[READ, KEYS])
         .returns(one_of::<Vec<KvShown>, Vec<Text>>()),
-    route::put("/v1/kv/{key}", "Write a key, optionally with a condition or a lock", |call| Box::pin(put(call)))
-        .bridged(Bridged::Forwarded)
-        .with(&[CAS, LOCK])
-        .accepts(Body::Bytes)
-        .returns(schema_of::<bool>()),
-    route::delete("/v1/kv/{key}", "Delete a key, or all keys with a prefix", |call| Box::pin(delete(call)))
-        .bridged(Bridged::Forwarded)
-        .with(&[CAS, RECURSE])
-        .returns(schema_of::<bool>()),
+    route::put(
+        "/v1/kv/{key}",
+        "Write a key, optionally with a condition or a lock",
+        |call| Box::pin(put(call)),
+    )
+    .bridged(Bridged::Forwarded)
+    .with(&[CAS, LOCK])
+    .accepts(Body::Bytes)
+    .returns(schema_of::<bool>()),
+    route::delete(
+        "/v1/kv/{key}",
+        "Delete a key, or all keys with a prefix",
+        |call| Box::pin(delete(call)),
+    )
+    .bridged(Bridged::Forwarded)
+    .with(&[CAS, RECURSE])
+    .returns(schema_of::<bool>()),
 ];
 
 /// Rejects a key that is too long.
 pub(super) fn bounded(call: &Call<'_>) -> Result<(), Failure> {
     let length = call.rest.len();
     if length > KEY_MAX {
-        let text = format!("Invalid key: it is {length} bytes long; at most {KEY_MAX} are accepted");
+        let text =
+            format!("Invalid key: it is {length} bytes long; at most {KEY_MAX} are accepted");
         return Err(Failure::BadRequest(text));
     }
     Ok(())
@@ -53,34 +62,65 @@ fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
         if let Some(since) = call.params.filled("since") {
             return Ok(changed_keys(call.rest, index("since", since)?));
         }
-        let separator = call.params.filled("separator").or_else(|| call.params.filled("seperator")).unwrap_or("");
-        return Ok(Tree { prefix: call.rest.into(), show: Show::Keys { separator: separator.into() } }.query());
+        let separator = call
+            .params
+            .filled("separator")
+            .or_else(|| call.params.filled("seperator"))
+            .unwrap_or("");
+        return Ok(Tree {
+            prefix: call.rest.into(),
+            show: Show::Keys {
+                separator: separator.into(),
+            },
+        }
+        .query());
     }
     if call.params.has("recurse") {
-        return Ok(Tree { prefix: call.rest.into(), show: Show::Entries }.query());
+        return Ok(Tree {
+            prefix: call.rest.into(),
+            show: Show::Entries,
+        }
+        .query());
     }
     let key = call.argument("Missing key name").map(Text::from)?;
     let is_raw = call.params.has("raw");
     let probed = key.clone();
-    let query = Query::new(vec![Topic::Key(key.clone())], move |registry, _, pretty| match registry.kv_get(&key) {
-        None => Answer::Absent,
-        Some(entry) if is_raw => Answer::Ready(Box::new(raw(&entry.value))),
-        Some(entry) => Answer::Json(encode(&[KvShown::of(entry)], pretty)),
-    });
-    let query = if is_raw { query.without_stream() } else { query.shared() };
-    Ok(query.needs(Resource::Key, call.rest, Level::Read).absent_if(move |registry| registry.kv_get(&probed).is_none()))
+    let query = Query::new(
+        vec![Topic::Key(key.clone())],
+        move |registry, _, pretty| match registry.kv_get(&key) {
+            None => Answer::Absent,
+            Some(entry) if is_raw => Answer::Ready(Box::new(raw(&entry.value))),
+            Some(entry) => Answer::Json(encode(&[KvShown::of(entry)], pretty)),
+        },
+    );
+    let query = if is_raw {
+        query.without_stream()
+    } else {
+        query.shared()
+    };
+    Ok(query
+        .needs(Resource::Key, call.rest, Level::Read)
+        .absent_if(move |registry| registry.kv_get(&probed).is_none()))
 }
 
 fn changed_keys(prefix: &str, since: Index) -> Query {
     let under = Text::from(prefix);
-    let query = Query::new(vec![Topic::KeyPrefix(under.clone())], move |registry, access, pretty| {
-        let Some(mut keys) = registry.kv_changed_since(&under, since) else {
-            return Answer::text(http::StatusCode::GONE, "too much has changed since that index; list all keys");
-        };
-        keys.retain(|key| access.allows(Resource::Key, key, Level::Read));
-        Answer::Json(encode(&keys, pretty))
-    });
-    query.without_stream().needs(Resource::Key, prefix, Level::List)
+    let query = Query::new(
+        vec![Topic::KeyPrefix(under.clone())],
+        move |registry, access, pretty| {
+            let Some(mut keys) = registry.kv_changed_since(&under, since) else {
+                return Answer::text(
+                    http::StatusCode::GONE,
+                    "too much has changed since that index; list all keys",
+                );
+            };
+            keys.retain(|key| access.allows(Resource::Key, key, Level::Read));
+            Answer::Json(encode(&keys, pretty))
+        },
+    );
+    query
+        .without_stream()
+        .needs(Resource::Key, prefix, Level::List)
 }
 
 fn raw(value: &[u8]) -> Response {
@@ -113,36 +153,61 @@ impl Tree {
         let prefix = self.prefix.clone();
         let tree = self.clone();
         let topics = vec![Topic::KeyPrefix(prefix.clone())];
-        Query::new(topics, move |registry, access, pretty| tree.answer(registry, access, pretty))
-            .needs(Resource::Key, &prefix, Level::List)
-            // As in Consul, a wait for a prefix without keys ends with a change below the part of it that other keys
-            // share. Applications rely on it: they wait for a prefix that does not exist, beside one that does.
-            .woken_by(move |registry| vec![Topic::KeyPrefix(registry.kv_shared_prefix(&prefix).into())])
-            .with_rows(move |registry, access, since, see| match since {
-                None => self.rows(registry, access, see),
-                Some(index) => self.rows_since(index, registry, access, see),
-            })
+        Query::new(topics, move |registry, access, pretty| {
+            tree.answer(registry, access, pretty)
+        })
+        .needs(Resource::Key, &prefix, Level::List)
+        // As in Consul, a wait for a prefix without keys ends with a change below the part of it
+        // that other keys share. Applications rely on it: they wait for a prefix that does
+        // not exist, beside one that does.
+        .woken_by(move |registry| vec![Topic::KeyPrefix(registry.kv_shared_prefix(&prefix).into())])
+        .with_rows(move |registry, access, since, see| match since {
+            None => self.rows(registry, access, see),
+            Some(index) => self.rows_since(index, registry, access, see),
+        })
     }
 
     fn rows(&self, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
-        let Show::Entries = &self.show else { return false };
-        for entry in
-            registry.kv_under(&self.prefix).filter(|entry| access.allows(Resource::Key, &entry.key, Level::Read))
+        let Show::Entries = &self.show else {
+            return false;
+        };
+        for entry in registry
+            .kv_under(&self.prefix)
+            .filter(|entry| access.allows(Resource::Key, &entry.key, Level::Read))
         {
-            see(&[&entry.key], entry.modified.0, &|| Some(encode(&KvShown::of(entry), false)));
+            see(&[&entry.key], entry.modified.0, &|| {
+                Some(encode(&KvShown::of(entry), false))
+            });
         }
         true
     }
 
-    fn rows_since(&self, index: Index, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
-        let Some(changed) = registry.kv_changed_since(&self.prefix, index) else { return false };
+    fn rows_since(
+        &self,
+        index: Index,
+        registry: &Registry,
+        access: &Access,
+        see: &mut SeeRow<'_>,
+    ) -> bool {
+        let Some(changed) = registry.kv_changed_since(&self.prefix, index) else {
+            return false;
+        };
         if let Show::Keys { .. } = self.show {
             // New values leave a list of keys as it is.
-            return changed.iter().all(|key| registry.kv_get(key).is_some_and(|entry| entry.created <= index));
+            return changed.iter().all(|key| {
+                registry
+                    .kv_get(key)
+                    .is_some_and(|entry| entry.created <= index)
+            });
         }
-        for key in changed.into_iter().filter(|key| access.allows(Resource::Key, key, Level::Read)) {
+        for key in changed
+            .into_iter()
+            .filter(|key| access.allows(Resource::Key, key, Level::Read))
+        {
             let entry = registry.kv_get(key);
-            see(&[key], entry.map_or(0, |entry| entry.modified.0), &|| Some(encode(&KvShown::of(entry?), false)));
+            see(&[key], entry.map_or(0, |entry| entry.modified.0), &|| {
+                Some(encode(&KvShown::of(entry?), false))
+            });
         }
         true
     }
@@ -157,10 +222,14 @@ impl Tree {
             // As in Consul, only the list of all keys may be empty; otherwise the response is 404.
             Show::Keys { .. } if self.prefix.is_empty() && nothing => encode::<[&str]>(&[], pretty),
             _ if nothing => return Answer::Absent,
-            Show::Entries => encode(&entries.map(|entry| KvShown::of(entry)).collect::<Vec<_>>(), pretty),
-            Show::Keys { separator } if separator.is_empty() => {
-                encode(&entries.map(|entry| &*entry.key).collect::<Vec<_>>(), pretty)
-            }
+            Show::Entries => encode(
+                &entries.map(|entry| KvShown::of(entry)).collect::<Vec<_>>(),
+                pretty,
+            ),
+            Show::Keys { separator } if separator.is_empty() => encode(
+                &entries.map(|entry| &*entry.key).collect::<Vec<_>>(),
+                pretty,
+            ),
             Show::Keys { separator } => {
                 let cut = entries.map(|entry| cut(&entry.key, self.prefix.len(), separator));
                 encode(&cut.collect::<BTreeSet<_>>(), pretty)
@@ -184,7 +253,10 @@ pub(super) fn exclusive(call: &Call<'_>, names: &[&str]) -> Result<(), Failure> 
         // Sorted by name, as Go prints a query.
         let mut pairs: Vec<&str> = call.query.split('&').collect();
         pairs.sort_unstable();
-        return Err(Failure::BadRequest(format!("Conflicting flags: {}\n", pairs.join("&"))));
+        return Err(Failure::BadRequest(format!(
+            "Conflicting flags: {}\n",
+            pairs.join("&")
+        )));
     }
     Ok(())
 }
@@ -206,7 +278,14 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
         let session = session(text);
         let value = call.body(value_max).await?;
         // Boxed, so that other writes have a small state.
-        let held = Box::pin(call.api.cluster.acquire_by(call.author()?, key, value[..].into(), flags, session)).await?;
+        let held = Box::pin(call.api.cluster.acquire_by(
+            call.author()?,
+            key,
+            value[..].into(),
+            flags,
+            session,
+        ))
+        .await?;
         return Ok(json(&held, call.pretty()));
     } else if let Some(text) = call.params.get("release") {
         KvCondition::Release(session(text))
@@ -214,7 +293,12 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
         KvCondition::Always
     };
     let value = call.body(value_max).await?[..].into();
-    let command = Command::KvSet { key, value, flags, condition };
+    let command = Command::KvSet {
+        key,
+        value,
+        flags,
+        condition,
+    };
     Ok(applied(call, call.propose_recorded(command).await?))
 }
 
@@ -222,22 +306,32 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     bounded(call)?;
     exclusive(call, &["recurse", "cas"])?;
     let command = if call.params.has("recurse") {
-        call.access()?.permit_all_under(Resource::Key, call.rest, Level::Write)?;
+        call.access()?
+            .permit_all_under(Resource::Key, call.rest, Level::Write)?;
         if call.rest.is_empty() {
             call.refuse_unknown("delete every key")?;
         }
-        Command::KvDeletePrefix { prefix: call.rest.into() }
+        Command::KvDeletePrefix {
+            prefix: call.rest.into(),
+        }
     } else {
         let key: Text = call.argument("Missing key name")?.into();
         call.permit(Resource::Key, &key, Level::Write)?;
-        let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
+        let cas = call
+            .params
+            .get("cas")
+            .map(|text| index("cas", text))
+            .transpose()?;
         Command::KvDelete { key, cas }
     };
     Ok(applied(call, call.propose_recorded(command).await?))
 }
 
 fn applied(call: &Call<'_>, outcome: Outcome) -> Response {
-    json(&!matches!(outcome, Outcome::ConditionMet(false)), call.pretty())
+    json(
+        &!matches!(outcome, Outcome::ConditionMet(false)),
+        call.pretty(),
+    )
 }
 
 #[cfg(test)]

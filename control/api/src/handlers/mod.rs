@@ -1,5 +1,5 @@
-//! Handlers, one directory or file per family of paths. Each declares its routes as `ROUTES`, which `route_table`
-//! lists.
+//! Handlers, one directory or file per family of paths. Each declares its routes as `ROUTES`, which
+//! `route_table` lists.
 
 pub(crate) mod acl;
 pub(crate) mod agent;

@@ -1,4 +1,5 @@
-//! `/v1/status/problems`, and the problems for the metrics: this node judges what its own API shows.
+//! `/v1/status/problems`, and the problems for the metrics: this node judges what its own API
+//! shows.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,11 +16,14 @@ use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::schema_of;
 use crate::route::{Mark, Route, get};
 
-pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/status/problems", "List what needs attention, with causes and remedies", |call| Box::pin(list(call)))
-        .returns(schema_of::<Problems>())
-        .marked(Mark::Extension)
-        .of_status()];
+pub(crate) const ROUTES: &[Route] = &[get(
+    "/v1/status/problems",
+    "List what needs attention, with causes and remedies",
+    |call| Box::pin(list(call)),
+)
+.returns(schema_of::<Problems>())
+.marked(Mark::Extension)
+.of_status()];
 
 /// What needs attention.
 #[derive(serde::Serialize, schemars::JsonSchema)]
@@ -40,7 +44,10 @@ struct OwnApi<'a> {
 impl Source for OwnApi<'_> {
     type Error = Infallible;
 
-    async fn fetch(&self, target: Target) -> Result<Result<http::Response<Bytes>, String>, Infallible> {
+    async fn fetch(
+        &self,
+        target: Target,
+    ) -> Result<Result<http::Response<Bytes>, String>, Infallible> {
         let cluster = &self.api.cluster;
         if target.as_str().starts_with("/v1/connect/ca/")
             && !cluster.is_client_agent()
@@ -49,7 +56,11 @@ impl Source for OwnApi<'_> {
             // The read would create the CA.
             return Ok(Err("there is no CA yet".to_owned()));
         }
-        Ok((self.api.read_locally)(self.api, target.as_str(), self.token).await.map_err(|error| error.to_string()))
+        Ok(
+            (self.api.read_locally)(self.api, target.as_str(), self.token)
+                .await
+                .map_err(|error| error.to_string()),
+        )
     }
 }
 
@@ -62,7 +73,9 @@ fn examine<'a>(api: &'a Api, token: Option<&'a Secret>) -> BoxFuture<'a, Report>
 
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     call.access()?;
-    let Report { problems, hidden, .. } = examine(call.api, call.token.as_ref()).await;
+    let Report {
+        problems, hidden, ..
+    } = examine(call.api, call.token.as_ref()).await;
     Ok(json(&Problems { problems, hidden }, call.pretty()))
 }
 
@@ -70,9 +83,12 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
 pub(super) async fn for_metrics(api: Arc<Api>) -> Option<Arc<[Problem]>> {
     let cluster = &api.cluster;
     let own = Arc::clone(&api);
-    let lacks_leader = cluster.is_server() && !cluster.is_diverged() && cluster.leader_address().is_empty();
+    let lacks_leader =
+        cluster.is_server() && !cluster.is_diverged() && cluster.leader_address().is_empty();
     if !cluster.is_leader() && !lacks_leader {
         return None;
     }
-    api.problems.get(async move { examine(&own, Some(own.acl.own_reader())).await.problems }).await
+    api.problems
+        .get(async move { examine(&own, Some(own.acl.own_reader())).await.problems })
+        .await
 }

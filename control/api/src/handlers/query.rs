@@ -6,7 +6,9 @@ use callboard_node::catalog::service_entry;
 use callboard_node::copies::{ALL, Failover};
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::prepared::{QueryCreated, QueryExplained, QueryResult, QueryShown, ReadMeta};
+use callboard_proto::api::prepared::{
+    QueryCreated, QueryExplained, QueryResult, QueryShown, ReadMeta,
+};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::prepared::{DEFINITION_MAX, QueryDefinition, uuid_form};
 use callboard_registry::prepared_query::{Asker, has_failover, matching_instances, sort_near};
@@ -22,18 +24,23 @@ use crate::route::schema::*;
 use crate::route::{Bridged, Mark, Route, delete, get, post, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    query("/v1/query", "List prepared queries", |_, _| Ok(Query::json(vec![Topic::Queries], list)))
-        .with(&[READ])
-        .returns(schema_of::<Vec<QueryShown>>()),
-    post("/v1/query", "Create a prepared query", |call| Box::pin(create(call)))
-        .bridged(Bridged::Copied)
-        .with(&[IMPORT])
-        .accepts(schema_of::<QueryDefinition>())
-        .returns(schema_of::<QueryCreated>())
-        .marked(Mark::Referring),
+    query("/v1/query", "List prepared queries", |_, _| {
+        Ok(Query::json(vec![Topic::Queries], list))
+    })
+    .with(&[READ])
+    .returns(schema_of::<Vec<QueryShown>>()),
+    post("/v1/query", "Create a prepared query", |call| {
+        Box::pin(create(call))
+    })
+    .bridged(Bridged::Copied)
+    .with(&[IMPORT])
+    .accepts(schema_of::<QueryDefinition>())
+    .returns(schema_of::<QueryCreated>())
+    .marked(Mark::Referring),
     get(
         "/v1/query/{query}",
-        "Read a prepared query by id; with /execute or /explain at the end, run or explain it by id or name",
+        "Read a prepared query by id; with /execute or /explain at the end, run or explain it by \
+         id or name",
         |call| Box::pin(one(call)),
     )
     .with(&[READ, RUN])
@@ -46,13 +53,17 @@ pub(crate) const ROUTES: &[Route] = &[
         schemars::json_schema!({"anyOf": all})
     }))
     .marked(Mark::FailsOver),
-    put("/v1/query/{query}", "Replace a prepared query", |call| Box::pin(update(call)))
-        .bridged(Bridged::Copied)
-        .accepts(schema_of::<QueryDefinition>())
-        .marked(Mark::Referring),
-    delete("/v1/query/{query}", "Delete a prepared query", |call| Box::pin(remove(call)))
-        .bridged(Bridged::Copied)
-        .marked(Mark::Referring),
+    put("/v1/query/{query}", "Replace a prepared query", |call| {
+        Box::pin(update(call))
+    })
+    .bridged(Bridged::Copied)
+    .accepts(schema_of::<QueryDefinition>())
+    .marked(Mark::Referring),
+    delete("/v1/query/{query}", "Delete a prepared query", |call| {
+        Box::pin(remove(call))
+    })
+    .bridged(Bridged::Copied)
+    .marked(Mark::Referring),
 ];
 
 const NOT_FOUND: &str = "Query not found";
@@ -65,7 +76,8 @@ async fn definition(call: &mut Call<'_>) -> Result<QueryDefinition, Failure> {
     Ok(definition)
 }
 
-/// Checks the permission for a query's name. A query without a name can be changed by any caller that knows its id.
+/// Checks the permission for a query's name. A query without a name can be changed by any caller
+/// that knows its id.
 fn permit(call: &Call<'_>, definition: &QueryDefinition) -> Result<(), Failure> {
     match definition.name.is_empty() && !definition.is_template() {
         true => Ok(()),
@@ -74,15 +86,28 @@ fn permit(call: &Call<'_>, definition: &QueryDefinition) -> Result<(), Failure> 
 }
 
 fn body(definition: &QueryDefinition) -> QueryBody {
-    QueryBody(String::from_utf8_lossy(&encode(definition, false)).as_ref().into())
+    QueryBody(
+        String::from_utf8_lossy(&encode(definition, false))
+            .as_ref()
+            .into(),
+    )
 }
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let mut definition = definition(call).await?;
-    definition.id = call.new_id(&definition.id, "ID must be empty when creating a new prepared query")?;
+    definition.id = call.new_id(
+        &definition.id,
+        "ID must be empty when creating a new prepared query",
+    )?;
     permit(call, &definition)?;
-    call.api.heavy(|| definition.validate()).await.map_err(|error| Failure::Refused(error.0))?;
-    call.api.cluster.propose(Command::Query(QueryCommand::Create(body(&definition)))).await?;
+    call.api
+        .heavy(|| definition.validate())
+        .await
+        .map_err(|error| Failure::Refused(error.0))?;
+    call.api
+        .cluster
+        .propose(Command::Query(QueryCommand::Create(body(&definition))))
+        .await?;
     Ok(json(&QueryCreated { id: definition.id }, call.pretty()))
 }
 
@@ -90,7 +115,10 @@ async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
 fn writable_id(call: &Call<'_>) -> Result<String, Failure> {
     if verb(call.rest).1.is_some() {
         let method = Method::PUT;
-        return Err(Failure::Method { method, allowed: HeaderValue::from_static("OPTIONS,GET") });
+        return Err(Failure::Method {
+            method,
+            allowed: HeaderValue::from_static("OPTIONS,GET"),
+        });
     }
     let not_found = || Failure::NotFound(NOT_FOUND.to_owned());
     let id = uuid_form(call.argument(NOT_FOUND)?).ok_or_else(not_found)?;
@@ -104,29 +132,45 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let mut definition = definition(call).await?;
     definition.id = id;
     permit(call, &definition)?;
-    call.api.heavy(|| definition.validate()).await.map_err(|error| Failure::Refused(error.0))?;
-    call.api.cluster.propose(Command::Query(QueryCommand::Update(body(&definition)))).await?;
+    call.api
+        .heavy(|| definition.validate())
+        .await
+        .map_err(|error| Failure::Refused(error.0))?;
+    call.api
+        .cluster
+        .propose(Command::Query(QueryCommand::Update(body(&definition))))
+        .await?;
     Ok(reply::empty())
 }
 
 async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
     let id = writable_id(call)?;
-    call.api.cluster.propose(Command::Query(QueryCommand::Delete(id.into()))).await?;
+    call.api
+        .cluster
+        .propose(Command::Query(QueryCommand::Delete(id.into())))
+        .await?;
     Ok(reply::empty())
 }
 
-/// A query as the caller may see it. A query without a name is not listed; it is found only by its id.
+/// A query as the caller may see it. A query without a name is not listed; it is found only by its
+/// id.
 fn show(row: &QueryRow, access: &Access, by_id: bool) -> Option<QueryShown> {
     let definition = &row.definition;
     let manages = access.may(Resource::Acl, "", Level::Write);
     let nameless = definition.name.is_empty() && !definition.is_template();
-    let visible =
-        if nameless { by_id || manages } else { access.allows(Resource::Query, &definition.name, Level::Read) };
+    let visible = if nameless {
+        by_id || manages
+    } else {
+        access.allows(Resource::Query, &definition.name, Level::Read)
+    };
     visible.then(|| QueryShown::of(definition, row.created, row.modified, manages))
 }
 
 fn list(registry: &Registry, access: &Access) -> Vec<QueryShown> {
-    registry.queries().filter_map(|row| show(row, access, false)).collect()
+    registry
+        .queries()
+        .filter_map(|row| show(row, access, false))
+        .collect()
 }
 
 /// Splits the path into a query and an optional verb.
@@ -144,15 +188,25 @@ async fn one(call: &Call<'_>) -> Result<Response, Failure> {
         (query, Some(_)) => explain(call, &options, query).await,
         (id, None) => {
             let id = uuid_form(id).ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))?;
-            let find = move |registry: &Registry, access: &Access| Some([show(registry.query(&id)?, access, true)?]);
+            let find = move |registry: &Registry, access: &Access| {
+                Some([show(registry.query(&id)?, access, true)?])
+            };
             let missing = || Answer::text(StatusCode::NOT_FOUND, NOT_FOUND);
-            read(call, &options, Query::one(vec![Topic::Queries], find, missing)).await
+            read(
+                call,
+                &options,
+                Query::one(vec![Topic::Queries], find, missing),
+            )
+            .await
         }
     }
 }
 
 fn resolve<'a>(view: &'a View, query: &str) -> Result<Resolved<'a>, Failure> {
-    let found = view.registry.resolve_query(query).map_err(|error| Failure::Refused(error.0))?;
+    let found = view
+        .registry
+        .resolve_query(query)
+        .map_err(|error| Failure::Refused(error.0))?;
     found.ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))
 }
 
@@ -170,7 +224,9 @@ fn meta(view: &View, options: &ReadOptions) -> ReadMeta {
 async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
     let limit: usize = match call.params.filled("limit") {
         None => 0,
-        Some(text) => text.parse().map_err(|_| Failure::BadRequest(format!("Invalid limit {text:?}: not a number")))?,
+        Some(text) => text
+            .parse()
+            .map_err(|_| Failure::BadRequest(format!("Invalid limit {text:?}: not a number")))?,
     };
     let view = call.view(options).await?;
     let query = resolve(&view, query)?.query;
@@ -178,33 +234,64 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     wanted.connect |= call.params.has("connect");
     let access = match query.token.0.as_str() {
         "" => call.access_in(&view.registry)?,
-        token => call.api.acl.access(&view.registry, Some(&Secret::new(token)))?,
+        token => call
+            .api
+            .acl
+            .access(&view.registry, Some(&Secret::new(token)))?,
     };
     let mut found = matching_instances(&view.registry, &wanted);
     found.retain(|fit| {
         access.allows(Resource::Node, fit.node.name.as_str(), Level::Read)
-            && access.allows(Resource::Service, fit.instance.service.as_str(), Level::Read)
+            && access.allows(
+                Resource::Service,
+                fit.instance.service.as_str(),
+                Level::Read,
+            )
     });
-    let mut failover = Failover { tried: 0, view: None };
+    let mut failover = Failover {
+        tried: 0,
+        view: None,
+    };
     if found.is_empty() && has_failover(&wanted) {
         if !call.api.cluster.is_server() {
             // Only servers have copies.
             return Err(Failure::Elsewhere(ALL.to_owned()));
         }
-        let captured = Some(&query.token.0).filter(|token| !token.is_empty()).map(|token| Secret::new(token));
-        failover =
-            call.api.copies.fail_over(&wanted, &call.api.acl.token_of(captured.as_ref().or(call.token.as_ref()))).await;
+        let captured = Some(&query.token.0)
+            .filter(|token| !token.is_empty())
+            .map(|token| Secret::new(token));
+        failover = call
+            .api
+            .copies
+            .fail_over(
+                &wanted,
+                &call
+                    .api
+                    .acl
+                    .token_of(captured.as_ref().or(call.token.as_ref())),
+            )
+            .await;
     }
-    let mut source = View { registry: view.registry.clone(), ..view };
+    let mut source = View {
+        registry: view.registry.clone(),
+        ..view
+    };
     let mut datacenter = call.api.datacenter().clone();
     if let Some(copy) = &failover.view {
-        source = View { registry: copy.registry.clone(), known_leader: copy.is_live, last_contact: copy.age };
+        source = View {
+            registry: copy.registry.clone(),
+            known_leader: copy.is_live,
+            last_contact: copy.age,
+        };
         (found, datacenter) = (copy.matching(&wanted), copy.datacenter.as_str().into());
     }
     let view = source;
     let datacenter = &datacenter;
     fastrand::shuffle(&mut found);
-    let asker = Asker { agent: Some(call.asked_node()), address: call.from };
+    let asker = Asker {
+        agent: Some(call.asked_node()),
+        address: call.from,
+    };
     let near = options.near.as_deref().unwrap_or(&wanted.near);
     if let Some(near) = asker.near(&view.registry, near) {
         sort_near(&view.registry, &near, &mut found, |fit| &fit.node.name);
@@ -214,7 +301,10 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     }
     let result = QueryResult {
         failovers: failover.tried,
-        nodes: found.iter().map(|fit| service_entry(&view.registry, fit.node, fit.instance, datacenter)).collect(),
+        nodes: found
+            .iter()
+            .map(|fit| service_entry(&view.registry, fit.node, fit.instance, datacenter))
+            .collect(),
         service: wanted.service,
         dns: query.dns.clone(),
         datacenter: datacenter.clone(),
@@ -233,10 +323,23 @@ async fn explain(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     let found = resolve(&view, query)?;
     let access = call.access_in(&view.registry)?;
     let by_id = uuid_form(query).is_some();
-    let shown = show(found.row, &access, by_id).ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))?;
-    let rendered = QueryDefinition { token: shown.definition.token.clone(), ..(*found.query).clone() };
-    let query = QueryShown { definition: rendered, ..shown };
-    let mut response = json(&QueryExplained { query, meta: meta(&view, options) }, call.pretty());
+    let shown =
+        show(found.row, &access, by_id).ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))?;
+    let rendered = QueryDefinition {
+        token: shown.definition.token.clone(),
+        ..(*found.query).clone()
+    };
+    let query = QueryShown {
+        definition: rendered,
+        ..shown
+    };
+    let mut response = json(
+        &QueryExplained {
+            query,
+            meta: meta(&view, options),
+        },
+        call.pretty(),
+    );
     stamp(&mut response, Index(1), &view, options);
     Ok(response)
 }

@@ -1,4 +1,5 @@
-//! `/v1/release/…`: guarded releases. The leader of the primary datacenter runs them, and other nodes pass requests on.
+//! `/v1/release/…`: guarded releases. The leader of the primary datacenter runs them, and other
+//! nodes pass requests on.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,32 +24,52 @@ const PATH: &str = "/v1/release/";
 const TURN: Duration = Duration::from_secs(1);
 
 const ACTIONS: &[Parameter] = &[
-    parameter("prepare", "Only keep calls away from the new instances", Value::Flag),
+    parameter(
+        "prepare",
+        "Only keep calls away from the new instances",
+        Value::Flag,
+    ),
     parameter("pause", "Stay at the present step", Value::Flag),
-    parameter("resume", "Continue a release that is paused or held", Value::Flag),
-    parameter("promote", "Give all calls to the new instances", Value::Flag),
+    parameter(
+        "resume",
+        "Continue a release that is paused or held",
+        Value::Flag,
+    ),
+    parameter(
+        "promote",
+        "Give all calls to the new instances",
+        Value::Flag,
+    ),
     parameter("abort", "Give all calls to the old instances", Value::Flag),
 ];
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/release/{service}", "Show the last release of a service, or all releases that are in effect", |call| {
-        Box::pin(read(call))
-    })
+    get(
+        "/v1/release/{service}",
+        "Show the last release of a service, or all releases that are in effect",
+        |call| Box::pin(read(call)),
+    )
     .at_primary()
     .returns(schema_of::<Vec<ReleaseReport>>())
     .marked(Mark::Extension)
     .on(Host::Leader),
-    put("/v1/release/{service}", "Start or change the release of a service", |call| Box::pin(write(call, Method::PUT)))
-        .bridged(Bridged::Refused)
-        .at_primary()
-        .with(&[ACTIONS])
-        .accepts(maybe::<ReleasePlan>())
-        .returns(schema_of::<ReleaseReport>())
-        .marked(Mark::Extension)
-        .on(Host::Leader),
-    delete("/v1/release/{service}", "Remove a release from the rules of a service", |call| {
-        Box::pin(write(call, Method::DELETE))
-    })
+    put(
+        "/v1/release/{service}",
+        "Start or change the release of a service",
+        |call| Box::pin(write(call, Method::PUT)),
+    )
+    .bridged(Bridged::Refused)
+    .at_primary()
+    .with(&[ACTIONS])
+    .accepts(maybe::<ReleasePlan>())
+    .returns(schema_of::<ReleaseReport>())
+    .marked(Mark::Extension)
+    .on(Host::Leader),
+    delete(
+        "/v1/release/{service}",
+        "Remove a release from the rules of a service",
+        |call| Box::pin(write(call, Method::DELETE)),
+    )
     .bridged(Bridged::Refused)
     .at_primary()
     .returns(schema_of::<bool>())
@@ -65,22 +86,34 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
         access.permit(Resource::Service, call.rest, Level::Read)?;
         vec![call.rest.to_owned()]
     };
-    let readable = services.iter().filter(|service| access.allows(Resource::Service, service, Level::Read));
-    let reports: Vec<_> = readable.filter_map(|service| call.api.releases.report(service)).collect();
+    let readable = services
+        .iter()
+        .filter(|service| access.allows(Resource::Service, service, Level::Read));
+    let reports: Vec<_> = readable
+        .filter_map(|service| call.api.releases.report(service))
+        .collect();
     Ok(call.filtered(&reports, &access))
 }
 
 async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
     let service = call.argument("Missing service name")?.to_owned();
     call.permit(Resource::Service, &service, Level::Write)?;
-    let action = if method == Method::DELETE { Action::Clear } else { action(call).await? };
+    let action = if method == Method::DELETE {
+        Action::Clear
+    } else {
+        action(call).await?
+    };
     call.refuse_unknown("change the release in another way")?;
-    call.api.releases.act(&service, action, call.author()?).await.map_err(|error| match error {
-        Error::Invalid(_) => Failure::BadRequest(error.to_string()),
-        Error::NotFound(_) => Failure::NotFound(error.to_string()),
-        Error::Conflict(text) => Failure::Conflict(text),
-        Error::Cluster(error) => error.into(),
-    })?;
+    call.api
+        .releases
+        .act(&service, action, call.author()?)
+        .await
+        .map_err(|error| match error {
+            Error::Invalid(_) => Failure::BadRequest(error.to_string()),
+            Error::NotFound(_) => Failure::NotFound(error.to_string()),
+            Error::Conflict(text) => Failure::Conflict(text),
+            Error::Cluster(error) => error.into(),
+        })?;
     Ok(match method {
         Method::DELETE => json(&true, call.pretty()),
         _ => json(&call.api.releases.report(&service), call.pretty()),
@@ -89,26 +122,47 @@ async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure>
 
 async fn action(call: &mut Call<'_>) -> Result<Action, Failure> {
     exclusive(call, &["prepare", "pause", "resume", "promote", "abort"])?;
-    let plain =
-        [("pause", Action::Pause), ("resume", Action::Resume), ("promote", Action::Promote), ("abort", Action::Abort)];
+    let plain = [
+        ("pause", Action::Pause),
+        ("resume", Action::Resume),
+        ("promote", Action::Promote),
+        ("abort", Action::Abort),
+    ];
     if let Some((_, action)) = plain.into_iter().find(|(name, _)| call.params.has(name)) {
         return Ok(action);
     }
     let body = call.body(BODY_MAX).await?;
     let plan = call.decode(&body)?;
-    Ok(if call.params.has("prepare") { Action::Prepare(plan) } else { Action::Start(plan) })
+    Ok(if call.params.has("prepare") {
+        Action::Prepare(plan)
+    } else {
+        Action::Start(plan)
+    })
 }
 
 /// Advances the releases while this node leads the primary datacenter, until it stops.
 pub async fn advance_releases(api: Arc<Api>) {
     let mut failing = BTreeSet::new();
-    while api.stop.run_until_cancelled(tokio::time::sleep(TURN)).await.is_some() {
+    while api
+        .stop
+        .run_until_cancelled(tokio::time::sleep(TURN))
+        .await
+        .is_some()
+    {
         let is_in_charge = api.cluster.is_leader() && !api.replication.is_secondary();
-        let services = if is_in_charge { api.releases.services() } else { Vec::new() };
+        let services = if is_in_charge {
+            api.releases.services()
+        } else {
+            Vec::new()
+        };
         api.releases.retain(&services);
         let failed_before = std::mem::take(&mut failing);
         for service in services {
-            match api.stop.run_until_cancelled(api.releases.advance(&service)).await {
+            match api
+                .stop
+                .run_until_cancelled(api.releases.advance(&service))
+                .await
+            {
                 Some(Ok(Some(decision))) => audit(&api, service, decision),
                 Some(Err(error)) => {
                     if !failed_before.contains(&service) {
@@ -125,6 +179,12 @@ pub async fn advance_releases(api: Arc<Api>) {
 fn audit(api: &Api, target: String, decision: String) {
     if let Some(log) = &api.audit_log {
         let operations = vec![decision];
-        log.enqueue(AuditLine { route: Some(PATH), target, operations, result: Verdict::Ok, ..AuditLine::default() });
+        log.enqueue(AuditLine {
+            route: Some(PATH),
+            target,
+            operations,
+            result: Verdict::Ok,
+            ..AuditLine::default()
+        });
     }
 }

@@ -1,5 +1,5 @@
-//! `/v1/resolve/…`: the instances that a client would call, and why it skips the others, as the command `resolve` shows
-//! them.
+//! `/v1/resolve/…`: the instances that a client would call, and why it skips the others, as the
+//! command `resolve` shows them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,21 +22,38 @@ use crate::route::schema::*;
 use crate::route::{Mark, Route, get};
 
 const CALL: &[Parameter] = &[
-    parameter("path", "The path of the call with its query; default /", Value::Text),
+    parameter(
+        "path",
+        "The path of the call with its query; default /",
+        Value::Text,
+    ),
     parameter("method", "The method of the call; default GET", Value::Text),
-    parameter("header", "A header of the call, as NAME: VALUE", Value::Texts),
+    parameter(
+        "header",
+        "A header of the call, as NAME: VALUE",
+        Value::Texts,
+    ),
     parameter("zone", "The zone of the client", Value::Text),
-    parameter("key", "The key by which the client chooses the instance, if its policy does", Value::Text),
-    parameter("without", "Leave out the instances with this ID, as if they were deregistered", Value::Texts),
+    parameter(
+        "key",
+        "The key by which the client chooses the instance, if its policy does",
+        Value::Text,
+    ),
+    parameter(
+        "without",
+        "Leave out the instances with this ID, as if they were deregistered",
+        Value::Texts,
+    ),
 ];
 
-pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/resolve/{service}", "Show which instances a client would call, and why", |call| {
-        Box::pin(resolve(call))
-    })
-    .with(&[MODES, CALL])
-    .returns(schema_of::<Explanation>())
-    .marked(Mark::Extension)];
+pub(crate) const ROUTES: &[Route] = &[get(
+    "/v1/resolve/{service}",
+    "Show which instances a client would call, and why",
+    |call| Box::pin(resolve(call)),
+)
+.with(&[MODES, CALL])
+.returns(schema_of::<Explanation>())
+.marked(Mark::Extension)];
 
 async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
@@ -44,7 +61,9 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let text = |name: &str| call.params.filled(name);
     let path = text("path").unwrap_or("/");
     let uri: Option<Uri> = path.starts_with('/').then(|| path.parse().ok()).flatten();
-    let uri = uri.ok_or_else(|| Failure::BadRequest(format!("Invalid path {:?}: it begins with /", clip(path))))?;
+    let uri = uri.ok_or_else(|| {
+        Failure::BadRequest(format!("Invalid path {:?}: it begins with /", clip(path)))
+    })?;
     let method = text("method").unwrap_or("GET");
     let method = Method::from_bytes(method.as_bytes())
         .map_err(|_| Failure::BadRequest(format!("Invalid method {:?}", clip(method))))?;
@@ -55,11 +74,24 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let facts = gather(call, &view.registry, &access, &service).await?;
     let is_unknown = facts.rules.is_none() && facts.instances.values().all(Vec::is_empty);
     if is_unknown && !access.left_out() && view.registry.service(&service).next().is_none() {
-        return Err(Failure::NotFound(format!("there is no service {:?}", service.as_str())));
+        return Err(Failure::NotFound(format!(
+            "there is no service {:?}",
+            service.as_str()
+        )));
     }
-    let call_view = CallView { method: &method, uri: &uri, headers: &headers, source: None };
-    let caller = Caller { call: call_view, zone: text("zone"), key: text("key") };
-    let explanation = explain(facts, service.as_str(), &caller).map_err(|error| Failure::Refused(error.to_string()))?;
+    let call_view = CallView {
+        method: &method,
+        uri: &uri,
+        headers: &headers,
+        source: None,
+    };
+    let caller = Caller {
+        call: call_view,
+        zone: text("zone"),
+        key: text("key"),
+    };
+    let explanation = explain(facts, service.as_str(), &caller)
+        .map_err(|error| Failure::Refused(error.to_string()))?;
     Ok(call.filtered(&explanation, &access))
 }
 
@@ -70,7 +102,12 @@ fn headers<'a>(lines: impl Iterator<Item = &'a str>) -> Result<HeaderMap, Failur
             let name = HeaderName::from_bytes(name.trim().as_bytes()).ok()?;
             Some((name, HeaderValue::from_str(value.trim()).ok()?))
         });
-        let wrong = || Failure::BadRequest(format!("Invalid header {:?}; accepted: NAME: VALUE", clip(line)));
+        let wrong = || {
+            Failure::BadRequest(format!(
+                "Invalid header {:?}; accepted: NAME: VALUE",
+                clip(line)
+            ))
+        };
         let (name, value) = pair.ok_or_else(wrong)?;
         headers.append(name, value);
     }
@@ -84,15 +121,33 @@ async fn gather(
     access: &Access,
     service: &ServiceName,
 ) -> Result<Facts, Failure> {
-    let is_readable = |entry: &ConfigEntry| access.allows(Resource::Service, entry.name(), Level::Read);
-    let entries = RULE_KINDS.into_iter().flat_map(|kind| registry.configs(kind));
-    let entries: Vec<ConfigEntry> =
-        entries.filter(|row| is_readable(&row.entry)).map(|row| (*row.entry).clone()).collect();
-    let routes = entries.iter().flat_map(|entry| routes(entry, service.as_str())).collect();
-    let rules = compile(&entries.into_iter().collect(), service.as_str(), call.api.datacenter());
-    let rules =
-        rules.map_err(|error| Failure::Refused(format!("the rules of {service} cannot be followed: {error}")))?;
-    let targets = rules.iter().flat_map(Rules::targets).map(|target| target.service.to_string());
+    let is_readable =
+        |entry: &ConfigEntry| access.allows(Resource::Service, entry.name(), Level::Read);
+    let entries = RULE_KINDS
+        .into_iter()
+        .flat_map(|kind| registry.configs(kind));
+    let entries: Vec<ConfigEntry> = entries
+        .filter(|row| is_readable(&row.entry))
+        .map(|row| (*row.entry).clone())
+        .collect();
+    let routes = entries
+        .iter()
+        .flat_map(|entry| routes(entry, service.as_str()))
+        .collect();
+    let rules = compile(
+        &entries.into_iter().collect(),
+        service.as_str(),
+        call.api.datacenter(),
+    );
+    let rules = rules.map_err(|error| {
+        Failure::Refused(format!(
+            "the rules of {service} cannot be followed: {error}"
+        ))
+    })?;
+    let targets = rules
+        .iter()
+        .flat_map(Rules::targets)
+        .map(|target| target.service.to_string());
     let names: BTreeSet<String> = targets.chain([service.as_str().to_owned()]).collect();
     let left: Vec<&str> = call.params.all("without").collect();
     let mut instances = BTreeMap::new();
@@ -104,21 +159,33 @@ async fn gather(
         let mut copy = None;
         if let Some(datacenter) = datacenter {
             copy = call.api.copies.read(datacenter, &service, &token).await;
-            cut_off.extend(copy.as_ref().is_none_or(|copy| !copy.is_live).then(|| name.clone()));
+            cut_off.extend(
+                copy.as_ref()
+                    .is_none_or(|copy| !copy.is_live)
+                    .then(|| name.clone()),
+            );
             if copy.is_none() {
                 continue;
             }
         }
-        let (registry, access) = copy.as_ref().map_or((registry, access), |copy| (&*copy.registry, &copy.access));
+        let (registry, access) = copy
+            .as_ref()
+            .map_or((registry, access), |copy| (&*copy.registry, &copy.access));
         let rows = registry.service(&service).filter(|(node, instance)| {
             can_read_instance(access, node, instance) && !left.contains(&instance.id.as_str())
         });
         let rows = rows.map(|(node, instance)| {
-            let mut row: ServiceEntry = service_entry(registry, node, instance, call.api.datacenter());
+            let mut row: ServiceEntry =
+                service_entry(registry, node, instance, call.api.datacenter());
             row.service.slot = registry.slot(&node.name, instance);
             row
         });
         instances.insert(name, rows.collect());
     }
-    Ok(Facts { rules, routes, instances, cut_off })
+    Ok(Facts {
+        rules,
+        routes,
+        instances,
+        cut_off,
+    })
 }

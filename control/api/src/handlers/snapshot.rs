@@ -28,24 +28,38 @@ use crate::route::schema::{Body, MODES, Value, parameter, schema_of};
 use crate::route::{Host, Mark, Right, Route, get, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/snapshot", "Save the registry as an archive", |call| Box::pin(save(call)))
-        .with(&[MODES])
-        .returns(Body::Bytes)
-        .marked(Mark::Archive)
-        .needs(Right::Global(Resource::Acl, Level::Write)),
-    put("/v1/snapshot", "Replace the registry by the contents of an archive", |call| Box::pin(restore(call)))
-        .with(&[&[parameter("revive", "Callboard: also undo what linked datacenters have revoked since", Value::Flag)]])
-        .accepts(Body::Bytes)
-        .on(Host::Server)
-        .marked(Mark::Archive)
-        .needs(Right::Global(Resource::Acl, Level::Write)),
-    put("/v1/snapshot/check", "Tell what a restore would do to linked datacenters", |call| Box::pin(check(call)))
-        .accepts(Body::Bytes)
-        .returns(schema_of::<RestoreEffect>())
-        .on(Host::Server)
-        .marked(Mark::Archive)
-        .marked(Mark::Extension)
-        .needs(Right::Global(Resource::Acl, Level::Write)),
+    get("/v1/snapshot", "Save the registry as an archive", |call| {
+        Box::pin(save(call))
+    })
+    .with(&[MODES])
+    .returns(Body::Bytes)
+    .marked(Mark::Archive)
+    .needs(Right::Global(Resource::Acl, Level::Write)),
+    put(
+        "/v1/snapshot",
+        "Replace the registry by the contents of an archive",
+        |call| Box::pin(restore(call)),
+    )
+    .with(&[&[parameter(
+        "revive",
+        "Callboard: also undo what linked datacenters have revoked since",
+        Value::Flag,
+    )]])
+    .accepts(Body::Bytes)
+    .on(Host::Server)
+    .marked(Mark::Archive)
+    .needs(Right::Global(Resource::Acl, Level::Write)),
+    put(
+        "/v1/snapshot/check",
+        "Tell what a restore would do to linked datacenters",
+        |call| Box::pin(check(call)),
+    )
+    .accepts(Body::Bytes)
+    .returns(schema_of::<RestoreEffect>())
+    .on(Host::Server)
+    .marked(Mark::Archive)
+    .marked(Mark::Extension)
+    .needs(Right::Global(Resource::Acl, Level::Write)),
 ];
 
 impl From<SnapshotError> for Failure {
@@ -59,7 +73,11 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     let view = call.view(&options).await?;
     let registry = view.registry.clone();
     let index = view.registry.index();
-    let write = if call.is_go_client { snapshot::write_for_consul } else { snapshot::write };
+    let write = if call.is_go_client {
+        snapshot::write_for_consul
+    } else {
+        snapshot::write
+    };
     let mut response = Response::new(transfer::written_by(move |to| {
         let written = write(&registry, VERSION, to);
         match written {
@@ -68,14 +86,22 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
         }
         written.map_err(io::Error::other)
     }));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-gzip"));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-gzip"));
     stamp(&mut response, index, &view, &options);
     Ok(response)
 }
 
 async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let revives = call.params.get("revive").is_some_and(|value| matches!(value, "" | "1" | "true"));
-    with_archive(call, move |api, archive| restore_from(api, archive, revives)).await?;
+    let revives = call
+        .params
+        .get("revive")
+        .is_some_and(|value| matches!(value, "" | "1" | "true"));
+    with_archive(call, move |api, archive| {
+        restore_from(api, archive, revives)
+    })
+    .await?;
     Ok(reply::empty())
 }
 
@@ -84,7 +110,8 @@ async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
         let mut effect = RestoreEffect::default();
         snapshot::read(archive, |size, state| {
             check_size(&api.cluster, size)?;
-            let saved = Registry::read_without_keys(state).map_err(|error| Failure::Refused(error.to_string()))?;
+            let saved = Registry::read_without_keys(state)
+                .map_err(|error| Failure::Refused(error.to_string()))?;
             effect = api.replication.restore_effect(&saved);
             Ok::<_, Failure>(())
         })?;
@@ -98,29 +125,41 @@ async fn with_archive<T: Send + 'static>(
     work: impl FnOnce(&Api, &mut dyn Read) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let api = call.api.shared()?;
-    check_size(&api.cluster, call.body.as_ref().and_then(RequestBody::length).unwrap_or(0))?;
+    check_size(
+        &api.cluster,
+        call.body
+            .as_ref()
+            .and_then(RequestBody::length)
+            .unwrap_or(0),
+    )?;
     transfer::upload(call.body.as_mut(), |pieces| async move {
         // The thread outlives a cancelled request, so a restore is always finished or aborted.
-        let done = tokio::task::spawn_blocking(move || work(&api, &mut PieceReader::new(pieces))).await;
-        done.map_err(|error| Failure::Refused(format!("processing the archive was interrupted: {error}")))?
+        let done =
+            tokio::task::spawn_blocking(move || work(&api, &mut PieceReader::new(pieces))).await;
+        done.map_err(|error| {
+            Failure::Refused(format!("processing the archive was interrupted: {error}"))
+        })?
     })
     .await
 }
 
-/// A registry can somewhat exceed its quota, which does not count the history, and its snapshot must still be accepted.
+/// A registry can somewhat exceed its quota, which does not count the history, and its snapshot
+/// must still be accepted.
 fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
     let quota = cluster.quota().max();
     let max = quota + quota.max(cluster.registry().history_limits().bytes);
     if size > max {
         let text = format!(
-            "the snapshot has {size} bytes; at most {max} are accepted: twice limits.registry_max_size, or that limit plus history.max_size"
+            "the snapshot has {size} bytes; at most {max} are accepted: twice \
+             limits.registry_max_size, or that limit plus history.max_size"
         );
         return Err(Failure::TooLarge(text));
     }
     Ok(())
 }
 
-/// Sends the state to the log while it arrives. It replaces the registry only after the whole archive has been verified.
+/// Sends the state to the log while it arrives. It replaces the registry only after the whole
+/// archive has been verified.
 fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), Failure> {
     let runtime = Handle::current();
     let cluster = &api.cluster;
@@ -128,8 +167,13 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
     let read = snapshot::read(archive, |size, state| {
         check_size(cluster, size)?;
         let mut piece = next_piece(state)?;
-        if !runtime.block_on(cluster.all_read(Registry::commands_to_restore(&piece.0, size), Duration::ZERO)) {
-            let reason = "the snapshot contains secrets of tokens, operators' decisions, linked datacenters or more than 1 GiB, which a server of an earlier release cannot read; upgrade all servers first";
+        if !runtime.block_on(cluster.all_read(
+            Registry::commands_to_restore(&piece.0, size),
+            Duration::ZERO,
+        )) {
+            let reason = "the snapshot contains secrets of tokens, operators' decisions, linked \
+                          datacenters or more than 1 GiB, which a server of an earlier release \
+                          cannot read; upgrade all servers first";
             return Err(Failure::BadRequest(reason.to_owned()));
         }
         let restore = begun.insert(runtime.block_on(Restore::begin(cluster, size))?);
@@ -140,7 +184,9 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
         }
         Ok(())
     });
-    let Some(restore) = begun else { return read.map(drop) };
+    let Some(restore) = begun else {
+        return read.map(drop);
+    };
     match read {
         Ok(meta) => {
             runtime.block_on(restore.finish())?;
@@ -149,7 +195,10 @@ fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), 
         }
         Err(failure) => {
             runtime.block_on(restore.abort());
-            warn!(error = &failure as &dyn std::error::Error, "aborted a restore; the registry is unchanged");
+            warn!(
+                error = &failure as &dyn std::error::Error,
+                "aborted a restore; the registry is unchanged"
+            );
             Err(failure)
         }
     }
@@ -168,16 +217,25 @@ async fn register_again(api: &Api) -> Result<(), Failure> {
     let own = api.identity.registration();
     let registry = cluster.registry();
     let node = &own.node;
-    if registry.node(&node.name).is_some_and(|known| known.id != node.id)
+    if registry
+        .node(&node.name)
+        .is_some_and(|known| known.id != node.id)
         && let Some(alive) = registry.check(&node.name, SERF_HEALTH)
     {
-        // The archive contains another node with this name. Mark it as failed, so that its sessions end and the name is
-        // free.
+        // The archive contains another node with this name. Mark it as failed, so that its sessions
+        // end and the name is free.
         let node = node.name.clone();
         let id = alive.id.clone();
         let status = CheckStatus::Critical;
         let output = "Agent not live or unreachable".into();
-        cluster.propose(Command::UpdateCheck { node, id, status, output }).await?;
+        cluster
+            .propose(Command::UpdateCheck {
+                node,
+                id,
+                status,
+                output,
+            })
+            .await?;
     }
     cluster.propose(Command::Register(Box::new(own))).await?;
     Ok(())

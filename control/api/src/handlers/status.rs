@@ -20,24 +20,38 @@ use crate::route::{Mark, Right, Route, get, ready};
 const CATCH_UP_MAX: Duration = Duration::from_millis(900);
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/status/leader", "Show the address of the leader", |call| ready(leader(call)))
-        .returns(schema_of::<String>())
-        .of_status(),
-    get("/v1/status/peers", "List the addresses of the voters", |call| ready(peers(call)))
-        .returns(schema_of::<Vec<String>>())
-        .of_status(),
-    get("/v1/status/ready", "Tell whether this node knows a leader and has caught up", |call| {
-        Box::pin(readiness(call))
-    })
+    get(
+        "/v1/status/leader",
+        "Show the address of the leader",
+        |call| ready(leader(call)),
+    )
+    .returns(schema_of::<String>())
+    .of_status(),
+    get(
+        "/v1/status/peers",
+        "List the addresses of the voters",
+        |call| ready(peers(call)),
+    )
+    .returns(schema_of::<Vec<String>>())
+    .of_status(),
+    get(
+        "/v1/status/ready",
+        "Tell whether this node knows a leader and has caught up",
+        |call| Box::pin(readiness(call)),
+    )
     .returns(schema_of::<Readiness>())
     .also(&["503"])
     .marked(Mark::Extension)
     .of_status(),
-    get("/metrics", "Show this node's metrics as Prometheus text", |call| Box::pin(metrics(call)))
-        .local()
-        .returns(Body::Text)
-        .of_status()
-        .needs(Right::Agent(Level::Read)),
+    get(
+        "/metrics",
+        "Show this node's metrics as Prometheus text",
+        |call| Box::pin(metrics(call)),
+    )
+    .local()
+    .returns(Body::Text)
+    .of_status()
+    .needs(Right::Agent(Level::Read)),
     get("/ui/{name}", "The web console", |call| ready(console(call)))
         .local()
         .returns(Body::Free("an HTML page or one of its files"))
@@ -56,7 +70,13 @@ struct Readiness {
 
 async fn readiness(call: &Call<'_>) -> Result<Response, Failure> {
     let reason = why_not_ready(call.api).await;
-    let mut response = reply::json(&Readiness { ready: reason.is_none(), reason: reason.unwrap_or("") }, call.pretty());
+    let mut response = reply::json(
+        &Readiness {
+            ready: reason.is_none(),
+            reason: reason.unwrap_or(""),
+        },
+        call.pretty(),
+    );
     if reason.is_some() {
         *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
     }
@@ -74,39 +94,62 @@ async fn why_not_ready(api: &Api) -> Option<&'static str> {
     if cluster.leader_address().is_empty() || cluster.is_cut_off() {
         return Some("no leader is known");
     }
-    if cluster.local_member().is_server() && !cluster.status().voters.iter().any(|voter| voter.id == cluster.node_id())
+    if cluster.local_member().is_server()
+        && !cluster
+            .status()
+            .voters
+            .iter()
+            .any(|voter| voter.id == cluster.node_id())
     {
         return Some("this server is not a voter yet");
     }
     let read = tokio::time::timeout(CATCH_UP_MAX, cluster.query(Consistency::Leader)).await;
-    (cluster.is_repairing() || !matches!(read, Ok(Ok(_)))).then_some("this node has not caught up with a leader")
+    (cluster.is_repairing() || !matches!(read, Ok(Ok(_))))
+        .then_some("this node has not caught up with a leader")
 }
 
 fn console(call: &Call<'_>) -> Result<Response, Failure> {
     if !call.api.identity.console {
-        return Err(Failure::NotFound("The web console is disabled; ui_config.enabled=true enables it".to_owned()));
+        return Err(Failure::NotFound(
+            "The web console is disabled; ui_config.enabled=true enables it".to_owned(),
+        ));
     }
     Ok(crate::console::respond(call.rest).map(ResponseBody::Whole))
 }
 
 fn leader(call: &Call<'_>) -> Result<Response, Failure> {
-    Ok(reply::json(&call.api.cluster.leader_address(), call.pretty()))
+    Ok(reply::json(
+        &call.api.cluster.leader_address(),
+        call.pretty(),
+    ))
 }
 
 fn peers(call: &Call<'_>) -> Result<Response, Failure> {
-    Ok(reply::json(&call.api.cluster.voter_addresses(), call.pretty()))
+    Ok(reply::json(
+        &call.api.cluster.voter_addresses(),
+        call.pretty(),
+    ))
 }
 
 async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
-    call.api.telemetry.set_presences(call.api.checks.presences());
+    call.api
+        .telemetry
+        .set_presences(call.api.checks.presences());
     let datacenters = match call.api.cluster.is_server() {
         false => Vec::new(),
         true => callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication),
     };
     let found = super::problems::for_metrics(call.api.shared()?).await;
     let expiry = first_to_expire(&call.api.certificates).map(|certificate| certificate.not_after);
-    let body = call.api.telemetry.render(&call.api.cluster, &datacenters, &problems::series(found.as_deref(), expiry));
+    let body = call.api.telemetry.render(
+        &call.api.cluster,
+        &datacenters,
+        &problems::series(found.as_deref(), expiry),
+    );
     let mut response = reply::text(http::StatusCode::OK, body);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    response.headers_mut().insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"),
+    );
     Ok(response)
 }

@@ -1,7 +1,8 @@
 //! `PUT /v1/txn`: several operations in one atomic step.
 //!
-//! An operation that is invalid or not permitted is reported with its position, like one that conflicts with the state;
-//! then none is applied. A transaction that only reads does not use the Raft log.
+//! An operation that is invalid or not permitted is reported with its position, like one that
+//! conflicts with the state; then none is applied. A transaction that only reads does not use the
+//! Raft log.
 
 use callboard_cluster::View;
 use callboard_cluster::acl::Access;
@@ -11,8 +12,8 @@ use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::meta;
 use callboard_proto::api::txn::{
-    OPS_MAX, TxnCheckRequest, TxnError, TxnKvRequest, TxnNodeRequest, TxnOpRequest, TxnReadShown, TxnResult,
-    TxnServiceRequest, TxnSessionRequest, TxnShown,
+    OPS_MAX, TxnCheckRequest, TxnError, TxnKvRequest, TxnNodeRequest, TxnOpRequest, TxnReadShown,
+    TxnResult, TxnServiceRequest, TxnSessionRequest, TxnShown,
 };
 use callboard_proto::api::valid::InvalidRequest;
 use callboard_proto::kv::KEY_MAX;
@@ -29,35 +30,56 @@ use crate::route::schema::{MODES, schema_of};
 use crate::route::{Bridged, Mark, Route, put};
 
 pub(crate) const ROUTES: &[Route] =
-    &[put("/v1/txn", "Apply several operations atomically", |call| Box::pin(txn(call)))
+    &[
+        put("/v1/txn", "Apply several operations atomically", |call| {
+            Box::pin(txn(call))
+        })
         .bridged(Bridged::Forwarded)
         .with(&[MODES])
         .accepts(schema_of::<Vec<TxnOpRequest>>())
         .returns(schema_of::<TxnShown>())
         .also(&["409"])
-        .marked(Mark::Transaction)];
+        .marked(Mark::Transaction),
+    ];
 
 async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let max = call.api.limits.load().txn_body_max;
     let body = call.body(max).await.map_err(|failure| match failure {
         Failure::TooLarge(_) => Failure::TooLarge(format!(
-            "Request body too large, max size: {max} bytes. Split the transaction, or keep large values elsewhere."
+            "Request body too large, max size: {max} bytes. Split the transaction, or keep large \
+             values elsewhere."
         )),
         failure => failure,
     })?;
-    let requests: Vec<TxnOpRequest> =
-        call.decode(&body).map_err(|error| Failure::BadRequest(format!("Failed to parse body: {}", error.detail())))?;
-    let services = requests.iter().filter_map(|op| Some(&op.service.as_ref()?.service));
-    note_nested(call, services, requests.iter().filter_map(|op| Some(&op.check.as_ref()?.check)));
+    let requests: Vec<TxnOpRequest> = call.decode(&body).map_err(|error| {
+        Failure::BadRequest(format!("Failed to parse body: {}", error.detail()))
+    })?;
+    let services = requests
+        .iter()
+        .filter_map(|op| Some(&op.service.as_ref()?.service));
+    note_nested(
+        call,
+        services,
+        requests
+            .iter()
+            .filter_map(|op| Some(&op.check.as_ref()?.check)),
+    );
     // A misspelt Key would delete every key, and a misspelt condition would not be checked.
     call.refuse_unknown_fields("Failed to parse body")?;
     if requests.len() > OPS_MAX {
-        let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", requests.len());
+        let text = format!(
+            "Transaction contains too many operations ({} > {OPS_MAX})",
+            requests.len()
+        );
         return Err(Failure::TooLarge(text));
     }
     let writes = requests.iter().any(TxnOpRequest::is_write);
-    let view = if writes { None } else { Some(call.view(&options).await?) };
+    let view = if writes {
+        None
+    } else {
+        Some(call.view(&options).await?)
+    };
     let mut ops = Vec::new();
     let mut positions = Vec::new();
     let mut faults = Vec::new();
@@ -68,7 +90,10 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
                 ops.push(op);
                 positions.push(place);
             }
-            Err(failure) => faults.push(TxnFault { op: place, what: fault(failure)? }),
+            Err(failure) => faults.push(TxnFault {
+                op: place,
+                what: fault(failure)?,
+            }),
         }
     }
     let outcome = if !faults.is_empty() {
@@ -79,7 +104,13 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
             None => call.api.cluster.transact_by(call.author()?, ops).await?,
         };
         outcome.map_err(|faults| {
-            faults.into_iter().map(|fault| TxnFault { op: positions[fault.op], ..fault }).collect::<Vec<_>>()
+            faults
+                .into_iter()
+                .map(|fault| TxnFault {
+                    op: positions[fault.op],
+                    ..fault
+                })
+                .collect::<Vec<_>>()
         })
     };
     let shown = show(outcome, &call.access()?, call.api.datacenter());
@@ -102,12 +133,23 @@ fn answer(call: &Call<'_>, shown: TxnShown, view: Option<&View>) -> Result<Respo
         None => reply::json(&shown, call.pretty()),
         Some(view) => {
             let known_leader = view.known_leader;
-            let read = TxnReadShown { shown, index: 1, known_leader, ..TxnReadShown::default() };
+            let read = TxnReadShown {
+                shown,
+                index: 1,
+                known_leader,
+                ..TxnReadShown::default()
+            };
             let mut response = reply::json(&read, call.pretty());
             let headers = response.headers_mut();
             let known = if known_leader { "true" } else { "false" };
-            headers.insert(HeaderName::from_static(meta::KNOWN_LEADER), HeaderValue::from_static(known));
-            headers.insert(HeaderName::from_static(meta::LAST_CONTACT), HeaderValue::from_static("0"));
+            headers.insert(
+                HeaderName::from_static(meta::KNOWN_LEADER),
+                HeaderValue::from_static(known),
+            );
+            headers.insert(
+                HeaderName::from_static(meta::LAST_CONTACT),
+                HeaderValue::from_static("0"),
+            );
             response
         }
     };
@@ -121,13 +163,24 @@ fn show(outcome: TxnOutcome, access: &Access, datacenter: &Text) -> TxnShown {
     match outcome {
         Ok(rows) => TxnShown {
             results: Some(
-                rows.iter().filter(|row| is_visible(row, access)).map(|row| result(row, datacenter)).collect(),
+                rows.iter()
+                    .filter(|row| is_visible(row, access))
+                    .map(|row| result(row, datacenter))
+                    .collect(),
             ),
             errors: None,
         },
         Err(faults) => TxnShown {
             results: None,
-            errors: Some(faults.into_iter().map(|fault| TxnError { op_index: fault.op, what: fault.what }).collect()),
+            errors: Some(
+                faults
+                    .into_iter()
+                    .map(|fault| TxnError {
+                        op_index: fault.op,
+                        what: fault.what,
+                    })
+                    .collect(),
+            ),
         },
     }
 }
@@ -136,11 +189,15 @@ fn is_visible(row: &TxnRow, access: &Access) -> bool {
     match row {
         TxnRow::Kv(entry) => access.allows(Resource::Key, &entry.key, Level::Read),
         TxnRow::Node(node) => access.allows(Resource::Node, node.name.as_str(), Level::Read),
-        TxnRow::Instance(instance) => access.allows(Resource::Service, instance.service.as_str(), Level::Read),
+        TxnRow::Instance(instance) => {
+            access.allows(Resource::Service, instance.service.as_str(), Level::Read)
+        }
         TxnRow::Check(check) if check.instance.is_none() => {
             access.allows(Resource::Node, check.node.as_str(), Level::Read)
         }
-        TxnRow::Check(check) => access.allows(Resource::Service, check.service.as_str(), Level::Read),
+        TxnRow::Check(check) => {
+            access.allows(Resource::Service, check.service.as_str(), Level::Read)
+        }
     }
 }
 
@@ -156,11 +213,25 @@ fn result(row: &TxnRow, datacenter: &Text) -> TxnResult {
 /// Validates an operation and its permissions; `None` if it is empty.
 fn operation(call: &Call<'_>, request: TxnOpRequest) -> Result<Option<TxnOp>, Failure> {
     Ok(Some(match request {
-        TxnOpRequest { kv: Some(request), .. } => key_operation(call, request)?,
-        TxnOpRequest { node: Some(request), .. } => node_operation(call, request)?,
-        TxnOpRequest { service: Some(request), .. } => service_operation(call, request)?,
-        TxnOpRequest { check: Some(request), .. } => check_operation(call, request)?,
-        TxnOpRequest { session: Some(request), .. } => session_operation(call, &request)?,
+        TxnOpRequest {
+            kv: Some(request), ..
+        } => key_operation(call, request)?,
+        TxnOpRequest {
+            node: Some(request),
+            ..
+        } => node_operation(call, request)?,
+        TxnOpRequest {
+            service: Some(request),
+            ..
+        } => service_operation(call, request)?,
+        TxnOpRequest {
+            check: Some(request),
+            ..
+        } => check_operation(call, request)?,
+        TxnOpRequest {
+            session: Some(request),
+            ..
+        } => session_operation(call, &request)?,
         _ => return Ok(None),
     }))
 }
@@ -169,15 +240,26 @@ fn key_operation(call: &Call<'_>, request: TxnKvRequest) -> Result<TxnOp, Failur
     let value = request.value.0;
     let max = call.api.limits.load().kv_value_max;
     if value.len() > max {
-        let text = format!("Value for key {:?} is too large ({} > {max} bytes)", request.key, value.len());
+        let text = format!(
+            "Value for key {:?} is too large ({} > {max} bytes)",
+            request.key,
+            value.len()
+        );
         return Err(Failure::TooLarge(text));
     }
-    let condition = |condition| KvVerb::Set { value: value[..].into(), flags: request.flags, condition };
+    let condition = |condition| KvVerb::Set {
+        value: value[..].into(),
+        flags: request.flags,
+        condition,
+    };
     let session = Text::from(request.session.to_ascii_lowercase());
     let verb = match request.verb.as_str() {
         "set" => condition(KvCondition::Always),
         "cas" => condition(KvCondition::Cas(Index(request.index))),
-        "lock" => condition(KvCondition::Acquire { session, seen: Index::ZERO }),
+        "lock" => condition(KvCondition::Acquire {
+            session,
+            seen: Index::ZERO,
+        }),
         "unlock" => condition(KvCondition::Release(session)),
         "get" => KvVerb::Get,
         "get-or-empty" => KvVerb::GetOrEmpty,
@@ -195,13 +277,18 @@ fn key_operation(call: &Call<'_>, request: TxnKvRequest) -> Result<TxnOp, Failur
     }
     if request.key.len() > KEY_MAX {
         let length = request.key.len();
-        return Err(Failure::BadRequest(format!("key is {length} bytes long; at most {KEY_MAX} are accepted")));
+        return Err(Failure::BadRequest(format!(
+            "key is {length} bytes long; at most {KEY_MAX} are accepted"
+        )));
     }
     let op = TxnOp::Kv(request.key.into(), verb);
     match &op {
         // The result leaves out keys that the caller may not see.
         TxnOp::Kv(_, KvVerb::GetTree) => {}
-        TxnOp::Kv(key, KvVerb::DeleteTree) => call.access()?.permit_all_under(Resource::Key, key, Level::Write)?,
+        TxnOp::Kv(key, KvVerb::DeleteTree) => {
+            call.access()?
+                .permit_all_under(Resource::Key, key, Level::Write)?
+        }
         TxnOp::Kv(key, _) => call.permit(Resource::Key, key, level(&op))?,
         _ => {}
     }
@@ -232,16 +319,30 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
     let node = node_name(&request.node)?;
     let service = request.service;
     let written = service.service.clone();
-    let asked = if service.id.is_empty() { &service.service } else { &service.id };
-    let id = InstanceId::parse(asked).map_err(|error| InvalidRequest(format!("Invalid Service ID: {error}")))?;
+    let asked = if service.id.is_empty() {
+        &service.service
+    } else {
+        &service.id
+    };
+    let id = InstanceId::parse(asked)
+        .map_err(|error| InvalidRequest(format!("Invalid Service ID: {error}")))?;
     let index = Index(service.modify_index);
-    let verb = verb("Service", &request.verb, index, || match service.service.is_empty() {
-        true => Err(Failure::Refused("Must provide service name with ID".to_owned())),
-        false => Ok(service_request(service).instance()?),
+    let verb = verb("Service", &request.verb, index, || {
+        match service.service.is_empty() {
+            true => Err(Failure::Refused(
+                "Must provide service name with ID".to_owned(),
+            )),
+            false => Ok(service_request(service).instance()?),
+        }
     })?;
     let op = TxnOp::Instance(node.clone(), id.clone(), verb);
     // Both the present service and the new one need permission.
-    let known = call.api.cluster.registry().instance(&node, id.as_str()).map(|known| known.service.clone());
+    let known = call
+        .api
+        .cluster
+        .registry()
+        .instance(&node, id.as_str())
+        .map(|known| known.service.clone());
     if let Some(known) = &known {
         call.permit(Resource::Service, known.as_str(), level(&op))?;
     }
@@ -257,19 +358,29 @@ fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnO
 fn check_operation(call: &Call<'_>, request: TxnCheckRequest) -> Result<TxnOp, Failure> {
     let check = request.check;
     let node = node_name(&check.node)?;
-    let asked = if check.id.is_empty() { &check.name } else { &check.id };
-    let id = CheckId::parse(asked).map_err(|error| InvalidRequest(format!("Invalid CheckID: {error}")))?;
+    let asked = if check.id.is_empty() {
+        &check.name
+    } else {
+        &check.id
+    };
+    let id = CheckId::parse(asked)
+        .map_err(|error| InvalidRequest(format!("Invalid CheckID: {error}")))?;
     let index = Index(check.modify_index);
     let instance = check.service_id.clone();
     let verb = verb("Check", &request.verb, index, || new_check(check, &node))?;
     let op = TxnOp::Check(node.clone(), id.clone(), verb);
     let registry = call.api.cluster.registry();
-    let known = registry.check(&node, id.as_str()).map(|check| check.instance.as_str().to_owned());
+    let known = registry
+        .check(&node, id.as_str())
+        .map(|check| check.instance.as_str().to_owned());
     // Both the present service and the new one need permission.
-    let given = (known.is_none() || matches!(op, TxnOp::Check(_, _, RowVerb::Set(..)))).then_some(instance);
+    let given =
+        (known.is_none() || matches!(op, TxnOp::Check(_, _, RowVerb::Set(..)))).then_some(instance);
     for about in known.into_iter().chain(given) {
         match registry.instance(&node, &about) {
-            Some(instance) => call.permit(Resource::Service, instance.service.as_str(), level(&op))?,
+            Some(instance) => {
+                call.permit(Resource::Service, instance.service.as_str(), level(&op))?
+            }
             None if about.is_empty() => call.permit(Resource::Node, node.as_str(), level(&op))?,
             // The instance can only come from an earlier operation, which was checked.
             None => {}
@@ -290,18 +401,26 @@ fn session_operation(call: &Call<'_>, request: &TxnSessionRequest) -> Result<Txn
 }
 
 fn level(op: &TxnOp) -> Level {
-    if op.is_read() { Level::Read } else { Level::Write }
+    if op.is_read() {
+        Level::Read
+    } else {
+        Level::Write
+    }
 }
 
 fn node_name(text: &str) -> Result<NodeName, Failure> {
     match text {
         "" => Err(Failure::Refused("Must provide node".to_owned())),
-        text => Ok(NodeName::parse(text).map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?),
+        text => Ok(NodeName::parse(text)
+            .map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?),
     }
 }
 
 fn unknown(kind: &str, verb: &str) -> Failure {
-    Failure::BadRequest(format!("unknown {kind} verb {:?}", verb.chars().take(64).collect::<String>()))
+    Failure::BadRequest(format!(
+        "unknown {kind} verb {:?}",
+        verb.chars().take(64).collect::<String>()
+    ))
 }
 
 /// Parses the verb of an operation on a catalog row.

@@ -1,4 +1,5 @@
-//! `/v1/internal/ui/…`: summaries for web consoles, and the lists of peers and shared services, which are always empty.
+//! `/v1/internal/ui/…`: summaries for web consoles, and the lists of peers and shared services,
+//! which are always empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,32 +22,58 @@ use crate::route::schema::*;
 use crate::route::{Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    query("/v1/internal/ui/nodes", "List nodes with their instances and checks", |_, _| {
-        Ok(Query::json(catalog(), nodes))
-    })
+    query(
+        "/v1/internal/ui/nodes",
+        "List nodes with their instances and checks",
+        |_, _| Ok(Query::json(catalog(), nodes)),
+    )
     .with(&[READ])
     .returns(Body::Objects(NODE)),
-    query("/v1/internal/ui/node/{node}", "Read a node with its instances and checks", node)
-        .with(&[READ])
-        .returns(Body::Object(NODE)),
-    query("/v1/internal/ui/services", "List services with the number of checks by status", all_services)
-        .with(&[READ])
-        .returns(Body::Objects(SERVICE)),
-    query("/v1/internal/ui/catalog-overview", "Count nodes, services and checks by status", |_, _| {
-        Ok(Query::json(catalog(), overview))
-    })
+    query(
+        "/v1/internal/ui/node/{node}",
+        "Read a node with its instances and checks",
+        node,
+    )
+    .with(&[READ])
+    .returns(Body::Object(NODE)),
+    query(
+        "/v1/internal/ui/services",
+        "List services with the number of checks by status",
+        all_services,
+    )
+    .with(&[READ])
+    .returns(Body::Objects(SERVICE)),
+    query(
+        "/v1/internal/ui/catalog-overview",
+        "Count nodes, services and checks by status",
+        |_, _| Ok(Query::json(catalog(), overview)),
+    )
     .with(&[READ])
     .returns(Body::Object(OVERVIEW)),
-    query("/v1/internal/ui/exported-services", "List the services exported to peers; always empty", none)
+    query(
+        "/v1/internal/ui/exported-services",
+        "List the services exported to peers; always empty",
+        none,
+    )
+    .with(&[READ])
+    .returns(NOTHING),
+    query(
+        "/v1/exported-services",
+        "List the services exported to peers; always empty",
+        none,
+    )
+    .with(&[READ])
+    .returns(NOTHING),
+    query(
+        "/v1/imported-services",
+        "List the services imported from peers; always empty",
+        none,
+    )
+    .with(&[READ])
+    .returns(NOTHING),
+    query("/v1/peerings", "List peers; always empty", none)
         .with(&[READ])
         .returns(NOTHING),
-    query("/v1/exported-services", "List the services exported to peers; always empty", none)
-        .with(&[READ])
-        .returns(NOTHING),
-    query("/v1/imported-services", "List the services imported from peers; always empty", none)
-        .with(&[READ])
-        .returns(NOTHING),
-    query("/v1/peerings", "List peers; always empty", none).with(&[READ]).returns(NOTHING),
 ];
 
 const NODE: &[Member] = &[
@@ -71,7 +98,11 @@ const SERVICE: &[Member] = &[
     ("ChecksCritical", Kind::Number),
 ];
 
-const OVERVIEW: &[Member] = &[("Nodes", Kind::List), ("Services", Kind::List), ("Checks", Kind::List)];
+const OVERVIEW: &[Member] = &[
+    ("Nodes", Kind::List),
+    ("Services", Kind::List),
+    ("Checks", Kind::List),
+];
 
 /// A list that never changes, because there are no peers. Clients wait on it as on any other.
 fn none(_: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
@@ -83,26 +114,41 @@ fn catalog() -> Vec<Topic> {
 }
 
 fn nodes(registry: &Registry, access: &Access) -> Vec<Value> {
-    registry.nodes().filter(|node| can_read_node(access, node)).map(|node| show_node(registry, access, node)).collect()
+    registry
+        .nodes()
+        .filter(|node| can_read_node(access, node))
+        .map(|node| show_node(registry, access, node))
+        .collect()
 }
 
 fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name = node_name(call.argument("Missing node name")?)?;
     let find = move |registry: &Registry, access: &Access| {
-        registry.node(&name).filter(|node| can_read_node(access, node)).map(|node| show_node(registry, access, node))
+        registry
+            .node(&name)
+            .filter(|node| can_read_node(access, node))
+            .map(|node| show_node(registry, access, node))
     };
     Ok(Query::one(catalog(), find, || Answer::Absent))
 }
 
 fn all_services(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let datacenter = call.api.datacenter().clone();
-    Ok(Query::json(catalog(), move |registry, access| services(registry, access, &datacenter)))
+    Ok(Query::json(catalog(), move |registry, access| {
+        services(registry, access, &datacenter)
+    }))
 }
 
 fn show_node(registry: &Registry, access: &Access, node: &Node) -> Value {
-    let instances = registry.instances_on(&node.name).filter(|instance| can_read_instance(access, node, instance));
-    let services: Vec<NodeService> = instances.map(|instance| NodeService::of(instance)).collect();
-    let checks = registry.checks_on(&node.name).filter(|check| can_read_check(access, check));
+    let instances = registry
+        .instances_on(&node.name)
+        .filter(|instance| can_read_instance(access, node, instance));
+    let services: Vec<NodeService> = instances
+        .map(|instance| NodeService::of(instance))
+        .collect();
+    let checks = registry
+        .checks_on(&node.name)
+        .filter(|check| can_read_check(access, check));
     let checks: Vec<HealthCheck> = checks.map(|check| HealthCheck::of(check)).collect();
     json!({
         "ID": node.id, "Node": node.name, "Address": node.address, "TaggedAddresses": node.tagged_addresses,
@@ -129,8 +175,7 @@ impl Counts {
 
     fn show(self, name: Option<&str>) -> Value {
         let total = self.passing + self.warning + self.critical;
-        let mut shown =
-            json!({"Total": total, "Passing": self.passing, "Warning": self.warning, "Critical": self.critical});
+        let mut shown = json!({"Total": total, "Passing": self.passing, "Warning": self.warning, "Critical": self.critical});
         if let Some(name) = name {
             shown["Name"] = name.into();
         }
@@ -144,11 +189,14 @@ fn checks_of<'a>(
     node: &Node,
     instance: &Instance,
 ) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
-    registry.checks_of(&node.name, &InstanceId::none()).chain(registry.checks_of(&node.name, &instance.id))
+    registry
+        .checks_of(&node.name, &InstanceId::none())
+        .chain(registry.checks_of(&node.name, &instance.id))
 }
 
 fn services(registry: &Registry, access: &Access, datacenter: &Text) -> Vec<Value> {
-    let seen = |(node, instance): &(&Arc<Node>, &Arc<Instance>)| can_read_instance(access, node, instance);
+    let seen =
+        |(node, instance): &(&Arc<Node>, &Arc<Instance>)| can_read_instance(access, node, instance);
     let found = registry.services().filter_map(|row| {
         let mut counts = Counts::default();
         let mut instances = 0;
@@ -185,7 +233,9 @@ fn services(registry: &Registry, access: &Access, datacenter: &Text) -> Vec<Valu
 }
 
 fn overview(registry: &Registry, access: &Access) -> Value {
-    let worst = |statuses: &mut dyn Iterator<Item = CheckStatus>| statuses.max().unwrap_or(CheckStatus::Passing);
+    let worst = |statuses: &mut dyn Iterator<Item = CheckStatus>| {
+        statuses.max().unwrap_or(CheckStatus::Passing)
+    };
     let mut nodes = Counts::default();
     for node in registry.nodes().filter(|node| can_read_node(access, node)) {
         let checks = registry.checks_of(&node.name, &InstanceId::none());
@@ -193,19 +243,26 @@ fn overview(registry: &Registry, access: &Access) -> Value {
     }
     let mut services: BTreeMap<&str, Counts> = BTreeMap::new();
     for row in registry.services() {
-        for (node, instance) in
-            registry.members(row).filter(|(node, instance)| can_read_instance(access, node, instance))
+        for (node, instance) in registry
+            .members(row)
+            .filter(|(node, instance)| can_read_instance(access, node, instance))
         {
             let status = worst(&mut checks_of(registry, node, instance).map(|check| check.status));
             services.entry(row.name.as_str()).or_default().add(status);
         }
     }
     let mut checks: BTreeMap<&str, Counts> = BTreeMap::new();
-    for check in registry.checks().filter(|check| can_read_check(access, check)) {
+    for check in registry
+        .checks()
+        .filter(|check| can_read_check(access, check))
+    {
         checks.entry(&check.name).or_default().add(check.status);
     }
     let list = |counts: BTreeMap<&str, Counts>| -> Vec<Value> {
-        counts.into_iter().map(|(name, counts)| counts.show(Some(name))).collect()
+        counts
+            .into_iter()
+            .map(|(name, counts)| counts.show(Some(name)))
+            .collect()
     };
     json!({"Nodes": [nodes.show(None)], "Services": list(services), "Checks": list(checks)})
 }

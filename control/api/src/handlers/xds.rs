@@ -1,4 +1,5 @@
-//! `/v1/xds/rejections`: the configuration that Envoy and gRPC clients have rejected, at this node and at all servers.
+//! `/v1/xds/rejections`: the configuration that Envoy and gRPC clients have rejected, at this node
+//! and at all servers.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,28 +22,48 @@ const PATH: &str = "/v1/xds/rejections";
 /// How long another server may take.
 const SERVER_WAIT: Duration = Duration::from_secs(2);
 
-const LOCAL: &[Parameter] = &[parameter("local", "Do not ask the other servers", Value::Flag)];
+const LOCAL: &[Parameter] = &[parameter(
+    "local",
+    "Do not ask the other servers",
+    Value::Flag,
+)];
 
-pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/xds/rejections", "List the configuration that xDS clients have rejected", |call| Box::pin(read(call)))
-        .with(&[LOCAL])
-        .returns(schema_of::<RejectionReport>())
-        .marked(Mark::Extension)];
+pub(crate) const ROUTES: &[Route] = &[get(
+    "/v1/xds/rejections",
+    "List the configuration that xDS clients have rejected",
+    |call| Box::pin(read(call)),
+)
+.with(&[LOCAL])
+.returns(schema_of::<RejectionReport>())
+.marked(Mark::Extension)];
 
 async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
     let access = call.access()?;
     let cluster = &call.api.cluster;
-    let mut report = RejectionReport { rejections: call.api.telemetry.xds().rejections.list(), ..Default::default() };
+    let mut report = RejectionReport {
+        rejections: call.api.telemetry.xds().rejections.list(),
+        ..Default::default()
+    };
     // A reason can quote the rules of any service.
-    report.rejections.retain(|_| access.allows(Resource::Operator, "", Level::Read));
+    report
+        .rejections
+        .retain(|_| access.allows(Resource::Operator, "", Level::Read));
     let mut is_filtered = access.left_out();
     if !call.params.has("local") {
         let members = cluster.members();
         let token = call.api.acl.token_of(call.token.as_ref());
-        let alive = members.iter().filter(|member| member.status == MemberStatus::Alive).map(|member| &member.info);
-        let others: Vec<_> = alive.filter(|one| one.is_server() && one.name != cluster.local_member().name).collect();
-        let requests: Vec<_> = others.iter().map(|server| ask(cluster, server.rpc, &token)).collect();
+        let alive = members
+            .iter()
+            .filter(|member| member.status == MemberStatus::Alive)
+            .map(|member| &member.info);
+        let others: Vec<_> = alive
+            .filter(|one| one.is_server() && one.name != cluster.local_member().name)
+            .collect();
+        let requests: Vec<_> = others
+            .iter()
+            .map(|server| ask(cluster, server.rpc, &token))
+            .collect();
         let responses = join_all(requests).await;
         for (server, response) in others.iter().zip(responses) {
             match response {
@@ -62,13 +83,27 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 /// Returns the rejections at a server, and whether it left some out.
-async fn ask(cluster: &Cluster, server: SocketAddr, token: &Secret) -> Result<(Vec<Rejection>, bool), String> {
-    let request = Request::get(format!("/internal/http{PATH}?local&stale")).header(TOKEN, token.reveal().as_bytes());
-    let request = request.body(Bytes::new()).map_err(|error| error.to_string())?;
-    let response = cluster.ask_peer_over_http(server, request, SERVER_WAIT).await.map_err(|error| error.to_string())?;
+async fn ask(
+    cluster: &Cluster,
+    server: SocketAddr,
+    token: &Secret,
+) -> Result<(Vec<Rejection>, bool), String> {
+    let request = Request::get(format!("/internal/http{PATH}?local&stale"))
+        .header(TOKEN, token.reveal().as_bytes());
+    let request = request
+        .body(Bytes::new())
+        .map_err(|error| error.to_string())?;
+    let response = cluster
+        .ask_peer_over_http(server, request, SERVER_WAIT)
+        .await
+        .map_err(|error| error.to_string())?;
     if !response.status().is_success() {
         return Err(format!("status {}", response.status()));
     }
-    let report: RejectionReport = serde_json::from_slice(response.body()).map_err(|error| error.to_string())?;
-    Ok((report.rejections, response.headers().contains_key(FILTERED_BY_ACLS)))
+    let report: RejectionReport =
+        serde_json::from_slice(response.body()).map_err(|error| error.to_string())?;
+    Ok((
+        report.rejections,
+        response.headers().contains_key(FILTERED_BY_ACLS),
+    ))
 }

@@ -1,8 +1,10 @@
-//! Waits until this node has caught up with the leader, for requests that its own copy of the registry decides.
+//! Waits until this node has caught up with the leader, for requests that its own copy of the
+//! registry decides.
 //!
-//! Another server may have acknowledged a row a moment ago that this one does not have yet. Reads wait for it by
-//! themselves. Writes that refer to rows wait here, and so do requests with a token that this node does not know.
-//! If no leader responds, a refusal may be wrong, and the client is told to try again instead.
+//! Another server may have acknowledged a row a moment ago that this one does not have yet. Reads
+//! wait for it by themselves. Writes that refer to rows wait here, and so do requests with a token
+//! that this node does not know. If no leader responds, a refusal may be wrong, and the client is
+//! told to try again instead.
 
 use std::time::Duration;
 
@@ -16,7 +18,8 @@ use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response};
 use crate::route::{Host, Mark, Route};
 
-/// How long a request with an unknown token waits. Concurrent requests share one query to the leader.
+/// How long a request with an unknown token waits. Concurrent requests share one query to the
+/// leader.
 const TOKEN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What this node could not learn about the permissions of a caller.
@@ -34,7 +37,9 @@ impl Doubt {
         let may_omit = response.headers().contains_key(FILTERED_BY_ACLS) || call.accept_changes;
         let unknown = match self {
             Doubt::Token if is_refusal => "this token",
-            Doubt::DefaultPolicy if is_refusal || route.is(Mark::FollowsPolicy) || may_omit => "the default policy",
+            Doubt::DefaultPolicy if is_refusal || route.is(Mark::FollowsPolicy) || may_omit => {
+                "the default policy"
+            }
             Doubt::Token | Doubt::DefaultPolicy => return response,
         };
         reply::text(
@@ -60,7 +65,8 @@ pub(crate) async fn catch_up(call: &Call<'_>, route: &Route) -> Result<Option<Do
     Ok(is_unknown.then_some(Doubt::DefaultPolicy))
 }
 
-/// Asks for a token that this node does not know. Returns false if no leader has said whether it exists.
+/// Asks for a token that this node does not know. Returns false if no leader has said whether it
+/// exists.
 pub(crate) async fn learn_token(api: &Api, token: &Secret) -> bool {
     let cluster = &api.cluster;
     if api.acl.knows(&cluster.registry(), token) {
@@ -73,5 +79,7 @@ pub(crate) async fn learn_token(api: &Api, token: &Secret) -> bool {
         }
         cluster.query(Consistency::Leader).await.is_ok()
     };
-    Box::pin(tokio::time::timeout(TOKEN_WAIT_MAX, learnt)).await.unwrap_or(false)
+    Box::pin(tokio::time::timeout(TOKEN_WAIT_MAX, learnt))
+        .await
+        .unwrap_or(false)
 }

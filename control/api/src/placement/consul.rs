@@ -1,4 +1,5 @@
-//! Passes a request to Consul during a move, with the caller's token. Consul checks the permissions.
+//! Passes a request to Consul during a move, with the caller's token. Consul checks the
+//! permissions.
 
 use std::time::Duration;
 
@@ -12,15 +13,27 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 
 use crate::placement::consul_link::{ConsulLink, PATIENCE, unreachable};
-use crate::placement::forward::{BODY_MAX, with_index_of_home, without, without_connection_headers};
+use crate::placement::forward::{
+    BODY_MAX, with_index_of_home, without, without_connection_headers,
+};
 use crate::read::wait::Wait;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response};
 use crate::route::{Bridged, Route};
 
 /// The parameters that have their meaning only here.
-const LOCAL: [&str; 8] = ["token", "dc", "datacenter", "index", "wait", "presence", "address", PARAMETER];
-/// How long a blocking query waits at Consul before it asks again, so that others get a turn and a server that hangs is left.
+const LOCAL: [&str; 8] = [
+    "token",
+    "dc",
+    "datacenter",
+    "index",
+    "wait",
+    "presence",
+    "address",
+    PARAMETER,
+];
+/// How long a blocking query waits at Consul before it asks again, so that others get a turn and a
+/// server that hangs is left.
 const TURN: Duration = Duration::from_secs(20);
 /// How often a blocking query without a turn asks.
 const POLL: Duration = Duration::from_secs(2);
@@ -31,7 +44,10 @@ pub(super) async fn forward(
     target: &str,
     link: &ConsulLink,
 ) -> Result<Response, Failure> {
-    let sender = Sender { link, token: token(call, link) };
+    let sender = Sender {
+        link,
+        token: token(call, link),
+    };
     let mut target = without(target, &LOCAL);
     if !route.writes() {
         return Ok(response(read(call, &sender, &target).await?));
@@ -40,7 +56,8 @@ pub(super) async fn forward(
         let sender = &sender;
         let read = |path: String| async move {
             // The copy lacks the empty fields that Consul adds.
-            let entry = serde_json::from_slice(&sender.get(&path, Duration::ZERO).await?.body).unwrap_or_default();
+            let entry = serde_json::from_slice(&sender.get(&path, Duration::ZERO).await?.body)
+                .unwrap_or_default();
             Ok(reply::encode(&callboard_migrate::pruned(&entry), false))
         };
         target = with_index_of_home(call, &target, read).await?;
@@ -50,7 +67,9 @@ pub(super) async fn forward(
         body = on_mirror(call, &body)?;
     }
     let method = route.method.parse().expect("routes declare valid methods");
-    Ok(response(sender.send(method, &target, body, Duration::ZERO).await?))
+    Ok(response(
+        sender.send(method, &target, body, Duration::ZERO).await?,
+    ))
 }
 
 struct Sender<'a> {
@@ -63,8 +82,19 @@ impl Sender<'_> {
         self.send(Method::GET, target, Bytes::new(), wait).await
     }
 
-    async fn send(&self, method: Method, target: &str, body: Bytes, wait: Duration) -> Result<ApiResponse, Failure> {
-        let sent = self.link.client().await?.request_as(&self.token, method, target, body, wait + PATIENCE).await;
+    async fn send(
+        &self,
+        method: Method,
+        target: &str,
+        body: Bytes,
+        wait: Duration,
+    ) -> Result<ApiResponse, Failure> {
+        let sent = self
+            .link
+            .client()
+            .await?
+            .request_as(&self.token, method, target, body, wait + PATIENCE)
+            .await;
         sent.map_err(|error| unreachable(&error))
     }
 }
@@ -72,19 +102,42 @@ impl Sender<'_> {
 fn token(call: &Call<'_>, link: &ConsulLink) -> String {
     let accessor = call.access().ok().and_then(|access| access.accessor());
     let is_operator = accessor.as_deref() == link.state.operator.as_deref();
-    let of_bridge = link.state.consul.as_ref().and_then(|consul| consul.token.clone()).filter(|_| is_operator);
-    of_bridge.unwrap_or_else(|| call.api.acl.token_of(call.token.as_ref()).reveal().to_string())
+    let of_bridge = link
+        .state
+        .consul
+        .as_ref()
+        .and_then(|consul| consul.token.clone())
+        .filter(|_| is_operator);
+    of_bridge.unwrap_or_else(|| {
+        call.api
+            .acl
+            .token_of(call.token.as_ref())
+            .reveal()
+            .to_string()
+    })
 }
 
 /// The first request does not block, because the caller's index may be one of Callboard's.
 async fn read(call: &Call<'_>, sender: &Sender<'_>, target: &str) -> Result<ApiResponse, Failure> {
     let options = call.read_options()?;
     let mut latest = sender.get(target, Duration::ZERO).await;
-    let Some(seen) = options.index.map(|index| index.to_string()) else { return latest };
+    let Some(seen) = options.index.map(|index| index.to_string()) else {
+        return latest;
+    };
     let changed = async {
-        while latest.as_ref().is_ok_and(|response| response.header(INDEX) == Some(&seen)) {
+        while latest
+            .as_ref()
+            .is_ok_and(|response| response.header(INDEX) == Some(&seen))
+        {
             latest = match tokio::time::timeout(POLL, sender.link.waits.acquire()).await {
-                Ok(_turn) => sender.get(&format!("{target}&index={seen}&wait={}s", TURN.as_secs()), TURN).await,
+                Ok(_turn) => {
+                    sender
+                        .get(
+                            &format!("{target}&index={seen}&wait={}s", TURN.as_secs()),
+                            TURN,
+                        )
+                        .await
+                }
                 Err(_) => sender.get(target, Duration::ZERO).await,
             };
         }
@@ -95,12 +148,28 @@ async fn read(call: &Call<'_>, sender: &Sender<'_>, target: &str) -> Result<ApiR
 
 /// The mirror of a node has a check of the bridge in place of `serfHealth`.
 fn on_mirror(call: &mut Call<'_>, body: &[u8]) -> Result<Bytes, Failure> {
-    let mut session: SessionRequest = if body.is_empty() { SessionRequest::default() } else { call.decode(body)? };
+    let mut session: SessionRequest = if body.is_empty() {
+        SessionRequest::default()
+    } else {
+        call.decode(body)?
+    };
     call.stay_in(&std::mem::take(&mut session.datacenter))?;
-    let row =
-        session.clone().validate("", call.asked_node(), Duration::ZERO).map_err(|error| Failure::Refused(error.0))?;
-    let health = if call.api.is_mirror(&row.node) { SERF_HEALTH } else { BRIDGE };
-    let checks = row.node_checks.iter().map(|id| if id.as_str() == SERF_HEALTH { health } else { id.as_str() });
+    let row = session
+        .clone()
+        .validate("", call.asked_node(), Duration::ZERO)
+        .map_err(|error| Failure::Refused(error.0))?;
+    let health = if call.api.is_mirror(&row.node) {
+        SERF_HEALTH
+    } else {
+        BRIDGE
+    };
+    let checks = row.node_checks.iter().map(|id| {
+        if id.as_str() == SERF_HEALTH {
+            health
+        } else {
+            id.as_str()
+        }
+    });
     session.node = row.node.to_string();
     session.node_checks = Some(checks.map(str::to_owned).collect());
     session.checks = None;
@@ -108,10 +177,22 @@ fn on_mirror(call: &mut Call<'_>, body: &[u8]) -> Result<Bytes, Failure> {
 }
 
 fn response(answer: ApiResponse) -> Response {
-    let ApiResponse { status, mut headers, mut body, .. } = answer;
-    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let ApiResponse {
+        status,
+        mut headers,
+        mut body,
+        ..
+    } = answer;
+    let is_json = headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind == "application/json");
     if !status.is_success() && status != StatusCode::NOT_FOUND && !is_json {
-        body = [body.trim_ascii_end(), b" (from Consul, which has this data during the move)"].concat().into();
+        body = [
+            body.trim_ascii_end(),
+            b" (from Consul, which has this data during the move)",
+        ]
+        .concat()
+        .into();
     }
     without_connection_headers(&mut headers);
     headers.insert(FORWARDED, HeaderValue::from_static("consul"));

@@ -13,9 +13,11 @@ use tokio::sync::{OnceCell, Semaphore};
 
 use crate::response::reply::Failure;
 
-/// The blocking queries that wait at Consul at a time. Consul accepts 200 connections from one address.
+/// The blocking queries that wait at Consul at a time. Consul accepts 200 connections from one
+/// address.
 const WAITS: usize = 100;
-/// How long Consul may take to respond, apart from the wait of a blocking query. It holds requests for 7 s in an election.
+/// How long Consul may take to respond, apart from the wait of a blocking query. It holds requests
+/// for 7 s in an election.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The link for the latest version of the state.
@@ -35,37 +37,62 @@ impl ConsulLinks {
         let entry = registry.kv_get(STATE)?;
         let mut known = self.0.lock();
         known.take_if(|(index, _)| *index != entry.modified);
-        known.get_or_insert_with(|| (entry.modified, ConsulLink::parse(&entry.value))).1.clone()
+        known
+            .get_or_insert_with(|| (entry.modified, ConsulLink::parse(&entry.value)))
+            .1
+            .clone()
     }
 }
 
 impl ConsulLink {
     fn parse(value: &[u8]) -> Option<Arc<ConsulLink>> {
-        let damaged = |error| tracing::error!(key = STATE, %error, "the state of the bridge is damaged; ignoring it");
+        let damaged = |error| {
+            tracing::error!(
+                key = STATE,
+                %error,
+                "the state of the bridge is damaged; ignoring it"
+            )
+        };
         let state: Move = serde_json::from_slice(value).map_err(damaged).ok()?;
         state.phase.leader()?;
-        Some(Arc::new(ConsulLink { state, waits: Semaphore::new(WAITS), client: OnceCell::new() }))
+        Some(Arc::new(ConsulLink {
+            state,
+            waits: Semaphore::new(WAITS),
+            client: OnceCell::new(),
+        }))
     }
 
     /// The client, once it is certain that its addresses lead from here to the Consul of this move.
     pub(super) async fn client(&self) -> Result<&Client, Failure> {
         let connect = async |connection: &Connection| {
             let client = callboard_node::bridge::client(connection)?;
-            let response = client.request_within(Method::GET, &format!("/v1/kv/{PAIRING}?raw"), "", PATIENCE).await?;
+            let response = client
+                .request_within(Method::GET, &format!("/v1/kv/{PAIRING}?raw"), "", PATIENCE)
+                .await?;
             Ok((client, response.success("reading the id of the move")?))
         };
-        let other =
-            || Failure::Refused("Consul leads, but its address leads this server to another cluster".to_owned());
+        let other = || {
+            Failure::Refused(
+                "Consul leads, but its address leads this server to another cluster".to_owned(),
+            )
+        };
         let verified = self.client.get_or_try_init(|| async {
             let connected = connect(self.state.consul.as_ref().ok_or_else(other)?).await;
             let (client, response) = connected.map_err(|error| unreachable(&error))?;
             let pairing = serde_json::from_slice::<(String, Side)>(&response.body).ok();
-            if pairing == Some((self.state.id.clone(), Side::Consul)) { Ok(client) } else { Err(other()) }
+            if pairing == Some((self.state.id.clone(), Side::Consul)) {
+                Ok(client)
+            } else {
+                Err(other())
+            }
         });
         verified.await
     }
 }
 
 pub(super) fn unreachable(error: &callboard::Error) -> Failure {
-    Failure::Refused(format!("this request belongs to Consul during the move: {}", callboard::error::chain(error)))
+    Failure::Refused(format!(
+        "this request belongs to Consul during the move: {}",
+        callboard::error::chain(error)
+    ))
 }

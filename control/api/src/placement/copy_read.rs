@@ -1,7 +1,7 @@
 //! Reads of a service in another datacenter, or in all.
 //!
-//! Blocking, stale and cached reads come from the copy. Others are forwarded, so that a caller reads its own writes, and get
-//! the copy if that fails or is late. `?consistent` never gets it.
+//! Blocking, stale and cached reads come from the copy. Others are forwarded, so that a caller
+//! reads its own writes, and get the copy if that fails or is late. `?consistent` never gets it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,37 +56,70 @@ pub(crate) async fn read(
     datacenter: &str,
     target: &str,
 ) -> Result<Response, Failure> {
-    let Handler::Query(build) = route.handler else { return to_datacenter(call, route, datacenter, target).await };
+    let Handler::Query(build) = route.handler else {
+        return to_datacenter(call, route, datacenter, target).await;
+    };
     let api = call.api;
     let options = call.read_options()?;
     let service = service_name(call.argument("Missing service name")?)?;
     let token = api.acl.token_of(call.token.as_ref());
-    let mut read = Read { age_max: age_max(call, &options)?, options, token, own: None, copies: Vec::new() };
-    let names = if datacenter == ALL { api.copies.datacenters() } else { vec![datacenter.to_owned()] };
+    let mut read = Read {
+        age_max: age_max(call, &options)?,
+        options,
+        token,
+        own: None,
+        copies: Vec::new(),
+    };
+    let names = if datacenter == ALL {
+        api.copies.datacenters()
+    } else {
+        vec![datacenter.to_owned()]
+    };
     for name in &names {
         call.copy_of = Some(name.as_str().into());
         let query = Arc::new(prepare(call, &read.options, |options| build(call, options)).await?);
-        read.copies.extend(api.copies.follow_for(name, &service, &read.token).map(|copy| (copy, query)));
+        read.copies.extend(
+            api.copies
+                .follow_for(name, &service, &read.token)
+                .map(|copy| (copy, query)),
+        );
     }
     if datacenter == ALL {
         call.copy_of = None;
-        read.own = Some(Arc::new(prepare(call, &read.options, |options| build(call, options)).await?));
+        read.own = Some(Arc::new(
+            prepare(call, &read.options, |options| build(call, options)).await?,
+        ));
         return read.all(call, names).await;
     }
-    let ReadOptions { consistency, index, cached, .. } = read.options;
+    let ReadOptions {
+        consistency,
+        index,
+        cached,
+        ..
+    } = read.options;
     if consistency == Consistency::Consistent {
         return to_datacenter(call, route, datacenter, target).await;
     }
     // A copy has neither coordinates nor config entries.
     let needs_origin = read.options.near.is_some() || call.params.has("merge-central-config");
-    let prefers_copy = !needs_origin && (index.is_some() || cached || consistency == Consistency::Stale);
+    let prefers_copy =
+        !needs_origin && (index.is_some() || cached || consistency == Consistency::Stale);
     if prefers_copy {
         read.settle(call).await;
     }
-    let link = api.links.status(datacenter).filter(|link| link.connected.is_some() && link.leaderless.is_none());
-    let is_responsive = link.and_then(|link| link.last_contact).is_some_and(|time| time < RESPONSIVE);
+    let link = api
+        .links
+        .status(datacenter)
+        .filter(|link| link.connected.is_some() && link.leaderless.is_none());
+    let is_responsive = link
+        .and_then(|link| link.last_contact)
+        .is_some_and(|time| time < RESPONSIVE);
     if !prefers_copy && is_responsive && !read.parts(call)?.is_empty() {
-        let patience = if index.is_some() { Duration::MAX } else { api.copies.patience(datacenter) };
+        let patience = if index.is_some() {
+            Duration::MAX
+        } else {
+            api.copies.patience(datacenter)
+        };
         match timeout(patience, to_datacenter(call, route, datacenter, target)).await {
             Ok(Ok(response)) if !response.status().is_server_error() => return Ok(response),
             _ => read.options.wait = Some(Duration::from_millis(1)),
@@ -103,19 +136,29 @@ pub(crate) async fn read(
 impl Read {
     async fn all(&self, call: &Call<'_>, mut others: Vec<String>) -> Result<Response, Failure> {
         if self.options.consistency == Consistency::Consistent {
-            return Err(Failure::BadRequest(format!("dc={ALL} reads copies, so it cannot be consistent")));
+            return Err(Failure::BadRequest(format!(
+                "dc={ALL} reads copies, so it cannot be consistent"
+            )));
         }
         call.view(&self.options).await?;
         self.settle(call).await;
         let (mut parts, index) = self.wait(call).await?;
         // As in DNS, instances whose health is unknown are only the last resort.
-        let has_rows = |view: &CopyView, query: &Query| rows(call, view, query).body.trim_ascii() != b"[]";
-        if passing(&call.params)? && parts.iter().any(|(view, query)| view.is_live && has_rows(view, query)) {
+        let has_rows =
+            |view: &CopyView, query: &Query| rows(call, view, query).body.trim_ascii() != b"[]";
+        if passing(&call.params)?
+            && parts
+                .iter()
+                .any(|(view, query)| view.is_live && has_rows(view, query))
+        {
             parts.retain(|(view, _)| view.is_live || *view.datacenter == **call.api.datacenter());
         }
         let mut response = self.answer(call, &parts, index);
         others.retain(|name| parts.iter().all(|(view, _)| view.datacenter != *name));
-        if let Some(names) = HeaderValue::from_str(&others.join(",")).ok().filter(|names| !names.is_empty()) {
+        if let Some(names) = HeaderValue::from_str(&others.join(","))
+            .ok()
+            .filter(|names| !names.is_empty())
+        {
             response.headers_mut().insert(MISSING, names);
         }
         Ok(response)
@@ -123,8 +166,19 @@ impl Read {
 
     async fn settle(&self, call: &Call<'_>) {
         // A blocked read that is forwarded instead would occupy the link for minutes.
-        let patience = |name| if self.options.index.is_some() { HEARTBEAT } else { call.api.copies.patience(name) };
-        join_all(self.copies.iter().map(|(copy, _)| copy.settled(patience(&copy.datacenter)))).await;
+        let patience = |name| {
+            if self.options.index.is_some() {
+                HEARTBEAT
+            } else {
+                call.api.copies.patience(name)
+            }
+        };
+        join_all(
+            self.copies
+                .iter()
+                .map(|(copy, _)| copy.settled(patience(&copy.datacenter))),
+        )
+        .await;
     }
 
     fn parts(&self, call: &Call<'_>) -> Result<Parts, Failure> {
@@ -136,26 +190,40 @@ impl Read {
             let version = registry.restore_generation();
             let is_live = !call.api.cluster.is_cut_off();
             parts.push((
-                CopyView { datacenter, registry, version, access, is_live, age: Duration::ZERO },
+                CopyView {
+                    datacenter,
+                    registry,
+                    version,
+                    access,
+                    is_live,
+                    age: Duration::ZERO,
+                },
                 query.clone(),
             ));
         }
-        let views = self
-            .copies
-            .iter()
-            .filter_map(|(copy, query)| Some((call.api.copies.view(copy, &self.token)?, query.clone())));
+        let views = self.copies.iter().filter_map(|(copy, query)| {
+            Some((call.api.copies.view(copy, &self.token)?, query.clone()))
+        });
         parts.extend(views.filter(|(view, _)| self.age_max.is_none_or(|max| view.age <= max)));
         Ok(parts)
     }
 
-    /// Returns the parts and the sum of their indexes. A blocking read waits for a higher one, or until a link fails or
-    /// returns.
+    /// Returns the parts and the sum of their indexes. A blocking read waits for a higher one, or
+    /// until a link fails or returns.
     async fn wait(&self, call: &Call<'_>) -> Result<(Parts, Index), Failure> {
         let api = call.api;
-        let topics: Vec<Topic> =
-            self.own.iter().flat_map(|query| query.topics.clone()).chain(Topic::PERMISSIONS).collect();
+        let topics: Vec<Topic> = self
+            .own
+            .iter()
+            .flat_map(|query| query.topics.clone())
+            .chain(Topic::PERMISSIONS)
+            .collect();
         let mut local = api.cluster.hub().subscribe(&topics);
-        let mut remote: Vec<_> = self.copies.iter().map(|(copy, _)| copy.subscribe()).collect();
+        let mut remote: Vec<_> = self
+            .copies
+            .iter()
+            .map(|(copy, _)| copy.subscribe())
+            .collect();
         let begun = Instant::now();
         let seen = self.options.index.unwrap_or_default();
         let wait = Wait::begin(api, self.options.wait);
@@ -164,12 +232,18 @@ impl Read {
         let mut is_over = false;
         loop {
             let parts = self.parts(call)?;
-            let index = Index(parts.iter().map(|(view, query)| query.index(&view.registry).on_wire().0).sum());
+            let index = Index(
+                parts
+                    .iter()
+                    .map(|(view, query)| query.index(&view.registry).on_wire().0)
+                    .sum(),
+            );
             let live = parts.iter().filter(|(view, _)| view.is_live).count();
             if index > seen || parts.is_empty() {
                 return Ok((parts, index));
             }
-            // A copy may lag a forwarded response. If it does not catch up, the origin's index has gone back.
+            // A copy may lag a forwarded response. If it does not catch up, the origin's index has
+            // gone back.
             let is_behind = index < seen && live > 0;
             let has_gone_back = is_over && is_behind && begun.elapsed() > HEARTBEAT;
             let has_link_changed = *were_live.get_or_insert(live) != live;
@@ -177,8 +251,10 @@ impl Read {
                 return Ok((parts, if has_gone_back { index } else { seen }));
             }
             drop(parts);
-            let mut changes: FuturesUnordered<_> =
-                remote.iter_mut().map(tokio::sync::watch::Receiver::changed).collect();
+            let mut changes: FuturesUnordered<_> = remote
+                .iter_mut()
+                .map(tokio::sync::watch::Receiver::changed)
+                .collect();
             let change = async {
                 tokio::select! {
                     () = local.changed() => {}
@@ -191,29 +267,47 @@ impl Read {
     }
 
     fn answer(&self, call: &Call<'_>, parts: &Parts, index: Index) -> Response {
-        let answers: Vec<SharedAnswer> = parts.iter().map(|(view, query)| rows(call, view, query)).collect();
+        let answers: Vec<SharedAnswer> = parts
+            .iter()
+            .map(|(view, query)| rows(call, view, query))
+            .collect();
         let body = match &*answers {
             [only] => only.body.clone(),
             _ => {
-                let lists =
-                    answers.iter().filter_map(|answer| answer.body.trim_ascii().strip_prefix(b"[")?.strip_suffix(b"]"));
+                let lists = answers.iter().filter_map(|answer| {
+                    answer
+                        .body
+                        .trim_ascii()
+                        .strip_prefix(b"[")?
+                        .strip_suffix(b"]")
+                });
                 let lists: Vec<&[u8]> = lists.filter(|rows| !rows.is_empty()).collect();
                 [b"[", &*lists.join(&b','), b"]"].concat().into()
             }
         };
         let mut response = reply::json_bytes(body);
         let known_leader = parts.iter().all(|(view, _)| view.is_live);
-        let last_contact = parts.iter().map(|(view, _)| view.age).max().unwrap_or_default();
+        let last_contact = parts
+            .iter()
+            .map(|(view, _)| view.age)
+            .max()
+            .unwrap_or_default();
         stamp(
             &mut response,
             index,
-            &View { registry: call.api.cluster.registry(), known_leader, last_contact },
+            &View {
+                registry: call.api.cluster.registry(),
+                known_leader,
+                last_contact,
+            },
             &self.options,
         );
         if self.options.cached {
             stamp_cache(&mut response, call);
             if !known_leader {
-                response.headers_mut().insert(http::header::AGE, last_contact.as_secs().into());
+                response
+                    .headers_mut()
+                    .insert(http::header::AGE, last_contact.as_secs().into());
             }
         }
         if answers.iter().any(|answer| answer.left_out) {
@@ -224,7 +318,24 @@ impl Read {
 }
 
 fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedAnswer {
-    let age = AnswerAge { restore_generation: view.version, index: query.index(&view.registry) };
-    let (answer, left_out) = encode(call, query, &view.datacenter, age, &view.registry, &view.access);
-    SharedAnswer { body: if let Answer::Json(body) = answer { body } else { Bytes::from_static(b"[]") }, left_out }
+    let age = AnswerAge {
+        restore_generation: view.version,
+        index: query.index(&view.registry),
+    };
+    let (answer, left_out) = encode(
+        call,
+        query,
+        &view.datacenter,
+        age,
+        &view.registry,
+        &view.access,
+    );
+    SharedAnswer {
+        body: if let Answer::Json(body) = answer {
+            body
+        } else {
+            Bytes::from_static(b"[]")
+        },
+        left_out,
+    }
 }

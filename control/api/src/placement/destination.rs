@@ -1,4 +1,5 @@
-//! Chooses who responds to a request, from the declaration of its route and the role of this node. Pure.
+//! Chooses who responds to a request, from the declaration of its route and the role of this node.
+//! Pure.
 
 use callboard_cluster::Role;
 
@@ -44,11 +45,20 @@ pub(crate) enum Destination {
     Nowhere,
 }
 
-pub(crate) fn destination(route: &Route, node: Standing, about: About, link: Option<FromLink>) -> Destination {
+pub(crate) fn destination(
+    route: &Route,
+    node: Standing,
+    about: About,
+    link: Option<FromLink>,
+) -> Destination {
     let is_server = node.role == Role::Server;
     let has_registry = node.role != Role::ClientAgent;
     let is_plain_read = !route.writes() && !route.is(Mark::Archive);
-    let upstream = if is_plain_read && !has_registry { Destination::Server } else { Destination::Leader };
+    let upstream = if is_plain_read && !has_registry {
+        Destination::Server
+    } else {
+        Destination::Leader
+    };
     let here_if = |can: bool| if can { Destination::Here } else { upstream };
     match about {
         _ if route.place == Place::Local && link.is_some() => Destination::Nowhere,
@@ -77,8 +87,9 @@ mod tests {
     use super::*;
     use crate::serve::route_table;
 
-    /// Who responds at the leader, a follower, a read replica without and with access control, and a client agent: `H` is
-    /// that node, `L` the leader, `S` any server. The first line whose path begins that of a route applies.
+    /// Who responds at the leader, a follower, a read replica without and with access control, and
+    /// a client agent: `H` is that node, `L` the leader, `S` any server. The first line whose
+    /// path begins that of a route applies.
     const EXPECTED: [(&str, &str, &str); 18] = [
         // The path, reads, writes.
         ("/v1/agent/connect/", "HHHLL", "HHHLL"),
@@ -110,54 +121,125 @@ mod tests {
             (Role::ClientAgent, false, false),
         ];
         let chosen = nodes.map(|(role, is_leader, is_guarded)| {
-            destination(route, Standing { role, is_leader, is_guarded }, about, link)
+            destination(
+                route,
+                Standing {
+                    role,
+                    is_leader,
+                    is_guarded,
+                },
+                about,
+                link,
+            )
         });
-        chosen.iter().map(|one| format!("{one:?}").remove(0)).collect()
+        chosen
+            .iter()
+            .map(|one| format!("{one:?}").remove(0))
+            .collect()
     }
 
     #[test]
     fn every_route_has_its_destination_at_every_role() {
         for route in route_table::all() {
             let name = format!("{} {}", route.method, route.template);
-            let (_, reads, writes) = EXPECTED.iter().find(|(path, ..)| route.template.starts_with(path)).unwrap();
-            assert_eq!(by_role(route, About::Own, None), if route.writes() { *writes } else { *reads }, "{name}");
+            let (_, reads, writes) = EXPECTED
+                .iter()
+                .find(|(path, ..)| route.template.starts_with(path))
+                .unwrap();
+            assert_eq!(
+                by_role(route, About::Own, None),
+                if route.writes() { *writes } else { *reads },
+                "{name}"
+            );
             let is_about_node = !route.template.starts_with("/v1/")
-                || ["/v1/agent/", "/v1/status/"].iter().any(|path| route.template.starts_with(path));
+                || ["/v1/agent/", "/v1/status/"]
+                    .iter()
+                    .any(|path| route.template.starts_with(path));
             assert_eq!(route.is(Mark::Unlimited), is_about_node, "{name}");
             if route.place == Place::Local {
-                assert_eq!(by_role(route, About::Own, Some(FromLink::Named)), "NNNNN", "{name}");
+                assert_eq!(
+                    by_role(route, About::Own, Some(FromLink::Named)),
+                    "NNNNN",
+                    "{name}"
+                );
                 continue;
             }
             let abroad = match route.path() {
-                "/v1/health/service/" | "/v1/health/connect/" | "/v1/catalog/service/" | "/v1/catalog/connect/" => {
-                    "CCLLS"
-                }
+                "/v1/health/service/"
+                | "/v1/health/connect/"
+                | "/v1/catalog/service/"
+                | "/v1/catalog/connect/" => "CCLLS",
                 path if route.writes() || path == "/v1/snapshot" => "DDLLL",
                 _ => "DDLLS",
             };
-            assert_eq!(by_role(route, About::OtherDatacenter, None), abroad, "{name}");
-            assert_eq!(by_role(route, About::OtherDatacenter, Some(FromLink::Named)), "NNNNN", "{name}");
-            assert_eq!(by_role(route, About::Global, Some(FromLink::Named)), "PPLLL", "{name}");
-            assert_eq!(by_role(route, About::Global, Some(FromLink::ForPrimary)), "NNNNN", "{name}");
+            assert_eq!(
+                by_role(route, About::OtherDatacenter, None),
+                abroad,
+                "{name}"
+            );
+            assert_eq!(
+                by_role(route, About::OtherDatacenter, Some(FromLink::Named)),
+                "NNNNN",
+                "{name}"
+            );
+            assert_eq!(
+                by_role(route, About::Global, Some(FromLink::Named)),
+                "PPLLL",
+                "{name}"
+            );
+            assert_eq!(
+                by_role(route, About::Global, Some(FromLink::ForPrimary)),
+                "NNNNN",
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn no_write_of_shared_rows_stays_here_while_consul_leads() {
-        let shared =
-            ["kv/", "txn", "session/", "acl/", "config", "query", "connect/intentions", "catalog/", "release/"];
-        let is_shared = |route: &&Route| shared.iter().any(|path| route.template.starts_with(&format!("/v1/{path}")));
-        let writes = route_table::all().filter(|route| route.writes()).filter(is_shared);
-        let staying: Vec<_> =
-            writes.filter(|route| route.bridged == crate::route::Bridged::No).map(Route::path).collect();
-        assert_eq!(staying, ["/v1/acl/bootstrap", "/v1/acl/templated-policy/preview/"]);
+        let shared = [
+            "kv/",
+            "txn",
+            "session/",
+            "acl/",
+            "config",
+            "query",
+            "connect/intentions",
+            "catalog/",
+            "release/",
+        ];
+        let is_shared = |route: &&Route| {
+            shared
+                .iter()
+                .any(|path| route.template.starts_with(&format!("/v1/{path}")))
+        };
+        let writes = route_table::all()
+            .filter(|route| route.writes())
+            .filter(is_shared);
+        let staying: Vec<_> = writes
+            .filter(|route| route.bridged == crate::route::Bridged::No)
+            .map(Route::path)
+            .collect();
+        assert_eq!(
+            staying,
+            ["/v1/acl/bootstrap", "/v1/acl/templated-policy/preview/"]
+        );
     }
 
     #[test]
     fn an_agent_passes_on_what_it_does_not_know() {
         let route = |path| &route_table::find(path).unwrap().0.routes[0];
-        assert_eq!(by_role(route("/v1/agent/members"), About::Wan, None), "HHLLS");
-        assert_eq!(by_role(route("/v1/agent/services"), About::OtherNode, None), "HHHHS");
-        assert_eq!(by_role(route("/v1/agent/service/register"), About::OtherNode, None), "HHHHL");
+        assert_eq!(
+            by_role(route("/v1/agent/members"), About::Wan, None),
+            "HHLLS"
+        );
+        assert_eq!(
+            by_role(route("/v1/agent/services"), About::OtherNode, None),
+            "HHHHS"
+        );
+        assert_eq!(
+            by_role(route("/v1/agent/service/register"), About::OtherNode, None),
+            "HHHHL"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Passes a request to the leader or to another datacenter, with the caller's token. The receiver checks the permissions.
+//! Passes a request to the leader or to another datacenter, with the caller's token. The receiver
+//! checks the permissions.
 
 use std::time::Duration;
 
@@ -10,7 +11,9 @@ use callboard_proto::api::meta::TOKEN;
 use callboard_proto::api::query::{Consistency, escape};
 use callboard_proto::config_entry::ConfigEntry;
 use futures_util::{StreamExt as _, stream};
-use http::header::{ACCEPT, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, USER_AGENT};
+use http::header::{
+    ACCEPT, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, USER_AGENT,
+};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
 use tokio::time::timeout;
@@ -25,18 +28,21 @@ use crate::route::{Host, Mark, Route};
 
 /// The header with the node whose client sent the request.
 pub(crate) const ASKED_NODE: &str = "x-callboard-asked-node";
-/// The header that marks a global write, and that of its response with the index which replication has to reach.
+/// The header that marks a global write, and that of its response with the index which replication
+/// has to reach.
 pub(crate) const FOR_PRIMARY: &str = "x-callboard-for-primary";
 pub(crate) const GLOBAL_INDEX: &str = "x-callboard-global-index";
 /// The beginning of a target at the port between nodes.
 pub(crate) const BETWEEN_NODES: &str = "/internal/http";
 /// The largest forwarded body except an archive, in bytes: the largest accepted limit for a value.
 pub(super) const BODY_MAX: usize = 2 * 1024 * 1024;
-/// How long the leader may take to respond from its memory; after that the next traffic summary is nearly due.
+/// How long the leader may take to respond from its memory; after that the next traffic summary is
+/// nearly due.
 const LEADER_WAIT: Duration = Duration::from_secs(4);
 /// How long a forwarded restore may take.
 const RESTORE_TIME_MAX: Duration = Duration::from_secs(3600);
-/// For how long a datacenter without a leader is expected to elect one. Afterwards its requests fail at once.
+/// For how long a datacenter without a leader is expected to elect one. Afterwards its requests
+/// fail at once.
 const ELECTION: Duration = Duration::from_secs(2);
 
 /// The head of a request that is passed on. `target` is its path and query.
@@ -44,9 +50,23 @@ pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Reque
     let mut head = Request::builder()
         .method(route.method)
         .uri(target)
-        .header(TOKEN, call.api.acl.token_of(call.token.as_ref()).reveal().as_bytes())
+        .header(
+            TOKEN,
+            call.api
+                .acl
+                .token_of(call.token.as_ref())
+                .reveal()
+                .as_bytes(),
+        )
         .header(ASKED_NODE, call.asked_node().as_str().as_bytes())
-        .header(ACCEPT, if call.accept_text { "text/plain" } else { "*/*" })
+        .header(
+            ACCEPT,
+            if call.accept_text {
+                "text/plain"
+            } else {
+                "*/*"
+            },
+        )
         .header(USER_AGENT, if call.is_go_client { GO_CLIENT } else { "" });
     if let Some(asked) = &call.cache_control {
         head = head.header(CACHE_CONTROL, asked.clone());
@@ -54,13 +74,24 @@ pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Reque
     if let Some(from) = call.from.filter(|_| !route.writes()) {
         head = head.header("x-forwarded-for", from.to_string());
     }
-    head.body(()).map_err(|error| Failure::BadRequest(format!("the request cannot be forwarded: {error}")))
+    head.body(())
+        .map_err(|error| Failure::BadRequest(format!("the request cannot be forwarded: {error}")))
 }
 
-pub(crate) async fn to_leader(call: &mut Call<'_>, route: &Route, target: &str) -> Result<Response, Failure> {
+pub(crate) async fn to_leader(
+    call: &mut Call<'_>,
+    route: &Route,
+    target: &str,
+) -> Result<Response, Failure> {
     let head = head(call, route, &format!("{BETWEEN_NODES}{target}"))?;
-    let patience = if route.host == Host::Leader { LEADER_WAIT } else { Duration::MAX };
-    let response = timeout(patience, send(call, route, None, head)).await.unwrap_or(Err(Error::NoLeader.into()));
+    let patience = if route.host == Host::Leader {
+        LEADER_WAIT
+    } else {
+        Duration::MAX
+    };
+    let response = timeout(patience, send(call, route, None, head))
+        .await
+        .unwrap_or(Err(Error::NoLeader.into()));
     match (response, route.fallback) {
         (Err(Failure::Cluster(_)), Some(fallback)) => Ok(fallback(call)),
         (response, _) => response,
@@ -78,7 +109,11 @@ pub(crate) async fn to_datacenter(
 }
 
 /// Has the primary make a global write, and waits until this server shows it.
-pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str) -> Result<Response, Failure> {
+pub(crate) async fn to_primary(
+    call: &mut Call<'_>,
+    route: &Route,
+    target: &str,
+) -> Result<Response, Failure> {
     let api = call.api;
     let primary = api.links.primary();
     let is_behind = api.replication.status().failure.is_some() && route.writes();
@@ -86,9 +121,9 @@ pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str)
         // Otherwise the write would succeed without any effect here.
         api.replication.check().await.map_err(|reason| {
             match api.links.status(&primary).and_then(|link| link.connected) {
-                Some(_) => {
-                    Failure::Refused(format!("{reason}; to write only in the primary, name the datacenter {primary}"))
-                }
+                Some(_) => Failure::Refused(format!(
+                    "{reason}; to write only in the primary, name the datacenter {primary}"
+                )),
                 None => Failure::Refused(reason),
             }
         })?;
@@ -96,63 +131,107 @@ pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str)
     let mut lookup = head(call, route, target)?;
     let read = |path: String| async {
         *lookup.method_mut() = Method::GET;
-        *lookup.uri_mut() = path.try_into().map_err(|_| Failure::BadRequest("the name is too long".to_owned()))?;
-        let response = api.links.fetch(&primary, lookup.map(|()| whole_body(""))).await;
-        Ok(response.map_err(|error| Failure::Refused(error.to_string()))?.into_body())
+        *lookup.uri_mut() = path
+            .try_into()
+            .map_err(|_| Failure::BadRequest("the name is too long".to_owned()))?;
+        let response = api
+            .links
+            .fetch(&primary, lookup.map(|()| whole_body("")))
+            .await;
+        Ok(response
+            .map_err(|error| Failure::Refused(error.to_string()))?
+            .into_body())
     };
     let target = with_index_of_home(call, target, read).await?;
     let mut head = head(call, route, &target)?;
-    head.headers_mut().insert(FOR_PRIMARY, HeaderValue::from_static("1"));
+    head.headers_mut()
+        .insert(FOR_PRIMARY, HeaderValue::from_static("1"));
     let mut response = send(call, route, Some(&primary), head).await?;
-    let index = response.headers_mut().remove(GLOBAL_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
+    let index = response
+        .headers_mut()
+        .remove(GLOBAL_INDEX)
+        .and_then(|index| index.to_str().ok()?.parse().ok());
     if let Some(index) = index.filter(|_| response.status().is_success()) {
         api.replication.caught_up(index).await;
     }
     Ok(response)
 }
 
-/// A target without these parameters. It has a question mark, so that others can be appended with `&`.
+/// A target without these parameters. It has a question mark, so that others can be appended with
+/// `&`.
 pub(super) fn without(target: &str, names: &[&str]) -> String {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let is_kept = |pair: &&str| !names.contains(&pair.split('=').next().unwrap_or_default());
-    format!("{path}?{}", query.split('&').filter(is_kept).collect::<Vec<_>>().join("&"))
+    format!(
+        "{path}?{}",
+        query
+            .split('&')
+            .filter(is_kept)
+            .collect::<Vec<_>>()
+            .join("&")
+    )
 }
 
-/// Each cluster has its own indexes. Gives `?cas` the index of the config entry in the cluster that `read` asks, if the
-/// condition holds here and the entries are equal, and otherwise one that fails it.
+/// Each cluster has its own indexes. Gives `?cas` the index of the config entry in the cluster that
+/// `read` asks, if the condition holds here and the entries are equal, and otherwise one that fails
+/// it.
 pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, Failure>>>(
     call: &mut Call<'_>,
     target: &str,
     read: impl FnOnce(String) -> F,
 ) -> Result<String, Failure> {
     const NEVER: Index = Index(u64::MAX);
-    let seen = match call.params.filled("cas").map(|text| index("cas", text)).transpose()? {
+    let seen = match call
+        .params
+        .filled("cas")
+        .map(|text| index("cas", text))
+        .transpose()?
+    {
         None | Some(Index::ZERO) => return Ok(target.to_owned()),
         Some(seen) => seen,
     };
     let with = |index: Index| format!("{}&cas={index}", without(target, &["cas"]));
     let named = match call.rest.split_once('/') {
         Some((kind, name)) => kind.parse().ok().map(|kind| (kind, name.to_owned())),
-        None => {
-            ConfigEntry::decode(&call.body(BODY_MAX).await?).ok().map(|entry| (entry.kind(), entry.name().to_owned()))
-        }
+        None => ConfigEntry::decode(&call.body(BODY_MAX).await?)
+            .ok()
+            .map(|entry| (entry.kind(), entry.name().to_owned())),
     };
-    let own = named.and_then(|(kind, name)| call.api.cluster.registry().config(kind, &name).cloned());
-    let Some(own) = own.filter(|own| own.modified == seen) else { return Ok(with(NEVER)) };
-    let body = read(format!("/v1/config/{}/{}", own.entry.kind(), escape(own.entry.name()))).await?;
+    let own =
+        named.and_then(|(kind, name)| call.api.cluster.registry().config(kind, &name).cloned());
+    let Some(own) = own.filter(|own| own.modified == seen) else {
+        return Ok(with(NEVER));
+    };
+    let body = read(format!(
+        "/v1/config/{}/{}",
+        own.entry.kind(),
+        escape(own.entry.name())
+    ))
+    .await?;
     let theirs = serde_json::from_slice::<ConfigShown>(&body).ok();
-    Ok(with(theirs.filter(|theirs| theirs.entry == *own.entry).map_or(NEVER, |theirs| theirs.modify_index)))
+    Ok(with(
+        theirs
+            .filter(|theirs| theirs.entry == *own.entry)
+            .map_or(NEVER, |theirs| theirs.modify_index),
+    ))
 }
 
 /// Sends a request once: over the link to a datacenter, or else to the leader.
-async fn send(call: &mut Call<'_>, route: &Route, link: Option<&str>, head: Request<()>) -> Result<Response, Failure> {
+async fn send(
+    call: &mut Call<'_>,
+    route: &Route,
+    link: Option<&str>,
+    head: Request<()>,
+) -> Result<Response, Failure> {
     let api = call.api;
     if let Some(datacenter) = link {
         check_link(call, route, datacenter)?;
     }
     let mut response = if route.is(Mark::Archive) {
         let sent = transfer::upload(call.body.as_mut(), |mut pieces| {
-            let body = ResponseBody::download(stream::poll_fn(move |context| pieces.poll_recv(context)).map(Ok));
+            let body = ResponseBody::download(
+                stream::poll_fn(move |context| pieces.poll_recv(context)).map(Ok),
+            );
             send_archive(api, link, head.map(|()| body.boxed_unsync()))
         });
         Box::pin(sent).await?
@@ -160,8 +239,17 @@ async fn send(call: &mut Call<'_>, route: &Route, link: Option<&str>, head: Requ
         let body = call.body(BODY_MAX).await?;
         let request = head.map(|()| body);
         match link {
-            Some(name) => over_link(api, api.links.fetch(name, request.map(whole_body)), ResponseBody::Whole).await?,
-            None => ending_wait(call, api.cluster.ask_leader_over_http(request)).await?.map(ResponseBody::Whole),
+            Some(name) => {
+                over_link(
+                    api,
+                    api.links.fetch(name, request.map(whole_body)),
+                    ResponseBody::Whole,
+                )
+                .await?
+            }
+            None => ending_wait(call, api.cluster.ask_leader_over_http(request))
+                .await?
+                .map(ResponseBody::Whole),
         }
     };
     without_connection_headers(response.headers_mut());
@@ -169,22 +257,44 @@ async fn send(call: &mut Call<'_>, route: &Route, link: Option<&str>, head: Requ
 }
 
 fn check_link(call: &Call<'_>, route: &Route, datacenter: &str) -> Result<(), Failure> {
-    let status = call.api.links.status(datacenter).ok_or(Failure::Datacenter)?;
+    let status = call
+        .api
+        .links
+        .status(datacenter)
+        .ok_or(Failure::Datacenter)?;
     let is_stale = !route.writes() && call.read_options()?.consistency == Consistency::Stale;
     let lacks_leader = status.connected.is_some() && status.leaderless > Some(ELECTION);
     if lacks_leader && !is_stale && !route.is(Mark::Leaderless) {
-        return Err(Failure::Refused("rpc error making call: No cluster leader".to_owned()));
+        return Err(Failure::Refused(
+            "rpc error making call: No cluster leader".to_owned(),
+        ));
     }
     Ok(())
 }
 
-async fn send_archive(api: &Api, link: Option<&str>, request: Request<Body>) -> Result<Response, Failure> {
+async fn send_archive(
+    api: &Api,
+    link: Option<&str>,
+    request: Request<Body>,
+) -> Result<Response, Failure> {
     if let Some(datacenter) = link {
-        return over_link(api, api.links.send(datacenter, request), transfer::forwarded).await;
+        return over_link(
+            api,
+            api.links.send(datacenter, request),
+            transfer::forwarded,
+        )
+        .await;
     }
-    let patience = if request.method().is_safe() { transfer::IDLE_MAX } else { RESTORE_TIME_MAX };
+    let patience = if request.method().is_safe() {
+        transfer::IDLE_MAX
+    } else {
+        RESTORE_TIME_MAX
+    };
     let late = |_| Failure::Refused(format!("the server did not respond within {patience:?}"));
-    Ok(timeout(patience, api.cluster.stream_over_http(request)).await.map_err(late)??.map(transfer::forwarded))
+    Ok(timeout(patience, api.cluster.stream_over_http(request))
+        .await
+        .map_err(late)??
+        .map(transfer::forwarded))
 }
 
 async fn over_link<B>(
@@ -192,9 +302,17 @@ async fn over_link<B>(
     exchange: impl Future<Output = Result<http::Response<B>, LinkError>>,
     body: fn(B) -> ResponseBody,
 ) -> Result<Response, Failure> {
-    match api.stop.run_until_cancelled(exchange).await.ok_or(Error::Stopping)? {
+    match api
+        .stop
+        .run_until_cancelled(exchange)
+        .await
+        .ok_or(Error::Stopping)?
+    {
         Ok(response) => Ok(response.map(body)),
-        Err(error @ LinkError::Busy) => Ok(reply::text(StatusCode::TOO_MANY_REQUESTS, error.to_string())),
+        Err(error @ LinkError::Busy) => Ok(reply::text(
+            StatusCode::TOO_MANY_REQUESTS,
+            error.to_string(),
+        )),
         Err(error) => Err(Failure::Refused(error.to_string())),
     }
 }

@@ -1,7 +1,8 @@
 //! Gives every key, session, token and rule one home during a move from Consul.
 //!
-//! While Consul leads, it gets the requests that routes declare as [`Bridged`]. While Callboard leads, a key is locked
-//! only after the bridge has blocked it in Consul. During a cutover, requests wait.
+//! While Consul leads, it gets the requests that routes declare as [`Bridged`]. While Callboard
+//! leads, a key is locked only after the bridge has blocked it in Consul. During a cutover,
+//! requests wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,13 +42,19 @@ struct Subject {
 }
 
 /// The move that applies to a request, after a cutover has ended.
-pub(crate) async fn settled(call: &Call<'_>, route: &Route) -> Result<Option<Arc<ConsulLink>>, Failure> {
+pub(crate) async fn settled(
+    call: &Call<'_>,
+    route: &Route,
+) -> Result<Option<Arc<ConsulLink>>, Failure> {
     let api = call.api;
     if let Some(side) = call.params.get(PARAMETER) {
         // The token may be newer than this server's state.
         api.cluster.query(Consistency::Leader).await?;
         call.permit(Resource::Acl, "", Level::Write)?;
-        return Ok(api.consul.current(&api.cluster.registry()).filter(|_| side == Side::Consul.to_string()));
+        return Ok(api
+            .consul
+            .current(&api.cluster.registry())
+            .filter(|_| side == Side::Consul.to_string()));
     }
     if call.rest.starts_with(KEYS) {
         return Ok(None);
@@ -55,9 +62,16 @@ pub(crate) async fn settled(call: &Call<'_>, route: &Route) -> Result<Option<Arc
     if route.writes() {
         api.cluster.query(Consistency::Leader).await?;
     }
-    let is_settled = |registry: &Registry| !matches!(phase(api, registry), Some(Phase::Switching(_)));
-    if !route.is(Mark::Routine) && timeout(CUTOVER_WAIT, until(api, STATE, is_settled)).await.is_err() {
-        return Err(Failure::Refused("a cutover has not ended; the output of the bridge says why".to_owned()));
+    let is_settled =
+        |registry: &Registry| !matches!(phase(api, registry), Some(Phase::Switching(_)));
+    if !route.is(Mark::Routine)
+        && timeout(CUTOVER_WAIT, until(api, STATE, is_settled))
+            .await
+            .is_err()
+    {
+        return Err(Failure::Refused(
+            "a cutover has not ended; the output of the bridge says why".to_owned(),
+        ));
     }
     Ok(api.consul.current(&api.cluster.registry()))
 }
@@ -69,7 +83,10 @@ fn phase(api: &Api, registry: &Registry) -> Option<Phase> {
 /// Waits until requests may have another home.
 pub(crate) async fn changed(api: &Api, link: &ConsulLink) {
     let home = |link: &ConsulLink| (link.state.phase, link.state.forwards);
-    until(api, STATE, |registry| api.consul.current(registry).as_deref().map(home) != Some(home(link))).await;
+    until(api, STATE, |registry| {
+        api.consul.current(registry).as_deref().map(home) != Some(home(link))
+    })
+    .await;
 }
 
 async fn until(api: &Api, key: &str, holds: impl Fn(&Registry) -> bool) {
@@ -98,50 +115,86 @@ pub(crate) async fn intercept(
         [false, _] => return claim(call, route, subject.locks).await,
         _ if !link.state.forwards && !subject.writes => return Ok(None),
         [true, true] => "the transaction has operations for both Consul and Callboard; split it",
-        _ if route.bridged == Bridged::Refused => "Consul leads, and has no such write; repeat it after the cutover",
-        _ if !link.state.forwards => "this write belongs to Consul, which the servers cannot reach; send it there",
+        _ if route.bridged == Bridged::Refused => {
+            "Consul leads, and has no such write; repeat it after the cutover"
+        }
+        _ if !link.state.forwards => {
+            "this write belongs to Consul, which the servers cannot reach; send it there"
+        }
         _ if subject.writes => return write(call, route, target, link).await.map(Some),
         _ => return consul::forward(call, route, target, link).await.map(Some),
     };
-    Err(Failure::Refused(format!("a move from Consul is under way: {refusal}")))
+    Err(Failure::Refused(format!(
+        "a move from Consul is under way: {refusal}"
+    )))
 }
 
 /// A body that cannot be decoded has no subject, and is refused by the handler.
-async fn subject(call: &mut Call<'_>, route: &Route, link: &ConsulLink) -> Result<Subject, Failure> {
+async fn subject(
+    call: &mut Call<'_>,
+    route: &Route,
+    link: &ConsulLink,
+) -> Result<Subject, Failure> {
     let api = call.api;
     let home = |node: &str| match NodeName::parse(node).is_ok_and(|node| api.is_mirror(&node)) {
         true => Side::Consul,
         false => Side::Callboard,
     };
-    let mut subject = Subject { writes: route.writes(), ..Subject::default() };
+    let mut subject = Subject {
+        writes: route.writes(),
+        ..Subject::default()
+    };
     if route.bridged == Bridged::ByNode {
         let body = call.body(BODY_MAX).await?;
-        let named: TxnNode = decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
+        let named: TxnNode =
+            decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
         call.stay_in(&named.datacenter)?;
         subject.has_node[home(&named.node)] = true;
     } else if route.is(Mark::Transaction) {
         let max = api.limits.load().txn_body_max;
         let body = call.body(max).await?;
-        let ops: Vec<TxnOpRequest> = decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
+        let ops: Vec<TxnOpRequest> =
+            decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
         subject.writes = ops.iter().any(TxnOpRequest::is_write);
         for (position, op) in ops.into_iter().enumerate() {
             subject.is_shared |= op.kv.is_some() || op.session.is_some();
-            subject.locks.extend(op.kv.filter(|op| op.verb == "lock").map(|op| (op.key, op.flags, position)));
-            let nodes =
-                [op.node.map(|op| op.node.node), op.service.map(|op| op.node), op.check.map(|op| op.check.node)];
-            nodes.iter().flatten().for_each(|node| subject.has_node[home(node)] = true);
+            subject.locks.extend(
+                op.kv
+                    .filter(|op| op.verb == "lock")
+                    .map(|op| (op.key, op.flags, position)),
+            );
+            let nodes = [
+                op.node.map(|op| op.node.node),
+                op.service.map(|op| op.node),
+                op.check.map(|op| op.check.node),
+            ];
+            nodes
+                .iter()
+                .flatten()
+                .for_each(|node| subject.has_node[home(node)] = true);
         }
     } else {
-        subject.is_shared = !(route.bridged == Bridged::Copied && link.state.own.contains(call.rest));
+        subject.is_shared =
+            !(route.bridged == Bridged::Copied && link.state.own.contains(call.rest));
         if subject.writes && call.params.has("acquire") {
-            let flags = call.params.get("flags").and_then(|flags| flags.parse().ok());
-            subject.locks.push((call.rest.to_owned(), flags.unwrap_or_default(), 0));
+            let flags = call
+                .params
+                .get("flags")
+                .and_then(|flags| flags.parse().ok());
+            subject
+                .locks
+                .push((call.rest.to_owned(), flags.unwrap_or_default(), 0));
         }
     }
     Ok(subject)
 }
 
-async fn write(call: &mut Call<'_>, route: &Route, target: &str, link: &ConsulLink) -> Result<Response, Failure> {
+async fn write(
+    call: &mut Call<'_>,
+    route: &Route,
+    target: &str,
+    link: &ConsulLink,
+) -> Result<Response, Failure> {
     let api = call.api;
     let is_copied = route.bridged == Bridged::Copied;
     if is_copied {
@@ -157,17 +210,29 @@ async fn write(call: &mut Call<'_>, route: &Route, target: &str, link: &ConsulLi
         response = &mut response => response?,
     };
     if is_copied && response.status().is_success() {
-        let task = if route.is(Mark::AccessControl) { Task::CopyAccess } else { Task::CopyRules };
+        let task = if route.is(Mark::AccessControl) {
+            Task::CopyAccess
+        } else {
+            Task::CopyRules
+        };
         // The write has happened, and the response may hold a secret that the caller needs.
         if let Err(error) = ask_bridge(api, &task).await {
-            tracing::warn!(route = route.template, %error, "a write in Consul has not been copied yet");
+            tracing::warn!(
+                route = route.template,
+                %error,
+                "a write in Consul has not been copied yet"
+            );
         }
     }
     Ok(response)
 }
 
 /// Has the keys blocked in Consul. Returns the response if one of them is locked there.
-async fn claim(call: &Call<'_>, route: &Route, locks: Vec<(String, u64, usize)>) -> Result<Option<Response>, Failure> {
+async fn claim(
+    call: &Call<'_>,
+    route: &Route,
+    locks: Vec<(String, u64, usize)>,
+) -> Result<Option<Response>, Failure> {
     for (key, flags, op_index) in locks {
         let claim = claim_key(&key);
         let is_claimed = || call.api.cluster.registry().kv_get(&claim).is_some();
@@ -182,8 +247,17 @@ async fn claim(call: &Call<'_>, route: &Route, locks: Vec<(String, u64, usize)>)
         if !route.is(Mark::Transaction) {
             return Ok(Some(reply::json(&false, call.pretty())));
         }
-        let error = TxnError { op_index, what: format!("failed to lock key {key:?}, lock is already held in Consul") };
-        let mut response = reply::json(&TxnShown { results: None, errors: Some(vec![error]) }, call.pretty());
+        let error = TxnError {
+            op_index,
+            what: format!("failed to lock key {key:?}, lock is already held in Consul"),
+        };
+        let mut response = reply::json(
+            &TxnShown {
+                results: None,
+                errors: Some(vec![error]),
+            },
+            call.pretty(),
+        );
         *response.status_mut() = StatusCode::CONFLICT;
         return Ok(Some(response));
     }
@@ -191,8 +265,16 @@ async fn claim(call: &Call<'_>, route: &Route, locks: Vec<(String, u64, usize)>)
 }
 
 fn require_bridge(api: &Api, purpose: &str) -> Result<(), Failure> {
-    let missing = || Failure::Refused(format!("a move from Consul is under way, and no bridge runs to {purpose}"));
-    api.cluster.registry().kv_get(ACTIVE).map(drop).ok_or_else(missing)
+    let missing = || {
+        Failure::Refused(format!(
+            "a move from Consul is under way, and no bridge runs to {purpose}"
+        ))
+    };
+    api.cluster
+        .registry()
+        .kv_get(ACTIVE)
+        .map(drop)
+        .ok_or_else(missing)
 }
 
 /// Gives the bridge a task, and waits until it is done.
@@ -200,13 +282,30 @@ async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
     let key = format!("{TASKS}{}", uuid::Uuid::new_v4());
     let value = reply::encode(task, false)[..].into();
     api.cluster
-        .propose(Command::KvSet { key: key.as_str().into(), value, flags: 0, condition: KvCondition::Always })
+        .propose(Command::KvSet {
+            key: key.as_str().into(),
+            value,
+            flags: 0,
+            condition: KvCondition::Always,
+        })
         .await?;
-    if timeout(PATIENCE, until(api, &key, |registry| registry.kv_get(&key).is_none())).await.is_ok() {
+    if timeout(
+        PATIENCE,
+        until(api, &key, |registry| registry.kv_get(&key).is_none()),
+    )
+    .await
+    .is_ok()
+    {
         return Ok(());
     }
-    api.cluster.propose(Command::KvDelete { key: key.into(), cas: None }).await?;
+    api.cluster
+        .propose(Command::KvDelete {
+            key: key.into(),
+            cas: None,
+        })
+        .await?;
     Err(Failure::Refused(
-        "a move from Consul is under way, and the bridge does not respond; read its output".to_owned(),
+        "a move from Consul is under way, and the bridge does not respond; read its output"
+            .to_owned(),
     ))
 }

@@ -1,7 +1,8 @@
 //! On a client agent without a copy of the registry: forwards reads to a server.
 //!
-//! A blocked read goes on at another server when its own one fails. While no server responds, reads that may be old
-//! (`?cached`, `?stale`) get the last response with its age, if they accept that age; others wait, and fail in the end.
+//! A blocked read goes on at another server when its own one fails. While no server responds, reads
+//! that may be old (`?cached`, `?stale`) get the last response with its age, if they accept that
+//! age; others wait, and fail in the end.
 
 use std::time::{Duration, Instant};
 
@@ -28,22 +29,49 @@ const SERVER_WAIT: Duration = Duration::from_secs(7);
 /// How long a server may take beyond the wait of a blocked read.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// Parameters that filter, sort or format the rows of a response, and leave its index as it is.
-const FORM: [&str; 9] = ["raw", "pretty", "passing", "tag", "filter", "near", "node-meta", "ns", "partition"];
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const FORM: [&str; 9] = [
+    "raw",
+    "pretty",
+    "passing",
+    "tag",
+    "filter",
+    "near",
+    "node-meta",
+    "ns",
+    "partition",
+];
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~');
 
 /// Forwards a read to a server. `target` is the path and the query as received.
-pub(crate) async fn read(call: &Call<'_>, route: &Route, target: &str) -> Result<Response, Failure> {
+pub(crate) async fn read(
+    call: &Call<'_>,
+    route: &Route,
+    target: &str,
+) -> Result<Response, Failure> {
     // The server rejects invalid options.
     let options = ReadOptions::from_params(&call.params).unwrap_or_default();
     let blocks = options.index.filter(|index| index.0 > 0).is_some();
-    let wait = if blocks { Wait::begin(call.api, options.wait).left() } else { Duration::ZERO };
+    let wait = if blocks {
+        Wait::begin(call.api, options.wait).left()
+    } else {
+        Duration::ZERO
+    };
     let may_be_old = options.cached || options.consistency == Consistency::Stale;
     let question = question(call);
     let age_max = age_max(call, &options)?;
     let last = || {
-        let last = call.api.last_answers.get(&question).filter(|_| may_be_old)?;
+        let last = call
+            .api
+            .last_answers
+            .get(&question)
+            .filter(|_| may_be_old)?;
         let has_same_rights = last.rights.is_none() || last.rights == rights(call);
-        (has_same_rights && age_max.is_none_or(|max| last.staleness() <= max)).then(|| old(last, &options))
+        (has_same_rights && age_max.is_none_or(|max| last.staleness() <= max))
+            .then(|| old(last, &options))
     };
     let _waits = blocks.then(|| call.api.telemetry.waiter());
     let begun = Instant::now();
@@ -58,9 +86,16 @@ pub(crate) async fn read(call: &Call<'_>, route: &Route, target: &str) -> Result
             Some(max) => format!("&max_stale={}ms", max.as_millis()),
             None => "&stale".to_owned(),
         };
-        let request =
-            forward::head(call, route, &format!("{BETWEEN_NODES}{target}{stale}"))?.map(|()| bytes::Bytes::new());
-        match ending_wait(call, call.api.cluster.ask_server_over_http(request, left + ANSWER_MAX)).await {
+        let request = forward::head(call, route, &format!("{BETWEEN_NODES}{target}{stale}"))?
+            .map(|()| bytes::Bytes::new());
+        match ending_wait(
+            call,
+            call.api
+                .cluster
+                .ask_server_over_http(request, left + ANSWER_MAX),
+        )
+        .await
+        {
             Ok(answer) => {
                 let (mut head, body) = answer.into_parts();
                 without_connection_headers(&mut head.headers);
@@ -69,28 +104,48 @@ pub(crate) async fn read(call: &Call<'_>, route: &Route, target: &str) -> Result
                 {
                     return Ok(response);
                 }
-                let is_leaderless = head.headers.get(meta::KNOWN_LEADER).is_some_and(|known| known == "false");
+                let is_leaderless = head
+                    .headers
+                    .get(meta::KNOWN_LEADER)
+                    .is_some_and(|known| known == "false");
                 let status = head.status;
                 let headers = head.headers;
                 let at = Instant::now();
                 if may_be_old && status == StatusCode::OK && !is_leaderless {
-                    // From here on, the agent learns of changes to the token, also without a request.
+                    // From here on, the agent learns of changes to the token, also without a
+                    // request.
                     catch_up(call, route).await?;
                 }
-                let answer = LastAnswer { status, headers, body, rights: rights(call), asked, at };
+                let answer = LastAnswer {
+                    status,
+                    headers,
+                    body,
+                    rights: rights(call),
+                    asked,
+                    at,
+                };
                 call.api.last_answers.record(&question, &answer, may_be_old);
-                // A server that is cut off ends the wait early. It goes on at the agent's next server.
+                // A server that is cut off ends the wait early. It goes on at the agent's next
+                // server.
                 let is_unchanged = options.index.is_some_and(|index| index.0 == answer.index());
-                // For another datacenter, the end of the wait tells the client that its link has failed.
-                if call.other_datacenter().is_some() || !(is_leaderless && is_unchanged && begun.elapsed() < wait) {
+                // For another datacenter, the end of the wait tells the client that its link has
+                // failed.
+                if call.other_datacenter().is_some()
+                    || !(is_leaderless && is_unchanged && begun.elapsed() < wait)
+                {
                     return Ok(response(answer));
                 }
             }
             Err(callboard_cluster::Error::NoLeader) => {}
             Err(error) => return Err(error.into()),
         }
-        // If a request fails after a long wait, the outage began at the failure, not at the start of the request.
-        let since = if asked.elapsed() > Duration::from_secs(1) { Instant::now() } else { asked };
+        // If a request fails after a long wait, the outage began at the failure, not at the start
+        // of the request.
+        let since = if asked.elapsed() > Duration::from_secs(1) {
+            Instant::now()
+        } else {
+            asked
+        };
         let since = *failing_since.get_or_insert(since);
         if begun.elapsed() >= wait {
             if since.elapsed() >= LAST_ANSWER_AFTER
@@ -105,46 +160,74 @@ pub(crate) async fn read(call: &Call<'_>, route: &Route, target: &str) -> Result
         if blocks {
             target = with_wait(&target, wait.saturating_sub(begun.elapsed()));
         }
-        call.api.stop.run_until_cancelled(tokio::time::sleep(RETRY)).await.ok_or(callboard_cluster::Error::Stopping)?;
+        call.api
+            .stop
+            .run_until_cancelled(tokio::time::sleep(RETRY))
+            .await
+            .ok_or(callboard_cluster::Error::Stopping)?;
     }
 }
 
 /// The cache key: everything that the response depends on.
 fn question(call: &Call<'_>) -> Question {
-    let is_among = |names: &[&str], pair: &str| names.contains(&pair.split_once('=').map_or(pair, |(name, _)| name));
+    let is_among = |names: &[&str], pair: &str| {
+        names.contains(&pair.split_once('=').map_or(pair, |(name, _)| name))
+    };
     let mut parameters: Vec<&str> = call.selecting_pairs().collect();
     parameters.sort_unstable();
-    let (form, rows): (Vec<&str>, Vec<&str>) = parameters.into_iter().partition(|pair| is_among(&FORM, pair));
+    let (form, rows): (Vec<&str>, Vec<&str>) = parameters
+        .into_iter()
+        .partition(|pair| is_among(&FORM, pair));
     Question {
         token: call.api.acl.token_of(call.token.as_ref()).hash(),
-        rows: format!("{}{}?{}", call.route, utf8_percent_encode(call.rest, ENCODED), rows.join("&")),
+        rows: format!(
+            "{}{}?{}",
+            call.route,
+            utf8_percent_encode(call.rest, ENCODED),
+            rows.join("&")
+        ),
         form: form.join("&"),
     }
 }
 
-/// The fingerprint of the caller's permissions; `None` if this agent does not know its token, or it has expired.
+/// The fingerprint of the caller's permissions; `None` if this agent does not know its token, or it
+/// has expired.
 fn rights(call: &Call<'_>) -> Option<String> {
     call.access().ok()?.fingerprint().map(str::to_owned)
 }
 
-/// The age up to which the caller accepts an earlier response: by `max_stale`, and for a cached read by `Cache-Control`.
-pub(crate) fn age_max(call: &Call<'_>, options: &ReadOptions) -> Result<Option<Duration>, QueryError> {
-    let Some(header) = call.cache_control.as_ref().filter(|_| options.cached) else { return Ok(options.max_stale) };
+/// The age up to which the caller accepts an earlier response: by `max_stale`, and for a cached
+/// read by `Cache-Control`.
+pub(crate) fn age_max(
+    call: &Call<'_>,
+    options: &ReadOptions,
+) -> Result<Option<Duration>, QueryError> {
+    let Some(header) = call.cache_control.as_ref().filter(|_| options.cached) else {
+        return Ok(options.max_stale);
+    };
     let header = header.to_str().map_err(|_| QueryError::CacheControl)?;
     check_cache_control(header)?;
     let seconds = |wanted: &str| {
-        let mut directives = header.split(',').map(|directive| directive.split_once('=').unwrap_or((directive, "0")));
+        let mut directives = header
+            .split(',')
+            .map(|directive| directive.split_once('=').unwrap_or((directive, "0")));
         let (_, seconds) = directives.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
         seconds.trim().parse().ok().map(Duration::from_secs)
     };
     // As in Consul, `stale-if-error` is a total age, and also applies after a failed revalidation.
-    let by_header = seconds("must-revalidate").or_else(|| seconds("max-age")).max(seconds("stale-if-error"));
+    let by_header = seconds("must-revalidate")
+        .or_else(|| seconds("max-age"))
+        .max(seconds("stale-if-error"));
     Ok(by_header.into_iter().chain(options.max_stale).min())
 }
 
 /// The target of a blocked read whose server failed, with the rest of its wait.
 fn with_wait(target: &str, left: Duration) -> String {
-    format!("{}&wait={}ms", forward::without(target, &["wait"]), left.as_millis().max(1))
+    format!(
+        "{}&wait={}ms",
+        forward::without(target, &["wait"]),
+        left.as_millis().max(1)
+    )
 }
 
 fn response(answer: LastAnswer) -> Response {
@@ -160,11 +243,20 @@ fn old(last: LastAnswer, options: &ReadOptions) -> Response {
     let mut response = response(last);
     let headers = response.headers_mut();
     let number = |number: u128| HeaderValue::from(u64::try_from(number).unwrap_or(u64::MAX));
-    headers.insert(HeaderName::from_static(meta::KNOWN_LEADER), HeaderValue::from_static("false"));
-    headers.insert(HeaderName::from_static(meta::LAST_CONTACT), number(age.as_millis()));
+    headers.insert(
+        HeaderName::from_static(meta::KNOWN_LEADER),
+        HeaderValue::from_static("false"),
+    );
+    headers.insert(
+        HeaderName::from_static(meta::LAST_CONTACT),
+        number(age.as_millis()),
+    );
     headers.insert(AGE, number(u128::from(age.as_secs())));
     if options.cached {
-        headers.insert(HeaderName::from_static(meta::CACHE), HeaderValue::from_static("HIT"));
+        headers.insert(
+            HeaderName::from_static(meta::CACHE),
+            HeaderValue::from_static("HIT"),
+        );
     }
     response
 }

@@ -1,4 +1,5 @@
-//! `translate_wan_addrs`: the node that a client asks gives rows of other datacenters their tagged addresses `wan`.
+//! `translate_wan_addrs`: the node that a client asks gives rows of other datacenters their tagged
+//! addresses `wan`.
 
 use serde_json::Value;
 
@@ -11,7 +12,8 @@ use crate::route::{Mark, Route};
 pub(crate) fn addresses(call: &Call<'_>, route: &Route, mut response: Response) -> Response {
     if call.api.identity.translates_addresses
         && call.agent.is_none()
-        && (route.is(Mark::FailsOver) || route.is(Mark::Addresses) && call.other_datacenter().is_some())
+        && (route.is(Mark::FailsOver)
+            || route.is(Mark::Addresses) && call.other_datacenter().is_some())
         && let ResponseBody::Whole(body) = response.body_mut()
         && let Ok(mut value) = serde_json::from_slice(body)
     {
@@ -28,12 +30,23 @@ fn rows(value: &mut Value, own: &str) {
     if let Some(list) = value.as_array_mut() {
         return list.iter_mut().for_each(|row| rows(row, own));
     }
-    let node = if value["Node"].is_object() { &mut value["Node"] } else { &mut *value };
-    if node["Datacenter"].as_str().is_none_or(|datacenter| datacenter == own) {
+    let node = if value["Node"].is_object() {
+        &mut value["Node"]
+    } else {
+        &mut *value
+    };
+    if node["Datacenter"]
+        .as_str()
+        .is_none_or(|datacenter| datacenter == own)
+    {
         return;
     }
     replace(node, "Address", "/TaggedAddresses/wan");
-    replace(value, "ServiceAddress", "/ServiceTaggedAddresses/wan/Address");
+    replace(
+        value,
+        "ServiceAddress",
+        "/ServiceTaggedAddresses/wan/Address",
+    );
     replace(value, "ServicePort", "/ServiceTaggedAddresses/wan/Port");
     value.get_mut("Service").into_iter().for_each(instance);
     match value.get_mut("Services") {
@@ -49,7 +62,11 @@ fn instance(row: &mut Value) {
 }
 
 fn replace(row: &mut Value, field: &str, from: &str) {
-    if let Some(wan) = row.pointer(from).filter(|wan| **wan != "" && **wan != 0).cloned() {
+    if let Some(wan) = row
+        .pointer(from)
+        .filter(|wan| **wan != "" && **wan != 0)
+        .cloned()
+    {
         row[field] = wan;
     }
 }

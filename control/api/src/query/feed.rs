@@ -1,8 +1,8 @@
 //! The changes of the response to one query, as lines that all its streams share.
 //!
-//! The first stream that wakes after a change compares the rows with those of the last line and encodes the difference.
-//! The other streams reuse the line. Rows are compared by version, and only the changed ones if the query knows them,
-//! so a change costs little even if the response is long.
+//! The first stream that wakes after a change compares the rows with those of the last line and
+//! encodes the difference. The other streams reuse the line. Rows are compared by version, and only
+//! the changed ones if the query knows them, so a change costs little even if the response is long.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -18,8 +18,8 @@ use twox_hash::XxHash3_64;
 use crate::query::{Answer, Query};
 use crate::response::cache::{AnswerAge, ResponseCache, SharedAnswer};
 
-/// The maximum number of lines that wait for slow readers, and their size in bytes. A reader that is further behind
-/// gets the whole response.
+/// The maximum number of lines that wait for slow readers, and their size in bytes. A reader that
+/// is further behind gets the whole response.
 const LINES_MAX: usize = 256;
 const BYTES_MAX: usize = 1 << 20;
 
@@ -37,7 +37,11 @@ impl ChangeFeeds {
         if let Some(feed) = feeds.get(name).and_then(Weak::upgrade) {
             return feed;
         }
-        let feed = Arc::new(Feed { name: name.into(), feeds: Arc::downgrade(&self.feeds), shared: Mutex::default() });
+        let feed = Arc::new(Feed {
+            name: name.into(),
+            feeds: Arc::downgrade(&self.feeds),
+            shared: Mutex::default(),
+        });
         feeds.insert(name.into(), Arc::downgrade(&feed));
         feed
     }
@@ -52,10 +56,15 @@ pub(crate) struct Feed {
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        let Some(feeds) = self.feeds.upgrade() else { return };
+        let Some(feeds) = self.feeds.upgrade() else {
+            return;
+        };
         let mut feeds = feeds.lock();
         // A newer feed may already be stored under this key.
-        if feeds.get(&self.name).is_some_and(|feed| feed.strong_count() == 0) {
+        if feeds
+            .get(&self.name)
+            .is_some_and(|feed| feed.strong_count() == 0)
+        {
             feeds.remove(&self.name);
         }
     }
@@ -94,8 +103,9 @@ impl Feed {
         &self.name
     }
 
-    /// Returns the lines after a position and the new position. `registry` returns the present state. Whole responses
-    /// are shared through `answers`, which is bounded: all feeds together would hold the catalog once more, as JSON.
+    /// Returns the lines after a position and the new position. `registry` returns the present
+    /// state. Whole responses are shared through `answers`, which is bounded: all feeds
+    /// together would hold the catalog once more, as JSON.
     pub(crate) fn read(
         &self,
         position: Position,
@@ -107,16 +117,32 @@ impl Feed {
         let mut changes = self.shared.lock();
         // Read within the lock, so that the states follow one another.
         let registry = registry();
-        let age = AnswerAge { restore_generation: registry.restore_generation(), index: question.index(&registry) };
-        let encoded = if changes.age == Some(age) { None } else { changes.advance(age, &registry, question, access) };
+        let age = AnswerAge {
+            restore_generation: registry.restore_generation(),
+            index: question.index(&registry),
+        };
+        let encoded = if changes.age == Some(age) {
+            None
+        } else {
+            changes.advance(age, &registry, question, access)
+        };
         changes.checked = registry.index();
         let whole = || {
             let body = encoded.or_else(|| changes.last.clone());
-            let body = whole_line(age, &body.unwrap_or_else(|| whole_answer(question, &registry, access)));
-            SharedAnswer { body, left_out: false }
+            let body = whole_line(
+                age,
+                &body.unwrap_or_else(|| whole_answer(question, &registry, access)),
+            );
+            SharedAnswer {
+                body,
+                left_out: false,
+            }
         };
         let end = changes.dropped + changes.lines.len() as u64;
-        let due = match position.0.and_then(|read| read.checked_sub(changes.dropped)) {
+        let due = match position
+            .0
+            .and_then(|read| read.checked_sub(changes.dropped))
+        {
             Some(read) => changes.lines.range(read as usize..).cloned().collect(),
             // A response without rows may have changed without its index since it was shared.
             None if changes.last.is_some() => vec![whole().body],
@@ -127,9 +153,19 @@ impl Feed {
 }
 
 impl Changes {
-    /// Adds the line that leads to a state. Returns the whole response if all its rows had to be encoded.
-    fn advance(&mut self, age: AnswerAge, registry: &Registry, question: &Query, access: &Access) -> Option<Bytes> {
-        let follows = self.age.replace(age).is_some_and(|before| before.restore_generation == age.restore_generation);
+    /// Adds the line that leads to a state. Returns the whole response if all its rows had to be
+    /// encoded.
+    fn advance(
+        &mut self,
+        age: AnswerAge,
+        registry: &Registry,
+        question: &Query,
+        access: &Access,
+    ) -> Option<Bytes> {
+        let follows = self
+            .age
+            .replace(age)
+            .is_some_and(|before| before.restore_generation == age.restore_generation);
         self.round += 1;
         if !follows {
             self.rows.clear();
@@ -139,32 +175,49 @@ impl Changes {
         let mut set = Vec::new();
         let mut gone = Vec::new();
         let mut name = Vec::new();
-        let mut compare = |identity: &[&str], version, encode: &dyn Fn() -> Option<Bytes>, is_partial: bool| {
-            name.clear();
-            serde_json::to_writer(&mut name, identity).expect("texts always encode");
-            let identity = std::str::from_utf8(&name).expect("JSON is text");
-            if let Some(row) = rows.get_mut(identity)
-                && row.version == version
-            {
-                row.round = round;
-                return;
-            }
-            let body = encode();
-            let row = Row { version, round, is_shown: body.is_some() };
-            // Drop a removed row at once, instead of waiting for a comparison of all rows, which may never come.
-            let before =
-                if is_partial && !row.is_shown { rows.remove(identity) } else { rows.insert(identity.into(), row) };
-            match body {
-                Some(body) => set.push(body),
-                None if before.is_some_and(|before| before.is_shown) => gone.push(identity.to_owned()),
-                None => {}
-            }
-        };
+        let mut compare =
+            |identity: &[&str], version, encode: &dyn Fn() -> Option<Bytes>, is_partial: bool| {
+                name.clear();
+                serde_json::to_writer(&mut name, identity).expect("texts always encode");
+                let identity = std::str::from_utf8(&name).expect("JSON is text");
+                if let Some(row) = rows.get_mut(identity)
+                    && row.version == version
+                {
+                    row.round = round;
+                    return;
+                }
+                let body = encode();
+                let row = Row {
+                    version,
+                    round,
+                    is_shown: body.is_some(),
+                };
+                // Drop a removed row at once, instead of waiting for a comparison of all rows,
+                // which may never come.
+                let before = if is_partial && !row.is_shown {
+                    rows.remove(identity)
+                } else {
+                    rows.insert(identity.into(), row)
+                };
+                match body {
+                    Some(body) => set.push(body),
+                    None if before.is_some_and(|before| before.is_shown) => {
+                        gone.push(identity.to_owned())
+                    }
+                    None => {}
+                }
+            };
         let is_partial = follows
-            && question
-                .rows(registry, access, Some(self.checked), &mut |id, version, row| compare(id, version, row, true));
+            && question.rows(
+                registry,
+                access,
+                Some(self.checked),
+                &mut |id, version, row| compare(id, version, row, true),
+            );
         if !is_partial
-            && !question.rows(registry, access, None, &mut |id, version, row| compare(id, version, row, false))
+            && !question.rows(registry, access, None, &mut |id, version, row| {
+                compare(id, version, row, false)
+            })
         {
             let answer = whole_answer(question, registry, access);
             if !follows {
@@ -207,7 +260,9 @@ impl Changes {
         self.bytes += line.len();
         self.lines.push_back(line);
         while self.lines.len() > LINES_MAX || self.bytes > BYTES_MAX {
-            let Some(line) = self.lines.pop_front() else { break };
+            let Some(line) = self.lines.pop_front() else {
+                break;
+            };
             self.bytes -= line.len();
             self.dropped += 1;
         }

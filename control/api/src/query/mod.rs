@@ -15,8 +15,8 @@ use serde::Serialize;
 
 use crate::response::reply::{self, Response, encode};
 
-/// Receives the rows of a response, in its order: the identity, a version that changes with the row, and the encoder,
-/// which returns `None` if the row does not match the query.
+/// Receives the rows of a response, in its order: the identity, a version that changes with the
+/// row, and the encoder, which returns `None` if the row does not match the query.
 pub(crate) type SeeRow<'a> = dyn FnMut(&[&str], u64, &dyn Fn() -> Option<Bytes>) + 'a;
 
 /// A function that a query can keep.
@@ -47,7 +47,8 @@ impl Answer {
 pub(crate) struct Query {
     /// The topics that can change the response.
     pub(crate) topics: Vec<Topic>,
-    /// Encodes the response without the rows that the caller may not see. The flag asks for indentation.
+    /// Encodes the response without the rows that the caller may not see. The flag asks for
+    /// indentation.
     pub(crate) answer: Encoder,
     pub(crate) is_shared: bool,
     pub(crate) is_cacheable: bool,
@@ -60,7 +61,10 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    pub(crate) fn new(topics: Vec<Topic>, answer: impl Fn(&Registry, &Access, bool) -> Answer + Kept) -> Query {
+    pub(crate) fn new(
+        topics: Vec<Topic>,
+        answer: impl Fn(&Registry, &Access, bool) -> Answer + Kept,
+    ) -> Query {
         Query {
             topics,
             answer: Box::new(answer),
@@ -76,8 +80,13 @@ impl Query {
     }
 
     /// A query that always has a result.
-    pub(crate) fn json<T: Serialize>(topics: Vec<Topic>, show: impl Fn(&Registry, &Access) -> T + Kept) -> Query {
-        Query::new(topics, move |registry, access, pretty| Answer::Json(encode(&show(registry, access), pretty)))
+    pub(crate) fn json<T: Serialize>(
+        topics: Vec<Topic>,
+        show: impl Fn(&Registry, &Access) -> T + Kept,
+    ) -> Query {
+        Query::new(topics, move |registry, access, pretty| {
+            Answer::Json(encode(&show(registry, access), pretty))
+        })
     }
 
     /// A query for one object, with the response for a missing one.
@@ -89,7 +98,8 @@ impl Query {
         let find = Arc::new(find);
         let probe = find.clone();
         let query = Query::new(topics, move |registry, access, pretty| {
-            find(registry, access).map_or_else(&missing, |found| Answer::Json(encode(&found, pretty)))
+            find(registry, access)
+                .map_or_else(&missing, |found| Answer::Json(encode(&found, pretty)))
         });
         query.absent_if(move |registry| probe(registry, &Access::unrestricted()).is_none())
     }
@@ -102,17 +112,26 @@ impl Query {
 
     /// Replaces the index of the topics, whenever the function returns one.
     pub(crate) fn indexed(self, index: impl Fn(&Registry) -> Option<Index> + Kept) -> Query {
-        Query { index: Some(Box::new(index)), ..self }
+        Query {
+            index: Some(Box::new(index)),
+            ..self
+        }
     }
 
     /// Tells when the requested single object does not exist.
     pub(crate) fn absent_if(self, is_absent: impl Fn(&Registry) -> bool + Kept) -> Query {
-        Query { is_absent: Some(Box::new(is_absent)), ..self }
+        Query {
+            is_absent: Some(Box::new(is_absent)),
+            ..self
+        }
     }
 
     /// Replaces the topics that end a wait.
     pub(crate) fn woken_by(self, topics: impl Fn(&Registry) -> Vec<Topic> + Kept) -> Query {
-        Query { wait_topics: Some(Box::new(topics)), ..self }
+        Query {
+            wait_topics: Some(Box::new(topics)),
+            ..self
+        }
     }
 
     /// Lets a change stream compare rows instead of whole responses; see [`Self::rows`].
@@ -120,44 +139,72 @@ impl Query {
         self,
         rows: impl Fn(&Registry, &Access, Option<Index>, &mut SeeRow<'_>) -> bool + Kept,
     ) -> Query {
-        Query { rows: Some(Box::new(rows)), ..self }
+        Query {
+            rows: Some(Box::new(rows)),
+            ..self
+        }
     }
 
     /// Lets equal requests with equal permissions share the encoded response.
     pub(crate) fn shared(self) -> Query {
-        Query { is_shared: true, ..self }
+        Query {
+            is_shared: true,
+            ..self
+        }
     }
 
     /// Marks a query that a Consul agent would serve from its cache.
     pub(crate) fn cacheable(self) -> Query {
-        Query { is_cacheable: true, ..self }
+        Query {
+            is_cacheable: true,
+            ..self
+        }
     }
 
     pub(crate) fn without_stream(self) -> Query {
-        Query { has_stream: false, ..self }
+        Query {
+            has_stream: false,
+            ..self
+        }
     }
 
     pub(crate) fn index(&self, registry: &Registry) -> Index {
-        let of_topics = || self.topics.iter().map(|topic| registry.index_of(topic)).max().unwrap_or_default();
-        self.index.as_ref().and_then(|index| index(registry)).unwrap_or_else(of_topics)
+        let of_topics = || {
+            self.topics
+                .iter()
+                .map(|topic| registry.index_of(topic))
+                .max()
+                .unwrap_or_default()
+        };
+        self.index
+            .as_ref()
+            .and_then(|index| index(registry))
+            .unwrap_or_else(of_topics)
     }
 
     pub(crate) fn is_absent(&self, registry: &Registry) -> bool {
-        self.is_absent.as_ref().is_some_and(|is_absent| is_absent(registry))
+        self.is_absent
+            .as_ref()
+            .is_some_and(|is_absent| is_absent(registry))
     }
 
     pub(crate) fn wait_topics(&self, registry: &Registry) -> Vec<Topic> {
-        self.wait_topics.as_ref().map_or_else(|| self.topics.clone(), |topics| topics(registry))
+        self.wait_topics
+            .as_ref()
+            .map_or_else(|| self.topics.clone(), |topics| topics(registry))
     }
 
     /// `key:list` is needed only where the configuration asks for it.
     pub(crate) fn permit(&self, access: &Access) -> Result<(), Denial> {
-        let mut needed = self.needs.iter().filter(|(.., level)| *level != Level::List || access.needs_key_list());
+        let mut needed = self
+            .needs
+            .iter()
+            .filter(|(.., level)| *level != Level::List || access.needs_key_list());
         needed.try_for_each(|(resource, name, level)| access.permit(*resource, name, *level))
     }
 
-    /// Visits all rows, or those that may have changed or left `since` an index, in the order and encoding of the
-    /// response. Returns false if they are not known.
+    /// Visits all rows, or those that may have changed or left `since` an index, in the order and
+    /// encoding of the response. Returns false if they are not known.
     pub(crate) fn rows(
         &self,
         registry: &Registry,
@@ -165,6 +212,8 @@ impl Query {
         since: Option<Index>,
         see: &mut SeeRow<'_>,
     ) -> bool {
-        self.rows.as_ref().is_some_and(|rows| rows(registry, access, since, see))
+        self.rows
+            .as_ref()
+            .is_some_and(|rows| rows(registry, access, since, see))
     }
 }

@@ -1,10 +1,11 @@
 //! The wait loop behind every read of the registry.
 //!
-//! A read is a [`Query`]. Without an index it returns at once; with one, as soon as its own index has passed
-//! it, the wait time is over or the node stops. A query for a single missing object returns once when its table has
-//! changed, and then waits until the object exists: changes of other objects do not wake it. Permissions are checked in
-//! the state that the response comes from, again after every wake-up. A server that is cut off ends the wait early and
-//! reports that it has no leader.
+//! A read is a [`Query`]. Without an index it returns at once; with one, as soon as its own index
+//! has passed it, the wait time is over or the node stops. A query for a single missing object
+//! returns once when its table has changed, and then waits until the object exists: changes of
+//! other objects do not wake it. Permissions are checked in the state that the response comes from,
+//! again after every wake-up. A server that is cut off ends the wait early and reports that it has
+//! no leader.
 
 use bytes::Bytes;
 use callboard_cluster::View;
@@ -24,7 +25,11 @@ use crate::response::cache::{AnswerAge, SharedAnswer};
 use crate::response::reply::{self, Failure, Response};
 
 /// Responds to a query, after waiting for a change if it asks for one.
-pub(crate) async fn read(call: &Call<'_>, options: &ReadOptions, question: Query) -> Result<Response, Failure> {
+pub(crate) async fn read(
+    call: &Call<'_>,
+    options: &ReadOptions,
+    question: Query,
+) -> Result<Response, Failure> {
     if call.accept_changes && question.has_stream {
         return Box::pin(change_stream::open(call, options, question)).await;
     }
@@ -33,14 +38,29 @@ pub(crate) async fn read(call: &Call<'_>, options: &ReadOptions, question: Query
 }
 
 /// Builds the query of a request. The regular expressions of a filter take long to compile.
-pub(crate) async fn prepare<T>(call: &Call<'_>, options: &ReadOptions, build: impl FnOnce(ReadOptions) -> T) -> T {
+pub(crate) async fn prepare<T>(
+    call: &Call<'_>,
+    options: &ReadOptions,
+    build: impl FnOnce(ReadOptions) -> T,
+) -> T {
     let build = || build(options.clone());
-    let has_patterns = options.filter.as_ref().is_some_and(|filter| filter.contains("matches"));
-    if has_patterns { Box::pin(call.api.heavy(build)).await } else { build() }
+    let has_patterns = options
+        .filter
+        .as_ref()
+        .is_some_and(|filter| filter.contains("matches"));
+    if has_patterns {
+        Box::pin(call.api.heavy(build)).await
+    } else {
+        build()
+    }
 }
 
 /// Returns the state that a query is served from, after waiting for a change if it asks for one.
-pub(crate) async fn current(call: &Call<'_>, options: &ReadOptions, question: &Query) -> Result<View, Failure> {
+pub(crate) async fn current(
+    call: &Call<'_>,
+    options: &ReadOptions,
+    question: &Query,
+) -> Result<View, Failure> {
     match options.index {
         None => call.view(options).await,
         // Boxed, so that a read that does not wait has a small state.
@@ -48,18 +68,32 @@ pub(crate) async fn current(call: &Call<'_>, options: &ReadOptions, question: &Q
     }
 }
 
-async fn after_index(call: &Call<'_>, options: &ReadOptions, question: &Query, seen: Index) -> Result<View, Failure> {
+async fn after_index(
+    call: &Call<'_>,
+    options: &ReadOptions,
+    question: &Query,
+    seen: Index,
+) -> Result<View, Failure> {
     let api = call.api;
-    let mut subscription = api.cluster.hub().subscribe(&question.wait_topics(&api.cluster.registry()));
+    let mut subscription = api
+        .cluster
+        .hub()
+        .subscribe(&question.wait_topics(&api.cluster.registry()));
     let mut view = call.view(options).await?;
     // A caller without permission must not wait.
     question.permit(&call.access_in(&view.registry)?)?;
     let mut past = seen;
     let wait = Wait::begin(api, options.wait);
-    let wait = if api.cluster.is_cut_off() { wait.at_most(CUT_OFF_WAIT_MAX) } else { wait };
+    let wait = if api.cluster.is_cut_off() {
+        wait.at_most(CUT_OFF_WAIT_MAX)
+    } else {
+        wait
+    };
     // After a restore, the caller's index has no meaning.
     let restore_generation = view.registry.restore_generation();
-    while view.registry.restore_generation() == restore_generation && question.index(&view.registry).on_wire() <= past {
+    while view.registry.restore_generation() == restore_generation
+        && question.index(&view.registry).on_wire() <= past
+    {
         let was_absent = question.is_absent(&view.registry);
         // A blocked reader holds no state, so that the registry can be replaced in the meantime.
         drop(view);
@@ -68,34 +102,61 @@ async fn after_index(call: &Call<'_>, options: &ReadOptions, question: &Query, s
                 break false;
             }
             let registry = api.cluster.registry();
-            if was_absent && question.is_absent(&registry) && registry.restore_generation() == restore_generation {
+            if was_absent
+                && question.is_absent(&registry)
+                && registry.restore_generation() == restore_generation
+            {
                 past = past.max(question.index(&registry));
             } else {
                 break true;
             }
         };
-        // The state met the consistency when the request began, so it is a valid response without a leader, too.
-        let consistency = if api.cluster.is_cut_off() { Consistency::Stale } else { options.consistency };
-        view = api.cluster.query_within(consistency, options.max_stale).await?;
+        // The state met the consistency when the request began, so it is a valid response without a
+        // leader, too.
+        let consistency = if api.cluster.is_cut_off() {
+            Consistency::Stale
+        } else {
+            options.consistency
+        };
+        view = api
+            .cluster
+            .query_within(consistency, options.max_stale)
+            .await?;
         if !woken {
             break;
         }
         question.permit(&call.access_in(&view.registry)?)?;
     }
-    let View { registry, known_leader, last_contact } = view;
+    let View {
+        registry,
+        known_leader,
+        last_contact,
+    } = view;
     drop(registry);
     api.turns.wait().await;
     // The newest state, whose encoding other readers share.
-    Ok(View { registry: api.cluster.registry(), known_leader, last_contact })
+    Ok(View {
+        registry: api.cluster.registry(),
+        known_leader,
+        last_contact,
+    })
 }
 
 /// Responds to a query from a state.
-fn answer(call: &Call<'_>, options: &ReadOptions, question: &Query, view: &View) -> Result<Response, Failure> {
+fn answer(
+    call: &Call<'_>,
+    options: &ReadOptions,
+    question: &Query,
+    view: &View,
+) -> Result<Response, Failure> {
     let registry = &view.registry;
     let access = call.access_in(registry)?;
     question.permit(&access)?;
     let index = question.index(registry);
-    let age = AnswerAge { restore_generation: registry.restore_generation(), index };
+    let age = AnswerAge {
+        restore_generation: registry.restore_generation(),
+        index,
+    };
     let (encoded, left_out) = encode(call, question, "", age, registry, &access);
     let mut response = match encoded {
         Answer::Json(body) => reply::json_bytes(body),
@@ -133,9 +194,23 @@ pub(crate) fn encode(
     }
     let key = call.read_key(&[datacenter, " ", access.fingerprint().unwrap_or_default()].concat());
     let shared = call.api.answers.get(&key, age, || {
-        let body = if let Answer::Json(body) = encode() { body } else { Bytes::new() };
-        SharedAnswer { body, left_out: access.left_out() }
+        let body = if let Answer::Json(body) = encode() {
+            body
+        } else {
+            Bytes::new()
+        };
+        SharedAnswer {
+            body,
+            left_out: access.left_out(),
+        }
     });
     // JSON is never empty.
-    (if shared.body.is_empty() { Answer::Absent } else { Answer::Json(shared.body) }, shared.left_out)
+    (
+        if shared.body.is_empty() {
+            Answer::Absent
+        } else {
+            Answer::Json(shared.body)
+        },
+        shared.left_out,
+    )
 }

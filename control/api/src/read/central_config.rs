@@ -1,6 +1,8 @@
-//! `?merge-central-config`: shows proxies with the settings of `proxy-defaults` and `service-defaults` merged in.
+//! `?merge-central-config`: shows proxies with the settings of `proxy-defaults` and
+//! `service-defaults` merged in.
 //!
-//! `callboard_proto::config_entry::central` does the merging. Instances that are not proxies are unchanged.
+//! `callboard_proto::config_entry::central` does the merging. Instances that are not proxies are
+//! unchanged.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,11 @@ pub(crate) enum CentralConfig {
 
 impl CentralConfig {
     pub(crate) fn of(call: &Call<'_>) -> CentralConfig {
-        if call.params.has("merge-central-config") { CentralConfig::Merged } else { CentralConfig::Apart }
+        if call.params.has("merge-central-config") {
+            CentralConfig::Merged
+        } else {
+            CentralConfig::Apart
+        }
     }
 
     /// The topics that can change the response, in addition to those of its rows.
@@ -36,7 +42,10 @@ impl CentralConfig {
     /// The index of the response; `rows` is the index of its rows.
     pub(crate) fn index(self, registry: &Registry, rows: Index) -> Index {
         match self {
-            CentralConfig::Merged => KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(rows, Ord::max),
+            CentralConfig::Merged => KINDS
+                .into_iter()
+                .map(|kind| registry.config_index(kind))
+                .fold(rows, Ord::max),
             CentralConfig::Apart => rows,
         }
     }
@@ -45,8 +54,15 @@ impl CentralConfig {
     pub(crate) fn merger(self, registry: &Registry) -> Merger<'_> {
         let shown = |row: &ConfigRow| serde_json::to_value(&*row.entry).ok();
         let wanted = self == CentralConfig::Merged;
-        let proxies = registry.config(EntryKind::ProxyDefaults, "global").filter(|_| wanted).and_then(shown);
-        Merger { registry: wanted.then_some(registry), proxies, services: BTreeMap::new() }
+        let proxies = registry
+            .config(EntryKind::ProxyDefaults, "global")
+            .filter(|_| wanted)
+            .and_then(shown);
+        Merger {
+            registry: wanted.then_some(registry),
+            proxies,
+            services: BTreeMap::new(),
+        }
     }
 }
 
@@ -62,8 +78,14 @@ pub(crate) struct Merger<'r> {
 impl Merger<'_> {
     /// Merges the entries into the settings of an instance, if it is a proxy.
     pub(crate) fn merge(&mut self, kind: &str, proxy: &mut Value) {
-        let Some(registry) = self.registry.filter(|_| !kind.is_empty()) else { return };
-        let name = proxy.get("DestinationServiceName").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let Some(registry) = self.registry.filter(|_| !kind.is_empty()) else {
+            return;
+        };
+        let name = proxy
+            .get("DestinationServiceName")
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+            .to_owned();
         let service = self.services.entry(name).or_insert_with_key(|name| {
             let row = registry.config(EntryKind::ServiceDefaults, name)?;
             serde_json::to_value(&*row.entry).ok()

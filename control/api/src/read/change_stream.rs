@@ -1,9 +1,9 @@
-//! Change streams: a read with `Accept: application/x-ndjson` does not end. Its first line is the whole response, and
-//! each later one is what changed.
+//! Change streams: a read with `Accept: application/x-ndjson` does not end. Its first line is the
+//! whole response, and each later one is what changed.
 //!
-//! All streams with the same query and the same permissions share one [`Feed`], which finds each change once and
-//! encodes it once. A stream only remembers which of the feed's lines it has sent. `control/docs/discovery.md#change-streams` has the
-//! format.
+//! All streams with the same query and the same permissions share one [`Feed`], which finds each
+//! change once and encodes it once. A stream only remembers which of the feed's lines it has sent.
+//! `control/docs/discovery.md#change-streams` has the format.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,17 +35,26 @@ pub(crate) const MEDIA_TYPE: &str = "application/x-ndjson";
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The least time between two lines of one stream, so that a fast series of changes arrives as one.
 const GATHER: Duration = Duration::from_millis(10);
-/// A stream ends after this time and up to half as much again, so that servers that joined later get their share.
+/// A stream ends after this time and up to half as much again, so that servers that joined later
+/// get their share.
 pub(crate) const LIFE: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Whether an `Accept` header asks for a change stream.
 pub(crate) fn is_accepted(header: &HeaderValue) -> bool {
-    let mut kinds = header.to_str().unwrap_or_default().split(',').filter_map(|kind| kind.split(';').next());
+    let mut kinds = header
+        .to_str()
+        .unwrap_or_default()
+        .split(',')
+        .filter_map(|kind| kind.split(';').next());
     kinds.any(|kind| kind.trim().eq_ignore_ascii_case(MEDIA_TYPE))
 }
 
 /// Starts a stream. The route, its argument and the parameters identify the query.
-pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: Query) -> Result<Response, Failure> {
+pub(crate) async fn open(
+    call: &Call<'_>,
+    options: &ReadOptions,
+    question: Query,
+) -> Result<Response, Failure> {
     let api = call.api.shared()?;
     let mut topics = question.topics.clone();
     if api.acl.is_enabled() {
@@ -57,9 +66,16 @@ pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: Query
     question.permit(&access)?;
     let now = Instant::now();
     let mut response = Response::new(ResponseBody::default());
-    stamp(&mut response, question.index(&view.registry), &view, options);
+    stamp(
+        &mut response,
+        question.index(&view.registry),
+        &view,
+        options,
+    );
     stamp_lineage(&mut response, call, &view, &access);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     // Boxed, because it moves with every line.
     let lines = Box::new(Lines {
         name: call.read_key("stream"),
@@ -74,25 +90,32 @@ pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: Query
         _waits: api.telemetry.waiter(),
         api,
     });
-    let lines = futures_util::stream::unfold((lines, Vec::new()), |(mut lines, mut due)| async move {
-        if due.is_empty() {
-            due = lines.next().await?;
-            due.reverse();
-        }
-        Some((due.pop()?, (lines, due)))
-    });
+    let lines =
+        futures_util::stream::unfold((lines, Vec::new()), |(mut lines, mut due)| async move {
+            if due.is_empty() {
+                due = lines.next().await?;
+                due.reverse();
+            }
+            Some((due.pop()?, (lines, due)))
+        });
     *response.body_mut() = ResponseBody::Stream(LineStream(Box::pin(lines)));
     Ok(response)
 }
 
 /// The longest time without a line at present.
 fn silence_max(api: &Api) -> Duration {
-    if api.cluster.is_cut_off() { CUT_OFF_WAIT_MAX } else { SILENCE_MAX }
+    if api.cluster.is_cut_off() {
+        CUT_OFF_WAIT_MAX
+    } else {
+        SILENCE_MAX
+    }
 }
 
 /// Combines the versions of a row's parts. The result is equal only if all parts are equal.
 pub(crate) fn version(parts: impl Iterator<Item = u64>) -> u64 {
-    parts.fold(0, |sum: u64, part| (sum.rotate_left(5) ^ part).wrapping_mul(0x9E37_79B9_7F4A_7C15))
+    parts.fold(0, |sum: u64, part| {
+        (sum.rotate_left(5) ^ part).wrapping_mul(0x9E37_79B9_7F4A_7C15)
+    })
 }
 
 /// One stream. Between two lines it holds no state of the registry.
@@ -107,8 +130,8 @@ struct Lines {
     /// When the last line was sent.
     sent: Instant,
     end: Instant,
-    /// A timer that fires no later than the next keepalive or the end of the stream. Sending a line does not reset it,
-    /// because all timers share a lock.
+    /// A timer that fires no later than the next keepalive or the end of the stream. Sending a
+    /// line does not reset it, because all timers share a lock.
     timer: Pin<Box<Sleep>>,
     /// Belongs to a cancellation token of this stream alone, because each wait locks the token.
     stopped: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -124,7 +147,8 @@ enum Wake {
 }
 
 impl Lines {
-    /// Waits for the next lines; `None` ends the stream. The client reconnects, and then receives any error.
+    /// Waits for the next lines; `None` ends the stream. The client reconnects, and then receives
+    /// any error.
     async fn next(&mut self) -> Option<Vec<Bytes>> {
         let mut is_first = self.feed.is_none();
         loop {
@@ -183,20 +207,38 @@ impl Lines {
             Some(kept) => kept,
             None => (self.api.feeds.get(name), Position::default()),
         };
-        // The registry may be replaced while another stream reads it: the feed takes the present one.
+        // The registry may be replaced while another stream reads it: the feed takes the present
+        // one.
         drop(registry);
         let registry = || self.api.cluster.registry();
-        let (due, position) = feed.read(position, registry, &self.question, &access, &self.api.answers);
+        let (due, position) = feed.read(
+            position,
+            registry,
+            &self.question,
+            &access,
+            &self.api.answers,
+        );
         self.feed = Some((feed, position));
         Some(due)
     }
 
     /// A keepalive line, which states how fresh the state is.
     async fn idle_line(&self) -> Option<Bytes> {
-        let view = self.api.cluster.query_within(Consistency::Stale, None).await.ok()?;
+        let view = self
+            .api
+            .cluster
+            .query_within(Consistency::Stale, None)
+            .await
+            .ok()?;
         let index = self.question.index(&view.registry).on_wire();
         let known_leader = view.known_leader;
         let last_contact = view.last_contact.as_millis();
-        Some(format!("{{\"Index\":{index},\"KnownLeader\":{known_leader},\"LastContact\":{last_contact}}}\n").into())
+        Some(
+            format!(
+                "{{\"Index\":{index},\"KnownLeader\":{known_leader},\"LastContact\":\
+                 {last_contact}}}\n"
+            )
+            .into(),
+        )
     }
 }

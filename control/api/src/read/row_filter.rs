@@ -18,7 +18,9 @@ use crate::response::reply::Failure;
 
 /// Whether a node has all metadata pairs.
 pub(crate) fn has_meta(node: &Node, pairs: &[(String, String)]) -> bool {
-    pairs.iter().all(|(key, value)| node.meta.get(key).is_some_and(|found| **found == **value))
+    pairs
+        .iter()
+        .all(|(key, value)| node.meta.get(key).is_some_and(|found| **found == **value))
 }
 
 /// Whether the caller may see a node.
@@ -28,18 +30,29 @@ pub(crate) fn can_read_node(access: &Access, node: &Node) -> bool {
 
 /// Whether the caller may see an instance and its node.
 pub(crate) fn can_read_instance(access: &Access, node: &Node, instance: &Instance) -> bool {
-    can_read_node(access, node) && access.allows(Resource::Service, instance.service.as_str(), Level::Read)
+    can_read_node(access, node)
+        && access.allows(Resource::Service, instance.service.as_str(), Level::Read)
 }
 
 /// Whether the caller may see a check: its node, and its service if it has one.
 pub(crate) fn can_read_check(access: &Access, check: &Check) -> bool {
     access.allows(Resource::Node, check.node.as_str(), Level::Read)
-        && (check.instance.is_none() || access.allows(Resource::Service, check.service.as_str(), Level::Read))
+        && (check.instance.is_none()
+            || access.allows(Resource::Service, check.service.as_str(), Level::Read))
 }
 
 /// Sorts rows by distance from the node in `?near=`, if its coordinates are known.
-pub(crate) fn sort_near<T>(registry: &Registry, options: &ReadOptions, rows: &mut [T], node: impl Fn(&T) -> &NodeName) {
-    if let Some(near) = options.near.as_deref().and_then(|near| NodeName::parse(near).ok()) {
+pub(crate) fn sort_near<T>(
+    registry: &Registry,
+    options: &ReadOptions,
+    rows: &mut [T],
+    node: impl Fn(&T) -> &NodeName,
+) {
+    if let Some(near) = options
+        .near
+        .as_deref()
+        .and_then(|near| NodeName::parse(near).ok())
+    {
         registry.sort_near(&near, rows, node);
     }
 }
@@ -57,12 +70,14 @@ pub(crate) fn filter<R: Fields>(options: &ReadOptions) -> Result<Arc<Filter<R>>,
 
 /// Parses a service name in a path.
 pub(crate) fn service_name(text: &str) -> Result<ServiceName, Failure> {
-    ServiceName::parse(text).map_err(|error| Failure::BadRequest(format!("Invalid service name: {error}")))
+    ServiceName::parse(text)
+        .map_err(|error| Failure::BadRequest(format!("Invalid service name: {error}")))
 }
 
 /// Parses a node name in a path.
 pub(crate) fn node_name(text: &str) -> Result<NodeName, Failure> {
-    NodeName::parse(text).map_err(|error| Failure::BadRequest(format!("Invalid node name: {error}")))
+    NodeName::parse(text)
+        .map_err(|error| Failure::BadRequest(format!("Invalid node name: {error}")))
 }
 
 /// What a read of one service selects.
@@ -77,17 +92,42 @@ pub(crate) struct ServiceSelection {
 }
 
 impl ServiceSelection {
-    pub(crate) fn of(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Arc<ServiceSelection>, Failure> {
+    pub(crate) fn of(
+        call: &Call<'_>,
+        options: ReadOptions,
+        connect: bool,
+    ) -> Result<Arc<ServiceSelection>, Failure> {
         let name = service_name(call.argument("Missing service name")?)?;
-        let tags = call.params.all("tag").filter(|tag| !tag.is_empty()).map(str::to_owned).collect();
-        let datacenter = call.copy_of.as_ref().unwrap_or(call.api.datacenter()).clone();
-        Ok(Arc::new(ServiceSelection { name, connect, central: CentralConfig::of(call), options, datacenter, tags }))
+        let tags = call
+            .params
+            .all("tag")
+            .filter(|tag| !tag.is_empty())
+            .map(str::to_owned)
+            .collect();
+        let datacenter = call
+            .copy_of
+            .as_ref()
+            .unwrap_or(call.api.datacenter())
+            .clone();
+        Ok(Arc::new(ServiceSelection {
+            name,
+            connect,
+            central: CentralConfig::of(call),
+            options,
+            datacenter,
+            tags,
+        }))
     }
 
     /// Tags are compared without regard to case.
     pub(crate) fn selects(&self, access: &Access, node: &Node, instance: &Instance) -> bool {
         can_read_instance(access, node, instance)
-            && self.tags.iter().all(|wanted| instance.tags.iter().any(|tag| tag.eq_ignore_ascii_case(wanted)))
+            && self.tags.iter().all(|wanted| {
+                instance
+                    .tags
+                    .iter()
+                    .any(|tag| tag.eq_ignore_ascii_case(wanted))
+            })
             && has_meta(node, &self.options.node_meta)
     }
 
@@ -105,15 +145,23 @@ impl ServiceSelection {
     }
 
     /// The query whose response `show` makes from these rows.
-    pub(crate) fn query<T: Serialize>(self: Arc<Self>, show: impl Fn(&Registry, &Access) -> T + Kept) -> Query {
+    pub(crate) fn query<T: Serialize>(
+        self: Arc<Self>,
+        show: impl Fn(&Registry, &Access) -> T + Kept,
+    ) -> Query {
         let mut topics = vec![Topic::Service(self.name.folded())];
         if self.connect {
             // Proxies of a service are instances of other services.
             topics.extend([Topic::Services, Topic::Checks]);
         }
-        let query = Query::json(self.central.topics(topics), show).shared().cacheable();
+        let query = Query::json(self.central.topics(topics), show)
+            .shared()
+            .cacheable();
         query.indexed(move |registry| {
-            self.connect.then(|| self.central.index(registry, registry.mesh_index(&self.name)))
+            self.connect.then(|| {
+                self.central
+                    .index(registry, registry.mesh_index(&self.name))
+            })
         })
     }
 }

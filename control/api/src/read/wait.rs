@@ -15,12 +15,18 @@ pub(crate) struct Wait<'a> {
 impl Wait<'_> {
     /// Begins a wait of the wished length, within the configured limits.
     pub(crate) fn begin(api: &Api, wish: Option<Duration>) -> Wait<'_> {
-        Wait { api, deadline: Instant::now() + api.limits.load().wait(wish, fastrand::u64(..)) }
+        Wait {
+            api,
+            deadline: Instant::now() + api.limits.load().wait(wish, fastrand::u64(..)),
+        }
     }
 
     /// The same wait, which ends after `most` at the latest.
     pub(crate) fn at_most(&self, most: Duration) -> Self {
-        Wait { api: self.api, deadline: self.deadline.min(Instant::now() + most) }
+        Wait {
+            api: self.api,
+            deadline: self.deadline.min(Instant::now() + most),
+        }
     }
 
     pub(crate) fn left(&self) -> Duration {

@@ -1,9 +1,11 @@
 //! The permissions that writing to the catalog needs.
 //!
-//! - An instance needs `service:write` on its service, and on the service of the instance that it replaces. A proxy also
-//!   needs it on the service that it stands for, whose callers it receives.
-//! - A check needs the permission of its service or node. An alias check reads with the token that registers it.
-//! - A node needs `node:write` only if its row changes, so that a service can register again on a known node.
+//! - An instance needs `service:write` on its service, and on the service of the instance that it
+//!   replaces. A proxy also needs it on the service that it stands for, whose callers it receives.
+//! - A check needs the permission of its service or node. An alias check reads with the token that
+//!   registers it.
+//! - A node needs `node:write` only if its row changes, so that a service can register again on a
+//!   known node.
 //! - `node:write` includes removing everything on the node.
 
 use callboard_cluster::acl::{Access, Denial, of_check};
@@ -15,7 +17,8 @@ use callboard_registry::{NodeUpdate, Registration, Registry};
 use crate::request::call::Call;
 use crate::response::reply::Failure;
 
-/// Checks the permissions on the service of an instance, and on the one that it stands for as a proxy.
+/// Checks the permissions on the service of an instance, and on the one that it stands for as a
+/// proxy.
 pub(crate) fn write_instance(access: &Access, instance: &Instance) -> Result<(), Denial> {
     access.permit(Resource::Service, instance.service.as_str(), Level::Write)?;
     match instance.mesh_service() {
@@ -30,11 +33,16 @@ fn write_check(access: &Access, check: &Check) -> Result<(), Denial> {
 }
 
 fn is_alias(check: &Check) -> bool {
-    check.definition.as_ref().is_some_and(|own| matches!(own.probe, Probe::Alias { .. }))
+    check
+        .definition
+        .as_ref()
+        .is_some_and(|own| matches!(own.probe, Probe::Alias { .. }))
 }
 
 fn find<'a>(registry: &'a Registry, node: &NodeName, id: &InstanceId) -> Option<&'a Instance> {
-    registry.instance(node, id.as_str()).map(|instance| &**instance)
+    registry
+        .instance(node, id.as_str())
+        .map(|instance| &**instance)
 }
 
 /// Whether writing the row would change it.
@@ -48,10 +56,18 @@ fn changes(registry: &Registry, node: &Node) -> bool {
 }
 
 impl Call<'_> {
-    /// Records the caller's token in the alias checks of a registration, and checks its permissions.
-    pub(crate) fn permit_own_registration(&self, registration: &mut Registration) -> Result<(), Failure> {
+    /// Records the caller's token in the alias checks of a registration, and checks its
+    /// permissions.
+    pub(crate) fn permit_own_registration(
+        &self,
+        registration: &mut Registration,
+    ) -> Result<(), Failure> {
         if let Some(accessor) = self.access()?.accessor() {
-            let aliases = registration.checks.iter_mut().map(|new| &mut new.check).filter(|check| is_alias(check));
+            let aliases = registration
+                .checks
+                .iter_mut()
+                .map(|new| &mut new.check)
+                .filter(|check| is_alias(check));
             aliases.for_each(|check| check.set_reader(accessor.clone()));
         }
         self.permit_registration(registration)
@@ -75,7 +91,10 @@ impl Call<'_> {
             }
         }
         for new in &registration.checks {
-            let own = registration.instance.as_ref().filter(|instance| instance.id == new.check.instance);
+            let own = registration
+                .instance
+                .as_ref()
+                .filter(|instance| instance.id == new.check.instance);
             if new.check.instance.is_none() {
                 access.permit(Resource::Node, node.as_str(), Level::Write)?;
             } else if let (None, Some(of)) = (own, find(&registry, node, &new.check.instance)) {
@@ -86,15 +105,20 @@ impl Call<'_> {
             }
             // A client agent sends the token that the check reads with.
             let reader = new.check.reader();
-            if is_alias(&new.check) && !reader.is_empty() && access.accessor().is_some_and(|own| *own != *reader) {
-                let text = "Permission denied: an alias check reads with the token that registers it";
+            if is_alias(&new.check)
+                && !reader.is_empty()
+                && access.accessor().is_some_and(|own| *own != *reader)
+            {
+                let text =
+                    "Permission denied: an alias check reads with the token that registers it";
                 return Err(Failure::Forbidden(text.to_owned()));
             }
         }
         Ok(())
     }
 
-    /// Checks the permission to change or remove an instance. An unknown one passes; the command reports it.
+    /// Checks the permission to change or remove an instance. An unknown one passes; the command
+    /// reports it.
     pub(crate) fn permit_instance(&self, node: &NodeName, id: &InstanceId) -> Result<(), Failure> {
         if !self.api.acl.is_enabled() {
             return Ok(());
@@ -107,7 +131,8 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Checks the permission to change or remove a check. An unknown one passes; the command reports it.
+    /// Checks the permission to change or remove a check. An unknown one passes; the command
+    /// reports it.
     pub(crate) fn permit_check(&self, node: &NodeName, id: &CheckId) -> Result<(), Failure> {
         if !self.api.acl.is_enabled() {
             return Ok(());
@@ -120,7 +145,8 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Checks the permission for a removal from the catalog. `node:write` allows removing anything on the node.
+    /// Checks the permission for a removal from the catalog. `node:write` allows removing anything
+    /// on the node.
     pub(crate) fn permit_removal(
         &self,
         node: &NodeName,

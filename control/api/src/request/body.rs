@@ -1,7 +1,7 @@
 //! The body of a request, and what is left of it after the response.
 //!
-//! The unread rest is read and discarded while the response is sent. Otherwise closing the connection would reset it,
-//! and the client could lose the response; see [`discard`].
+//! The unread rest is read and discarded while the response is sent. Otherwise closing the
+//! connection would reset it, and the client could lose the response; see [`discard`].
 
 use std::time::Duration;
 
@@ -36,10 +36,18 @@ impl RequestBody {
         if body.is_end_stream() {
             return None;
         }
-        let length = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+        let length = head
+            .headers
+            .get(CONTENT_LENGTH)
+            .and_then(|length| length.to_str().ok()?.parse().ok());
         let is_http1 = head.version <= Version::HTTP_11;
         let waits = head.headers.contains_key(EXPECT);
-        Some(Self { body, length, is_http1, waits })
+        Some(Self {
+            body,
+            length,
+            is_http1,
+            waits,
+        })
     }
 
     /// The announced length, in bytes.
@@ -58,10 +66,15 @@ impl RequestBody {
         &mut self.body
     }
 
-    /// Reads and discards the rest while the response is sent. The connection can be reused if the rest is short;
-    /// otherwise hyper closes it.
+    /// Reads and discards the rest while the response is sent. The connection can be reused if the
+    /// rest is short; otherwise hyper closes it.
     pub(crate) fn discard(self) {
-        let Self { body, is_http1, waits, .. } = self;
+        let Self {
+            body,
+            is_http1,
+            waits,
+            ..
+        } = self;
         if !is_http1 || waits || body.is_end_stream() {
             return;
         }
@@ -76,17 +89,26 @@ impl RequestBody {
 /// Decodes a body. A large one does not hold up the tasks of Raft.
 pub(crate) fn decoding<T>(body: &[u8], decode: impl FnOnce(&[u8]) -> T) -> T {
     const SMALL: usize = 16 << 10;
-    if body.len() <= SMALL { decode(body) } else { callboard_cluster::long_work(|| decode(body)) }
+    if body.len() <= SMALL {
+        decode(body)
+    } else {
+        callboard_cluster::long_work(|| decode(body))
+    }
 }
 
-/// Discards the input of a rejected connection until the client closes it. Beyond [`REFUSED`] connections it is closed
-/// at once.
+/// Discards the input of a rejected connection until the client closes it. Beyond [`REFUSED`]
+/// connections it is closed at once.
 pub(crate) async fn refused<S: AsyncRead + Unpin>(mut stream: S) {
-    let Ok(_place) = REFUSED.try_acquire() else { return };
+    let Ok(_place) = REFUSED.try_acquire() else {
+        return;
+    };
     let mut sink = tokio::io::sink();
     match tokio::time::timeout(REFUSED_MAX, tokio::io::copy(&mut stream, &mut sink)).await {
         Err(_) => debug!("rejected client did not close its connection; closed"),
-        Ok(Err(error)) => debug!(error = &error as &dyn std::error::Error, "connection of a rejected client failed"),
+        Ok(Err(error)) => debug!(
+            error = &error as &dyn std::error::Error,
+            "connection of a rejected client failed"
+        ),
         Ok(Ok(_)) => {}
     }
 }

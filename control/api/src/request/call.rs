@@ -1,6 +1,7 @@
 //! A request with its route, as the handler sees it.
 //!
-//! A [`Call`] parses its options, scope and body on demand. The body has a size limit and a timeout.
+//! A [`Call`] parses its options, scope and body on demand. The body has a size limit and a
+//! timeout.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +15,9 @@ use callboard_proto::acl::rows::TokenRow;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::{NODE_ADDRESS_PARAM, NODE_PARAM};
 use callboard_proto::api::limits::ADDRESS_MAX;
-use callboard_proto::api::query::{NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control};
+use callboard_proto::api::query::{
+    NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control,
+};
 use callboard_proto::api::valid::{self, InvalidRequest};
 use callboard_proto::text::Text;
 use callboard_proto::{Index, Node, NodeName};
@@ -69,7 +72,8 @@ pub(crate) struct Call<'a> {
     pub(crate) link: Option<FromLink>,
     /// The datacenter from whose copy the query is being built.
     pub(crate) copy_of: Option<Text>,
-    /// The unknown fields and parameters that were found so far; see [`crate::serve::unknown_input`].
+    /// The unknown fields and parameters that were found so far; see
+    /// [`crate::serve::unknown_input`].
     pub(crate) unknown: Vec<String>,
 }
 
@@ -115,7 +119,8 @@ impl<'a> Call<'a> {
         self.params.has("import")
     }
 
-    /// The id of a new object. Only an import may choose it; other requests that do so get `refusal`.
+    /// The id of a new object. Only an import may choose it; other requests that do so get
+    /// `refusal`.
     pub(crate) fn new_id(&self, given: &str, refusal: &str) -> Result<String, Failure> {
         if given.is_empty() {
             return Ok(uuid::Uuid::new_v4().to_string());
@@ -125,8 +130,12 @@ impl<'a> Call<'a> {
         }
         self.permit(Resource::Acl, "", Level::Write)?;
         // The lowest ids are those of built-in objects.
-        let id = uuid::Uuid::parse_str(given).ok().filter(|id| id.as_u128() > 0xff);
-        let invalid = || Failure::BadRequest("Invalid ID: a UUID that is not reserved is expected".to_owned());
+        let id = uuid::Uuid::parse_str(given)
+            .ok()
+            .filter(|id| id.as_u128() > 0xff);
+        let invalid = || {
+            Failure::BadRequest("Invalid ID: a UUID that is not reserved is expected".to_owned())
+        };
         id.map(|id| id.to_string()).ok_or_else(invalid)
     }
 
@@ -144,19 +153,36 @@ impl<'a> Call<'a> {
 
     /// The state of the registry with the consistency that a read asks for.
     pub(crate) async fn view(&self, options: &ReadOptions) -> Result<View, Failure> {
-        Ok(self.api.cluster.query_within(options.consistency, options.max_stale).await?)
+        Ok(self
+            .api
+            .cluster
+            .query_within(options.consistency, options.max_stale)
+            .await?)
     }
 
     /// The pairs of the query string that the body of a response depends on.
     pub(crate) fn selecting_pairs(&self) -> impl Iterator<Item = &str> {
-        const OTHERS: [&str; 9] =
-            ["", "index", "wait", "token", "cached", "stale", "consistent", "leader", "max_stale"];
-        self.query.split('&').filter(|pair| !OTHERS.contains(&pair.split('=').next().unwrap_or_default()))
+        const OTHERS: [&str; 9] = [
+            "",
+            "index",
+            "wait",
+            "token",
+            "cached",
+            "stale",
+            "consistent",
+            "leader",
+            "max_stale",
+        ];
+        self.query
+            .split('&')
+            .filter(|pair| !OTHERS.contains(&pair.split('=').next().unwrap_or_default()))
     }
 
     /// A text that is equal for reads of one `kind` that select the same.
     pub(crate) fn read_key(&self, kind: &str) -> String {
-        let mut key = String::with_capacity(kind.len() + self.route.len() + self.query.len() + self.rest.len() + 4);
+        let mut key = String::with_capacity(
+            kind.len() + self.route.len() + self.query.len() + self.rest.len() + 4,
+        );
         key.extend([kind, "\n", self.route, "\n"]);
         key.extend(self.selecting_pairs().flat_map(|pair| [pair, "&"]));
         key.extend(["\n", self.rest]);
@@ -176,25 +202,38 @@ impl<'a> Call<'a> {
     pub(crate) fn other_datacenter(&self) -> Option<String> {
         let mut names = self.params.all("dc").chain(self.params.all("datacenter"));
         names
-            .find(|name| self.check_datacenter(name).is_err() && self.link != Some(FromLink::ForPrimary))
+            .find(|name| {
+                self.check_datacenter(name).is_err() && self.link != Some(FromLink::ForPrimary)
+            })
             .map(str::to_ascii_lowercase)
     }
 
-    /// Ends the handler if the body names another datacenter, so that the request is forwarded there.
+    /// Ends the handler if the body names another datacenter, so that the request is forwarded
+    /// there.
     pub(crate) fn stay_in(&self, datacenter: &str) -> Result<(), Failure> {
-        self.check_datacenter(datacenter).map_err(|_| Failure::Elsewhere(datacenter.to_ascii_lowercase()))
+        self.check_datacenter(datacenter)
+            .map_err(|_| Failure::Elsewhere(datacenter.to_ascii_lowercase()))
     }
 
-    /// Ends the handler if it would write a global token in a secondary, so that the request is forwarded to the primary.
+    /// Ends the handler if it would write a global token in a secondary, so that the request is
+    /// forwarded to the primary.
     pub(crate) fn stay_for(&self, token: Option<&TokenRow>) -> Result<(), Failure> {
         let stays = token.is_some_and(|token| token.local) || !self.api.replication.is_secondary();
-        if stays { Ok(()) } else { Err(Failure::NotPrimary) }
+        if stays {
+            Ok(())
+        } else {
+            Err(Failure::NotPrimary)
+        }
     }
 
     /// Rejects any datacenter but this one; an empty name means this one.
     pub(crate) fn check_datacenter(&self, datacenter: &str) -> Result<(), Failure> {
         let ours = datacenter.is_empty() || datacenter.eq_ignore_ascii_case(self.api.datacenter());
-        if ours { Ok(()) } else { Err(Failure::Datacenter) }
+        if ours {
+            Ok(())
+        } else {
+            Err(Failure::Datacenter)
+        }
     }
 
     /// The caller's permissions in the present state.
@@ -204,16 +243,21 @@ impl<'a> Call<'a> {
 
     /// The caller's permissions in the state that the response comes from.
     pub(crate) fn access_in(&self, registry: &Registry) -> Result<Access, Failure> {
-        self.api.access(registry, self.token.as_ref()).map_err(|unknown| {
-            // A management token in the configuration sets access control up, and only servers know it.
-            let is_open = self.api.identity.server && self.api.acl.settings().initial_management.is_none();
-            match registry.acl_bootstrapped() {
-                Index::ZERO if is_open => Failure::Forbidden(format!(
-                    "ACL system must be bootstrapped before making any requests that require authorization: {unknown}"
-                )),
-                _ => unknown.into(),
-            }
-        })
+        self.api
+            .access(registry, self.token.as_ref())
+            .map_err(|unknown| {
+                // A management token in the configuration sets access control up, and only servers
+                // know it.
+                let is_open = self.api.identity.server
+                    && self.api.acl.settings().initial_management.is_none();
+                match registry.acl_bootstrapped() {
+                    Index::ZERO if is_open => Failure::Forbidden(format!(
+                        "ACL system must be bootstrapped before making any requests that require \
+                         authorization: {unknown}"
+                    )),
+                    _ => unknown.into(),
+                }
+            })
     }
 
     /// The node whose client sent the request: this one, or the client agent that passed it on.
@@ -222,8 +266,14 @@ impl<'a> Call<'a> {
     }
 
     /// Writes for the caller. On a client agent, the leader checks the caller's token again.
-    pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, callboard_cluster::Error> {
-        self.api.cluster.propose_for(self.api.acl.token_of(self.token.as_ref()), command).await
+    pub(crate) async fn propose(
+        &self,
+        command: Command,
+    ) -> Result<Outcome, callboard_cluster::Error> {
+        self.api
+            .cluster
+            .propose_for(self.api.acl.token_of(self.token.as_ref()), command)
+            .await
     }
 
     /// The caller as the author of a write; `None` if the history is off.
@@ -243,7 +293,13 @@ impl<'a> Call<'a> {
 
     /// Whether every node with the registry runs release 0.6.0 or a later one.
     pub(crate) async fn is_upgraded(&self) -> bool {
-        self.api.cluster.all_read(callboard_registry::RISING_INDEX_COMMANDS, Duration::from_secs(2)).await
+        self.api
+            .cluster
+            .all_read(
+                callboard_registry::RISING_INDEX_COMMANDS,
+                Duration::from_secs(2),
+            )
+            .await
     }
 
     /// Writes keys or a config entry, and records their versions.
@@ -251,15 +307,22 @@ impl<'a> Call<'a> {
         Ok(self.api.cluster.propose(command.by(self.author()?)).await?)
     }
 
-    /// Writes the change of an agent request. Entries of this agent are also kept in its local state, and accepted
-    /// while there is no leader. Registrations of applications are marked as such.
-    pub(crate) async fn write_as(&self, owner: Owner, mut command: Command) -> Result<Written, Failure> {
+    /// Writes the change of an agent request. Entries of this agent are also kept in its local
+    /// state, and accepted while there is no leader. Registrations of applications are marked
+    /// as such.
+    pub(crate) async fn write_as(
+        &self,
+        owner: Owner,
+        mut command: Command,
+    ) -> Result<Written, Failure> {
         if owner != Owner::Agent
             && let Command::Register(registration) = &mut command
         {
             if owner == Owner::Elsewhere && self.api.is_mirror(&registration.node.name) {
                 let node = &registration.node.name;
-                return Err(Failure::Refused(format!("node {node} has not moved from Consul yet; register there")));
+                return Err(Failure::Refused(format!(
+                    "node {node} has not moved from Consul yet; register there"
+                )));
             }
             registration.set_of_application();
         }
@@ -269,8 +332,18 @@ impl<'a> Call<'a> {
             _ => return Ok(self.api.local.write(self.writer(), command).await?),
         };
         let ids = registration.map(|registration| {
-            let checks: Vec<_> = registration.checks.iter().map(|new| new.check.id.clone()).collect();
-            (registration.instance.as_ref().map(|instance| instance.id.clone()), checks)
+            let checks: Vec<_> = registration
+                .checks
+                .iter()
+                .map(|new| new.check.id.clone())
+                .collect();
+            (
+                registration
+                    .instance
+                    .as_ref()
+                    .map(|instance| instance.id.clone()),
+                checks,
+            )
         });
         self.propose(command).await?;
         if let Some((instance, checks)) = ids {
@@ -281,11 +354,18 @@ impl<'a> Call<'a> {
 
     /// The token with whose permissions the local state writes.
     pub(crate) fn writer(&self) -> Writer {
-        self.token.as_ref().map_or(Writer::Client, |token| Writer::Token(token.reveal().clone()))
+        self.token.as_ref().map_or(Writer::Client, |token| {
+            Writer::Token(token.reveal().clone())
+        })
     }
 
     /// Checks a permission. Resources without names use an empty `name`.
-    pub(crate) fn permit(&self, resource: Resource, name: &str, level: Level) -> Result<(), Failure> {
+    pub(crate) fn permit(
+        &self,
+        resource: Resource,
+        name: &str,
+        level: Level,
+    ) -> Result<(), Failure> {
         Ok(self.access()?.permit(resource, name, level)?)
     }
 
@@ -297,12 +377,18 @@ impl<'a> Call<'a> {
 
     /// The argument in the path.
     pub(crate) fn argument(&self, missing: &str) -> Result<&str, Failure> {
-        if self.rest.is_empty() { Err(Failure::BadRequest(missing.to_owned())) } else { Ok(self.rest) }
+        if self.rest.is_empty() {
+            Err(Failure::BadRequest(missing.to_owned()))
+        } else {
+            Ok(self.rest)
+        }
     }
 
     /// Reads the whole body, at most `max` bytes.
     pub(crate) async fn body(&mut self, max: usize) -> Result<Bytes, Failure> {
-        let Some(sent) = &mut self.body else { return Ok(self.received.clone()) };
+        let Some(sent) = &mut self.body else {
+            return Ok(self.received.clone());
+        };
         if let Some(length) = sent.length().filter(|length| *length > max as u64) {
             return Err(too_large(Some(length), max));
         }
@@ -316,16 +402,37 @@ impl<'a> Call<'a> {
     pub(crate) fn scope(&self) -> Result<Scope, Failure> {
         let identity = &self.api.identity;
         let Some(name) = self.params.filled(NODE_PARAM) else {
-            return Ok(Scope { node: identity.node(), update: NodeUpdate::Ensure, owner: Owner::Agent });
+            return Ok(Scope {
+                node: identity.node(),
+                update: NodeUpdate::Ensure,
+                owner: Owner::Agent,
+            });
         };
-        let name = NodeName::parse(name).map_err(|error| InvalidRequest(format!("Invalid node: {error}")))?;
+        let name = NodeName::parse(name)
+            .map_err(|error| InvalidRequest(format!("Invalid node: {error}")))?;
         if name.folded() == identity.node_name.folded() {
-            return Ok(Scope { node: identity.node(), update: NodeUpdate::Ensure, owner: Owner::Application });
+            return Ok(Scope {
+                node: identity.node(),
+                update: NodeUpdate::Ensure,
+                owner: Owner::Application,
+            });
         }
         let address = self.params.filled(NODE_ADDRESS_PARAM).unwrap_or("");
         let address = valid::text(NODE_ADDRESS_PARAM, address, ADDRESS_MAX)?;
-        let update = if address.is_empty() { NodeUpdate::Skip } else { NodeUpdate::Put };
-        Ok(Scope { node: Node { name, address, ..Node::default() }, update, owner: Owner::Elsewhere })
+        let update = if address.is_empty() {
+            NodeUpdate::Skip
+        } else {
+            NodeUpdate::Put
+        };
+        Ok(Scope {
+            node: Node {
+                name,
+                address,
+                ..Node::default()
+            },
+            update,
+            owner: Owner::Elsewhere,
+        })
     }
 }
 
@@ -351,24 +458,36 @@ pub(crate) enum Owner {
 /// Reads a body of at most `max` bytes.
 async fn collect(stream: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
     let mut body = Limited::new(stream, max);
-    // Even a single piece is copied: it would keep hyper from using the buffer of the connection again.
+    // Even a single piece is copied: it would keep hyper from using the buffer of the connection
+    // again.
     let mut whole = Vec::new();
     loop {
         let frame = match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
-            Err(_) => return Err(Failure::Incomplete(format!("no data for {BODY_IDLE_MAX:?}"))),
+            Err(_) => {
+                return Err(Failure::Incomplete(format!(
+                    "no data for {BODY_IDLE_MAX:?}"
+                )));
+            }
             Ok(None) => return Ok(whole.into()),
             Ok(Some(Ok(frame))) => frame,
-            Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large(None, max)),
+            Ok(Some(Err(error))) if error.is::<LengthLimitError>() => {
+                return Err(too_large(None, max));
+            }
             Ok(Some(Err(error))) => return Err(Failure::Incomplete(error.to_string())),
         };
-        let Ok(data) = frame.into_data() else { continue };
+        let Ok(data) = frame.into_data() else {
+            continue;
+        };
         whole.extend_from_slice(&data);
     }
 }
 
 fn too_large(length: Option<u64>, max: usize) -> Failure {
-    let size = length.map(|length| format!("({length} bytes)")).unwrap_or_default();
+    let size = length
+        .map(|length| format!("({length} bytes)"))
+        .unwrap_or_default();
     Failure::TooLarge(format!(
-        "Request body{size} too large, max size: {max} bytes. The value is too large for the registry; keep it elsewhere and store a reference."
+        "Request body{size} too large, max size: {max} bytes. The value is too large for the \
+         registry; keep it elsewhere and store a reference."
     ))
 }

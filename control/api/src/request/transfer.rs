@@ -1,4 +1,5 @@
-//! Moves bodies that are too large for memory between a connection and a thread, or another connection.
+//! Moves bodies that are too large for memory between a connection and a thread, or another
+//! connection.
 
 use std::io::{self, BufWriter, Read, Write};
 use std::time::Duration;
@@ -21,8 +22,8 @@ const PIECE: usize = 64 << 10;
 /// The maximum number of pieces that wait.
 const PIECES_MAX: usize = 4;
 
-/// Passes a request body to a consumer, whose pieces end early if the body breaks off. What the consumer does not take
-/// stays in the body.
+/// Passes a request body to a consumer, whose pieces end early if the body breaks off. What the
+/// consumer does not take stays in the body.
 pub(crate) async fn upload<T, F>(
     body: Option<&mut RequestBody>,
     consume: impl FnOnce(mpsc::Receiver<Bytes>) -> F,
@@ -32,7 +33,9 @@ where
 {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let feed = async move {
-        let Some(body) = body else { return io::Result::Ok(()) };
+        let Some(body) = body else {
+            return io::Result::Ok(());
+        };
         while let Some(piece) = next_piece(body.ask()).await?
             && sender.send(piece).await.is_ok()
         {}
@@ -52,24 +55,32 @@ pub(crate) fn forwarded(body: Incoming) -> ResponseBody {
 }
 
 /// A body that a thread writes as fast as the client reads it.
-pub(crate) fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> ResponseBody {
+pub(crate) fn written_by(
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> ResponseBody {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let thread = tokio::task::spawn_blocking(move || {
         let mut to = BufWriter::with_capacity(PIECE, PieceWriter(Some(sender)));
         write(&mut to)?;
         to.flush()
     });
-    ResponseBody::download(stream::try_unfold((pieces, thread), |(mut pieces, thread)| async move {
-        match pieces.recv().await {
-            Some(piece) => Ok(Some((piece, (pieces, thread)))),
-            None => thread.await?.map(|()| None),
-        }
-    }))
+    ResponseBody::download(stream::try_unfold(
+        (pieces, thread),
+        |(mut pieces, thread)| async move {
+            match pieces.recv().await {
+                Some(piece) => Ok(Some((piece, (pieces, thread)))),
+                None => thread.await?.map(|()| None),
+            }
+        },
+    ))
 }
 
 async fn next_piece(body: &mut Incoming) -> io::Result<Option<Bytes>> {
     let silent = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no data for {IDLE_MAX:?}"));
-    while let Some(frame) = tokio::time::timeout(IDLE_MAX, body.frame()).await.map_err(silent)? {
+    while let Some(frame) = tokio::time::timeout(IDLE_MAX, body.frame())
+        .await
+        .map_err(silent)?
+    {
         if let Ok(piece) = frame.map_err(io::Error::other)?.into_data() {
             return Ok(Some(piece));
         }
@@ -83,7 +94,8 @@ struct PieceWriter(Option<mpsc::Sender<Bytes>>);
 impl Write for PieceWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sender = self.0.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let sent = Handle::current().block_on(sender.send_timeout(Bytes::copy_from_slice(bytes), IDLE_MAX));
+        let sent = Handle::current()
+            .block_on(sender.send_timeout(Bytes::copy_from_slice(bytes), IDLE_MAX));
         sent.map_err(io::Error::other)?;
         self.0 = Some(sender);
         Ok(bytes.len())
@@ -102,7 +114,10 @@ pub(crate) struct PieceReader {
 
 impl PieceReader {
     pub(crate) fn new(pieces: mpsc::Receiver<Bytes>) -> PieceReader {
-        PieceReader { current: Bytes::new(), rest: pieces }
+        PieceReader {
+            current: Bytes::new(),
+            rest: pieces,
+        }
     }
 }
 

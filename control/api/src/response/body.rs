@@ -19,11 +19,13 @@ const PIECES_MAX: usize = 16;
 pub(crate) enum ResponseBody {
     /// The whole body; empty once it was sent.
     Whole(Bytes),
-    /// Pieces, until the sender is dropped. The sender notices a disconnected client when it sends the next piece.
+    /// Pieces, until the sender is dropped. The sender notices a disconnected client when it sends
+    /// the next piece.
     Pieces(mpsc::Receiver<Bytes>),
     /// Lines, as the client reads them.
     Stream(LineStream),
-    /// A large file. An error breaks the response off, so that the client cannot take a part for the whole.
+    /// A large file. An error breaks the response off, so that the client cannot take a part for
+    /// the whole.
     Download(UnsyncBoxBody<Bytes, io::Error>),
 }
 
@@ -44,7 +46,9 @@ impl Default for ResponseBody {
 
 impl ResponseBody {
     /// A large file.
-    pub(crate) fn download(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> ResponseBody {
+    pub(crate) fn download(
+        pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> ResponseBody {
         ResponseBody::Download(StreamBody::new(pieces.map_ok(Frame::data)).boxed_unsync())
     }
 
@@ -59,17 +63,22 @@ impl Body for ResponseBody {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut *self {
             ResponseBody::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
             ResponseBody::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
-            ResponseBody::Pieces(pieces) => {
-                pieces.poll_recv(context).map(|piece| piece.map(|piece| Ok(Frame::data(piece))))
-            }
+            ResponseBody::Pieces(pieces) => pieces
+                .poll_recv(context)
+                .map(|piece| piece.map(|piece| Ok(Frame::data(piece)))),
             ResponseBody::Download(body) => Pin::new(body).poll_frame(context),
-            ResponseBody::Stream(lines) => {
-                lines.0.as_mut().poll_next(context).map(|line| line.map(|line| Ok(Frame::data(line))))
-            }
+            ResponseBody::Stream(lines) => lines
+                .0
+                .as_mut()
+                .poll_next(context)
+                .map(|line| line.map(|line| Ok(Frame::data(line)))),
         }
     }
 
@@ -80,7 +89,9 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             ResponseBody::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            ResponseBody::Pieces(_) | ResponseBody::Stream(_) | ResponseBody::Download(_) => SizeHint::default(),
+            ResponseBody::Pieces(_) | ResponseBody::Stream(_) | ResponseBody::Download(_) => {
+                SizeHint::default()
+            }
         }
     }
 }

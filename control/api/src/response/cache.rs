@@ -1,7 +1,8 @@
 //! Encoded responses, shared by all readers of the same query.
 //!
-//! A response depends only on the query, the caller's permissions and the [`AnswerAge`] of the state. So thousands of
-//! readers that wake together need one encoding. The cache is bounded by entries and bytes.
+//! A response depends only on the query, the caller's permissions and the [`AnswerAge`] of the
+//! state. So thousands of readers that wake together need one encoding. The cache is bounded by
+//! entries and bytes.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, Hash, RandomState};
@@ -30,11 +31,16 @@ pub(crate) struct ResponseCache {
 impl Default for ResponseCache {
     fn default() -> ResponseCache {
         let responses = byte_cache(QUERIES_MAX, BYTES_MAX);
-        ResponseCache { responses, hasher: RandomState::new(), asked: Cache::new(QUERIES_MAX) }
+        ResponseCache {
+            responses,
+            hasher: RandomState::new(),
+            asked: Cache::new(QUERIES_MAX),
+        }
     }
 }
 
-/// The latest response to one query. The lock is held while it is encoded, so that it is encoded once.
+/// The latest response to one query. The lock is held while it is encoded, so that it is encoded
+/// once.
 #[derive(Default)]
 struct Entry {
     latest: Mutex<Option<(AnswerAge, SharedAnswer)>>,
@@ -48,7 +54,8 @@ pub(crate) struct SharedAnswer {
     pub(crate) left_out: bool,
 }
 
-/// The age of a response: the generation of states, which a restore increments, and the index in it.
+/// The age of a response: the generation of states, which a restore increments, and the index in
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AnswerAge {
     pub(crate) restore_generation: u64,
@@ -72,8 +79,15 @@ impl ResponseCache {
     }
 
     /// The response to a query at an age; encodes it if it is not in the cache.
-    pub(crate) fn get(&self, question: &str, age: AnswerAge, encode: impl FnOnce() -> SharedAnswer) -> SharedAnswer {
-        let Ok((entry, _)) = self.responses.get_or_insert_with(question, || Ok::<_, Infallible>(Default::default()));
+    pub(crate) fn get(
+        &self,
+        question: &str,
+        age: AnswerAge,
+        encode: impl FnOnce() -> SharedAnswer,
+    ) -> SharedAnswer {
+        let Ok((entry, _)) = self
+            .responses
+            .get_or_insert_with(question, || Ok::<_, Infallible>(Default::default()));
         let mut latest = entry.latest.lock();
         match &*latest {
             Some((at, body)) if *at == age => return body.clone(),
@@ -83,7 +97,8 @@ impl ResponseCache {
         }
         let body = encode();
         *latest = Some((age, body.clone()));
-        // A huge response counts as half of the cache, so that it is stored: a copy for each reader would take more memory.
+        // A huge response counts as half of the cache, so that it is stored: a copy for each reader
+        // would take more memory.
         let size = (question.len() + body.body.len()).min(BYTES_MAX / 2);
         store(&self.responses, question.to_owned(), entry.clone(), size);
         body
@@ -100,10 +115,20 @@ mod tests {
         let mut encoded = 0;
         let mut ask = |index: u64| {
             answers
-                .get("q", AnswerAge { restore_generation: 0, index: Index(index) }, || {
-                    encoded += 1;
-                    SharedAnswer { body: Bytes::from(index.to_string()), left_out: false }
-                })
+                .get(
+                    "q",
+                    AnswerAge {
+                        restore_generation: 0,
+                        index: Index(index),
+                    },
+                    || {
+                        encoded += 1;
+                        SharedAnswer {
+                            body: Bytes::from(index.to_string()),
+                            left_out: false,
+                        }
+                    },
+                )
                 .body
         };
         assert_eq!(ask(1), "1");
@@ -116,12 +141,20 @@ mod tests {
 
     #[test]
     fn entries_and_bytes_are_bounded_and_the_newest_response_is_shared() {
-        let age = AnswerAge { restore_generation: 0, index: Index(1) };
+        let age = AnswerAge {
+            restore_generation: 0,
+            index: Index(1),
+        };
         for (size, entries_max) in [(10, QUERIES_MAX), (BYTES_MAX / 8, 8), (BYTES_MAX + 1, 2)] {
             let (cache, body) = (ResponseCache::default(), Bytes::from(vec![0; size]));
             for query in 0..2 * QUERIES_MAX {
-                cache.get(&query.to_string(), age, || SharedAnswer { body: body.clone(), left_out: false });
-                cache.get(&query.to_string(), age, || panic!("query {query} of {size} bytes is encoded twice"));
+                cache.get(&query.to_string(), age, || SharedAnswer {
+                    body: body.clone(),
+                    left_out: false,
+                });
+                cache.get(&query.to_string(), age, || {
+                    panic!("query {query} of {size} bytes is encoded twice")
+                });
             }
             assert!(cache.responses.len() <= entries_max, "{size}");
             cache.clear();

@@ -1,7 +1,7 @@
 //! Compresses responses with gzip (RFC 1952).
 //!
-//! A body that many readers share is compressed once: recent results are cached by their input. Large bodies are
-//! compressed on a separate thread, so that other requests are not delayed.
+//! A body that many readers share is compressed once: recent results are cached by their input.
+//! Large bodies are compressed on a separate thread, so that other requests are not delayed.
 
 use std::io::Write as _;
 
@@ -26,39 +26,56 @@ const CACHED_BYTES_MAX: usize = 16 << 20;
 /// A cache of compressed bodies.
 #[derive(Debug)]
 pub(crate) struct GzipCache {
-    /// The original and the compressed bytes, by the address and length of the original. Holding the original keeps its
-    /// address from being reused.
+    /// The original and the compressed bytes, by the address and length of the original. Holding
+    /// the original keeps its address from being reused.
     bodies: ByteCache<(usize, usize), (Bytes, Bytes)>,
 }
 
 impl Default for GzipCache {
     fn default() -> GzipCache {
-        GzipCache { bodies: byte_cache(CACHED_MAX, CACHED_BYTES_MAX) }
+        GzipCache {
+            bodies: byte_cache(CACHED_MAX, CACHED_BYTES_MAX),
+        }
     }
 }
 
 /// Whether a client accepts gzip (RFC 9110, section 12.5.3).
 pub(crate) fn accepts(headers: &HeaderMap) -> bool {
-    headers.get_all(http::header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok()).any(|value| {
-        value.split(',').any(|coding| {
-            let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
-            let refused = weight.trim().strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0_f32));
-            name.trim().eq_ignore_ascii_case("gzip") && !refused
+    headers
+        .get_all(http::header::ACCEPT_ENCODING)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .any(|value| {
+            value.split(',').any(|coding| {
+                let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
+                let refused = weight
+                    .trim()
+                    .strip_prefix("q=")
+                    .is_some_and(|weight| weight.parse() == Ok(0.0_f32));
+                name.trim().eq_ignore_ascii_case("gzip") && !refused
+            })
         })
-    })
 }
 
 impl GzipCache {
     /// Compresses a response, if it is worth it.
     pub(crate) async fn compress_response(&self, mut response: Response) -> Response {
-        let ResponseBody::Whole(body) = response.body() else { return response };
+        let ResponseBody::Whole(body) = response.body() else {
+            return response;
+        };
         let headers = response.headers();
         if body.len() < BODY_MIN || headers.contains_key(CONTENT_ENCODING) {
             return response;
         }
         // The scripts of the console do not change, so their result is used often.
-        let is_script = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/javascript"));
-        let level = if is_script { Compression::default() } else { Compression::fast() };
+        let is_script = headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"text/javascript"));
+        let level = if is_script {
+            Compression::default()
+        } else {
+            Compression::fast()
+        };
         let body = body.clone();
         let key = (body.as_ptr().addr(), body.len());
         let zipped = match self.bodies.get(&key) {
@@ -120,7 +137,10 @@ mod tests {
     fn the_accept_encoding_header_is_parsed() {
         let check = |value: &str, expect: bool| {
             let mut headers = HeaderMap::new();
-            headers.insert(http::header::ACCEPT_ENCODING, HeaderValue::from_str(value).unwrap());
+            headers.insert(
+                http::header::ACCEPT_ENCODING,
+                HeaderValue::from_str(value).unwrap(),
+            );
             assert_eq!(accepts(&headers), expect, "{value}");
         };
         check("gzip", true);
@@ -138,20 +158,31 @@ mod tests {
         let body = Bytes::from("abc".repeat(1000));
         let mut seen = Vec::new();
         for _ in 0..2 {
-            let response = zipped.compress_response(reply::json_bytes(body.clone())).await;
+            let response = zipped
+                .compress_response(reply::json_bytes(body.clone()))
+                .await;
             assert_eq!(response.headers()[CONTENT_ENCODING], "gzip");
-            let ResponseBody::Whole(small) = response.into_body() else { panic!("a whole body stays whole") };
+            let ResponseBody::Whole(small) = response.into_body() else {
+                panic!("a whole body stays whole")
+            };
             let mut text = String::new();
-            flate2::read::GzDecoder::new(&small[..]).read_to_string(&mut text).unwrap();
+            flate2::read::GzDecoder::new(&small[..])
+                .read_to_string(&mut text)
+                .unwrap();
             assert_eq!(text.as_bytes(), &body[..]);
             seen.push(small.as_ptr());
         }
         assert_eq!(seen[0], seen[1]);
-        let tiny = zipped.compress_response(reply::json_bytes(Bytes::from_static(b"[]"))).await;
+        let tiny = zipped
+            .compress_response(reply::json_bytes(Bytes::from_static(b"[]")))
+            .await;
         assert!(!tiny.headers().contains_key(CONTENT_ENCODING));
         for number in 0..1000 {
-            let response =
-                zipped.compress_response(reply::json_bytes(Bytes::from(format!("{number}").repeat(2000)))).await;
+            let response = zipped
+                .compress_response(reply::json_bytes(Bytes::from(
+                    format!("{number}").repeat(2000),
+                )))
+                .await;
             assert!(response.headers().contains_key(CONTENT_ENCODING));
         }
         assert!(zipped.bodies.len() <= CACHED_MAX);

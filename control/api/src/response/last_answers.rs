@@ -1,9 +1,11 @@
-//! On a client agent without a copy of the registry: the last responses to reads that may be old, for the time when no
-//! server responds. When the cache is full, rarely used responses are evicted first.
+//! On a client agent without a copy of the registry: the last responses to reads that may be old,
+//! for the time when no server responds. When the cache is full, rarely used responses are evicted
+//! first.
 //!
-//! The cache never goes back in time. It sees the response to every read, and gives none that a later one contradicts:
-//! by another index for the same rows, or by refusing the token. A response is given only while the facts that support
-//! it are remembered, so an eviction cannot bring back an outdated one.
+//! The cache never goes back in time. It sees the response to every read, and gives none that a
+//! later one contradicts: by another index for the same rows, or by refusing the token. A response
+//! is given only while the facts that support it are remembered, so an eviction cannot bring back
+//! an outdated one.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
@@ -58,7 +60,10 @@ impl LastAnswer {
     }
 
     fn number(&self, header: &str) -> u64 {
-        self.headers.get(header).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0)
+        self.headers
+            .get(header)
+            .and_then(|value| value.to_str().ok()?.parse().ok())
+            .unwrap_or(0)
     }
 }
 
@@ -87,7 +92,10 @@ enum Validity {
 
 impl Default for LastAnswers {
     fn default() -> LastAnswers {
-        let facts = Facts { indexes: Cache::new(ENTRIES_MAX), permitted: Cache::new(2 * ENTRIES_MAX) };
+        let facts = Facts {
+            indexes: Cache::new(ENTRIES_MAX),
+            permitted: Cache::new(2 * ENTRIES_MAX),
+        };
         LastAnswers {
             answers: byte_cache(ENTRIES_MAX, BYTES_MAX),
             facts: Mutex::new(facts),
@@ -107,15 +115,21 @@ impl LastAnswers {
             None => false,
         };
         let (index, _) = facts.indexes.get(&self.hasher.hash_one(&question.rows))?;
-        (answer.index() == *index && self.scopes(question).iter().all(is_permitted)).then_some(answer)
+        (answer.index() == *index && self.scopes(question).iter().all(is_permitted))
+            .then_some(answer)
     }
 
-    /// Records the response to any read. It is kept if the read `may_be_old`, or if it replaces an earlier one.
+    /// Records the response to any read. It is kept if the read `may_be_old`, or if it replaces an
+    /// earlier one.
     pub(crate) fn record(&self, question: &Question, answer: &LastAnswer, may_be_old: bool) {
         let mut facts = self.facts.lock();
         let [token, token_at_rows] = self.scopes(question);
         if answer.status == StatusCode::FORBIDDEN {
-            let scope = if answer.body.starts_with(b"Permission denied") { token_at_rows } else { token };
+            let scope = if answer.body.starts_with(b"Permission denied") {
+                token_at_rows
+            } else {
+                token
+            };
             if let Some(mut validity) = facts.permitted.get_mut(&scope) {
                 *validity = Validity::AskedAfter(answer.at);
             }
@@ -125,7 +139,8 @@ impl LastAnswers {
         }
         let rows = self.hasher.hash_one(&question.rows);
         match facts.indexes.get(&rows) {
-            // Concurrent requests overtook each other. For a later request, a lower index means a restored registry.
+            // Concurrent requests overtook each other. For a later request, a lower index means a
+            // restored registry.
             Some((index, at)) if answer.index() < *index && answer.asked < *at => return,
             None if !may_be_old => return,
             _ => {}
@@ -134,7 +149,9 @@ impl LastAnswers {
         if may_be_old || self.answers.contains_key(question) {
             for scope in [token, token_at_rows] {
                 if facts.permitted.get(&scope).is_none() {
-                    facts.permitted.insert(scope, Validity::ReceivedSince(answer.at));
+                    facts
+                        .permitted
+                        .insert(scope, Validity::ReceivedSince(answer.at));
                 }
             }
             let size = HEAD + question.rows.len() + question.form.len() + answer.body.len();
@@ -152,27 +169,44 @@ mod tests {
     use super::*;
 
     fn question(rows: &str) -> Question {
-        Question { token: SecretHash([0; 32]), rows: rows.to_owned(), form: String::new() }
+        Question {
+            token: SecretHash([0; 32]),
+            rows: rows.to_owned(),
+            form: String::new(),
+        }
     }
 
     fn answer(index: u64, length: usize, asked: Instant) -> LastAnswer {
         let mut headers = HeaderMap::new();
         headers.insert(meta::INDEX, index.into());
         let (body, at) = (vec![0; length].into(), asked + Duration::from_secs(1));
-        LastAnswer { status: StatusCode::OK, headers, body, rights: None, asked, at }
+        LastAnswer {
+            status: StatusCode::OK,
+            headers,
+            body,
+            rights: None,
+            asked,
+            at,
+        }
     }
 
     #[test]
     fn the_last_response_is_kept_within_the_size_limit() {
         let answers = LastAnswers::default();
-        let put = |path: &str, length| answers.record(&question(path), &answer(1, length, Instant::now()), true);
+        let put = |path: &str, length| {
+            answers.record(&question(path), &answer(1, length, Instant::now()), true)
+        };
         let known = |path: &str| answers.get(&question(path)).map(|answer| answer.body.len());
         put("a", 10);
         put("b", 10);
         put("a", 20);
         assert_eq!((known("a"), known("b")), (Some(20), Some(10)));
         put("b", BYTES_MAX + 1);
-        assert_eq!(known("b"), None, "a response that is too large still replaces the older one");
+        assert_eq!(
+            known("b"),
+            None,
+            "a response that is too large still replaces the older one"
+        );
         put("c", BYTES_MAX / 2);
         put("d", BYTES_MAX / 2);
         assert_eq!((known("c"), known("d")), (None, Some(BYTES_MAX / 2)));
@@ -182,8 +216,15 @@ mod tests {
     fn a_lower_index_counts_only_for_a_later_request() {
         let (answers, question, start) = (LastAnswers::default(), question("a"), Instant::now());
         for (index, seconds, expected) in [(9, 0, 9), (8, 0, 9), (3, 2, 3)] {
-            answers.record(&question, &answer(index, 0, start + Duration::from_secs(seconds)), true);
-            assert_eq!(answers.get(&question).map(|answer| answer.index()), Some(expected));
+            answers.record(
+                &question,
+                &answer(index, 0, start + Duration::from_secs(seconds)),
+                true,
+            );
+            assert_eq!(
+                answers.get(&question).map(|answer| answer.index()),
+                Some(expected)
+            );
         }
     }
 }

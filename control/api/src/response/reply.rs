@@ -37,7 +37,10 @@ pub(crate) enum Failure {
     NotFound(String),
     /// The path does not support the method.
     #[error("method {method} not allowed")]
-    Method { method: http::Method, allowed: HeaderValue },
+    Method {
+        method: http::Method,
+        allowed: HeaderValue,
+    },
     /// Another write came first.
     #[error("{0}")]
     Conflict(String),
@@ -60,7 +63,10 @@ pub(crate) enum Failure {
     #[error("ACL support disabled")]
     NoAccessControl,
     /// The write would stop members of an earlier release.
-    #[error("a server or read replica is not known to run a release that can store this; upgrade all of them first")]
+    #[error(
+        "a server or read replica is not known to run a release that can store this; upgrade all \
+         of them first"
+    )]
     NeedsUpgrade,
     /// The request names another datacenter.
     #[error("No path to datacenter")]
@@ -139,15 +145,18 @@ impl Failure {
         match self {
             Failure::BadRequest(_) => StatusCode::BAD_REQUEST,
             Failure::NotFound(_) => StatusCode::NOT_FOUND,
-            Failure::Denied(_) | Failure::Forbidden(_) | Failure::UnknownToken(_) => StatusCode::FORBIDDEN,
+            Failure::Denied(_) | Failure::Forbidden(_) | Failure::UnknownToken(_) => {
+                StatusCode::FORBIDDEN
+            }
             Failure::NoAccessControl => StatusCode::UNAUTHORIZED,
             Failure::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Failure::NeedsUpgrade | Failure::Conflict(_) => StatusCode::CONFLICT,
             Failure::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Failure::Incomplete(_) => StatusCode::REQUEST_TIMEOUT,
-            Failure::Datacenter | Failure::Elsewhere(_) | Failure::NotPrimary | Failure::Refused(_) => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
+            Failure::Datacenter
+            | Failure::Elsewhere(_)
+            | Failure::NotPrimary
+            | Failure::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Failure::Cluster(error) => match error {
                 callboard_cluster::Error::Refused(
                     Refusal::UnknownInstance(_)
@@ -155,10 +164,12 @@ impl Failure {
                     | Refusal::NoSuchInstance(_)
                     | Refusal::UnknownQuery,
                 ) => StatusCode::NOT_FOUND,
-                callboard_cluster::Error::Refused(Refusal::Acl(AclRefusal::Bootstrapped(_) | AclRefusal::NoToken)) => {
-                    StatusCode::FORBIDDEN
+                callboard_cluster::Error::Refused(Refusal::Acl(
+                    AclRefusal::Bootstrapped(_) | AclRefusal::NoToken,
+                )) => StatusCode::FORBIDDEN,
+                callboard_cluster::Error::Refused(Refusal::Quota(_)) => {
+                    StatusCode::INSUFFICIENT_STORAGE
                 }
-                callboard_cluster::Error::Refused(Refusal::Quota(_)) => StatusCode::INSUFFICIENT_STORAGE,
                 callboard_cluster::Error::Refused(_)
                 | callboard_cluster::Error::NoLeader
                 | callboard_cluster::Error::Propose(_)
@@ -236,14 +247,19 @@ pub(crate) fn with_common_headers(mut response: Response, fallback: Fallback) ->
 
 /// Sets the header that tells the client that rows were left out by access control.
 pub(crate) fn mark_filtered(response: &mut Response) {
-    response.headers_mut().insert(LEFT_OUT, HeaderValue::from_static("true"));
+    response
+        .headers_mut()
+        .insert(LEFT_OUT, HeaderValue::from_static("true"));
 }
 
 /// Encodes JSON; pretty output has four spaces of indentation and a final newline.
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Bytes {
     let mut body = Vec::with_capacity(256);
     let result = if pretty {
-        let mut serializer = serde_json::Serializer::with_formatter(&mut body, PrettyFormatter::with_indent(b"    "));
+        let mut serializer = serde_json::Serializer::with_formatter(
+            &mut body,
+            PrettyFormatter::with_indent(b"    "),
+        );
         value.serialize(&mut serializer).map(|()| body.push(b'\n'))
     } else {
         serde_json::to_writer(&mut body, value)

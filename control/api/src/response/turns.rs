@@ -1,7 +1,8 @@
 //! Lets blocking queries respond a few at a time.
 //!
-//! Thousands wake together, and each may encode and send hundreds of kilobytes. If all were ready to run at once, the
-//! heartbeats of the cluster would wait behind them for seconds, and it would lose its leader.
+//! Thousands wake together, and each may encode and send hundreds of kilobytes. If all were ready
+//! to run at once, the heartbeats of the cluster would wait behind them for seconds, and it would
+//! lose its leader.
 
 use tokio::sync::Semaphore;
 
@@ -18,7 +19,8 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Waits behind earlier responses and all other work. The turn lasts until the caller waits again.
+    /// Waits behind earlier responses and all other work. The turn lasts until the caller waits
+    /// again.
     pub(crate) async fn wait(&self) {
         // The semaphore is never closed.
         let _place = self.0.acquire().await;
@@ -46,7 +48,9 @@ mod tests {
                 answered.fetch_add(1, Relaxed);
             });
         }
-        let before = tokio::spawn(async move { answered.load(Relaxed) }).await.unwrap();
+        let before = tokio::spawn(async move { answered.load(Relaxed) })
+            .await
+            .unwrap();
         assert!(before <= READY_MAX, "{before} answers came first");
         assert_eq!(crowd.join_all().await.len(), 5000);
     }

@@ -13,7 +13,8 @@ use crate::response::reply::{Failure, Response};
 use crate::route::schema::{Body, Parameter};
 
 /// The response of a handler.
-pub(crate) type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Result<Response, Failure>> + Send + 'a>>;
+pub(crate) type ResponseFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<Response, Failure>> + Send + 'a>>;
 
 type Run = for<'a> fn(&'a mut Call<'_>) -> ResponseFuture<'a>;
 
@@ -144,7 +145,12 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    const fn new(method: &'static str, template: &'static str, about: &'static str, handler: Handler) -> Route {
+    const fn new(
+        method: &'static str,
+        template: &'static str,
+        about: &'static str,
+        handler: Handler,
+    ) -> Route {
         Route {
             method,
             template,
@@ -182,7 +188,10 @@ impl Route {
     }
 
     pub(crate) const fn marked(self, mark: Mark) -> Route {
-        Route { marks: self.marks | (1 << mark as u16), ..self }
+        Route {
+            marks: self.marks | (1 << mark as u16),
+            ..self
+        }
     }
 
     /// Declares the query parameters.
@@ -218,15 +227,24 @@ impl Route {
     }
 
     pub(crate) const fn or_else(self, fallback: fn(&Call<'_>) -> Response) -> Route {
-        Route { fallback: Some(fallback), ..self }
+        Route {
+            fallback: Some(fallback),
+            ..self
+        }
     }
 
     pub(crate) const fn local(self) -> Route {
-        Route { place: Place::Local, ..self }
+        Route {
+            place: Place::Local,
+            ..self
+        }
     }
 
     pub(crate) const fn at_primary(self) -> Route {
-        Route { place: Place::Primary, ..self }
+        Route {
+            place: Place::Primary,
+            ..self
+        }
     }
 
     /// Marks a route about the asked agent and what is registered with it.
@@ -236,7 +254,9 @@ impl Route {
 
     /// Marks a route that tells how the asked node is, and that must respond in an outage.
     pub(crate) const fn of_status(self) -> Route {
-        self.on(Host::Any).marked(Mark::Unlimited).marked(Mark::Leaderless)
+        self.on(Host::Any)
+            .marked(Mark::Unlimited)
+            .marked(Mark::Leaderless)
     }
 
     /// Marks a write of tokens, policies and the like.

@@ -1,7 +1,7 @@
 //! The vocabulary in which routes declare parameters and bodies.
 //!
-//! `openapi` turns the declarations into a document, and tests compare the API with that document. Handlers parse their
-//! requests themselves.
+//! `openapi` turns the declarations into a document, and tests compare the API with that document.
+//! Handlers parse their requests themselves.
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
@@ -66,7 +66,8 @@ pub(crate) fn object(members: &[Member]) -> Schema {
 }
 
 /// A list that is always empty.
-pub(crate) const NOTHING: Body = Body::Json(|_| schemars::json_schema!({"type": "array", "maxItems": 0}));
+pub(crate) const NOTHING: Body =
+    Body::Json(|_| schemars::json_schema!({"type": "array", "maxItems": 0}));
 
 /// Generates a schema.
 pub(crate) type Shape = fn(&mut SchemaGenerator) -> Schema;
@@ -112,7 +113,8 @@ pub(crate) const fn parameter(name: &'static str, about: &'static str, value: Va
 pub(crate) const EVERY: &[Parameter] = &[
     parameter(
         "dc",
-        "The datacenter; another one than this node's is refused, except by operations about the agent",
+        "The datacenter; another one than this node's is refused, except by operations about the \
+         agent",
         Value::Text,
     ),
     parameter("pretty", "Indents the response", Value::Flag),
@@ -120,51 +122,103 @@ pub(crate) const EVERY: &[Parameter] = &[
 
 /// The parameters of every read of the registry.
 pub(crate) const READ: &[Parameter] = &[
-    parameter("index", "Wait until the response is newer than this index (blocking query)", Value::Number),
-    parameter("wait", "The longest wait, for example 30s; default 5m, at most 10m", Value::Duration),
+    parameter(
+        "index",
+        "Wait until the response is newer than this index (blocking query)",
+        Value::Number,
+    ),
+    parameter(
+        "wait",
+        "The longest wait, for example 30s; default 5m, at most 10m",
+        Value::Duration,
+    ),
     parameter("stale", "Accept a response from any server", Value::Flag),
-    parameter("consistent", "Confirm leadership with a quorum before responding", Value::Flag),
+    parameter(
+        "consistent",
+        "Confirm leadership with a quorum before responding",
+        Value::Flag,
+    ),
     parameter("cached", "Accept a response from a cache", Value::Flag),
-    parameter("max_stale", "The maximum accepted age of a stale response", Value::Duration),
+    parameter(
+        "max_stale",
+        "The maximum accepted age of a stale response",
+        Value::Duration,
+    ),
 ];
 
 /// The consistency of a read that does not wait.
 pub(crate) const MODES: &[Parameter] = &[
     parameter("stale", "Accept a response from any server", Value::Flag),
-    parameter("consistent", "Confirm leadership with a quorum before responding", Value::Flag),
+    parameter(
+        "consistent",
+        "Confirm leadership with a quorum before responding",
+        Value::Flag,
+    ),
 ];
 
 /// The parameters of a prepared query's execution.
 pub(crate) const RUN: &[Parameter] = &[
     parameter("near", "Sort by distance from this node", Value::Text),
-    parameter("limit", "The maximum number of instances to return", Value::Number),
-    parameter("connect", "Return the mesh proxies of the service", Value::Flag),
+    parameter(
+        "limit",
+        "The maximum number of instances to return",
+        Value::Number,
+    ),
+    parameter(
+        "connect",
+        "Return the mesh proxies of the service",
+        Value::Flag,
+    ),
 ];
 
 /// Selects rows by an expression.
-pub(crate) const FILTER: &[Parameter] =
-    &[parameter("filter", "Return only rows that match this expression", Value::Text)];
+pub(crate) const FILTER: &[Parameter] = &[parameter(
+    "filter",
+    "Return only rows that match this expression",
+    Value::Text,
+)];
 
 /// Creates a copy of an object of another cluster.
-pub(crate) const IMPORT: &[Parameter] =
-    &[parameter("import", "Keep the id, secret and lifetime from another cluster; needs acl:write", Value::Flag)];
+pub(crate) const IMPORT: &[Parameter] = &[parameter(
+    "import",
+    "Keep the id, secret and lifetime from another cluster; needs acl:write",
+    Value::Flag,
+)];
 
 /// Selects and sorts rows by their nodes.
 pub(crate) const NODES: &[Parameter] = &[
-    parameter("node-meta", "Return only rows of nodes with this metadata, as key:value", Value::Texts),
-    parameter("peer", "Return only rows imported from this peer; there are none", Value::Text),
+    parameter(
+        "node-meta",
+        "Return only rows of nodes with this metadata, as key:value",
+        Value::Texts,
+    ),
+    parameter(
+        "peer",
+        "Return only rows imported from this peer; there are none",
+        Value::Text,
+    ),
     parameter("near", "Sort by distance from this node", Value::Text),
 ];
 
 /// Merges config entries into proxies.
-pub(crate) const CENTRAL: &[Parameter] =
-    &[parameter("merge-central-config", "Merge central config entries into proxies", Value::Flag)];
+pub(crate) const CENTRAL: &[Parameter] = &[parameter(
+    "merge-central-config",
+    "Merge central config entries into proxies",
+    Value::Flag,
+)];
 
 /// Selects a network segment.
-pub(crate) const SEGMENT: &[Parameter] =
-    &[parameter("segment", "Return only nodes of this network segment", Value::Text)];
+pub(crate) const SEGMENT: &[Parameter] = &[parameter(
+    "segment",
+    "Return only nodes of this network segment",
+    Value::Text,
+)];
 /// Selects instances by tags.
-pub(crate) const TAGS: &[Parameter] = &[parameter("tag", "Return only instances with this tag", Value::Texts)];
+pub(crate) const TAGS: &[Parameter] = &[parameter(
+    "tag",
+    "Return only instances with this tag",
+    Value::Texts,
+)];
 
 /// Writes only if the object is unchanged.
 pub(crate) const CAS: &[Parameter] = &[parameter(
@@ -175,14 +229,30 @@ pub(crate) const CAS: &[Parameter] = &[parameter(
 
 /// Selects healthy instances.
 pub(crate) const PASSING: &[Parameter] = &[
-    parameter("passing", "Return only instances whose checks are all passing", Value::Bool),
-    parameter("slots", "Callboard: include each instance's stable ordinal within its service", Value::Flag),
+    parameter(
+        "passing",
+        "Return only instances whose checks are all passing",
+        Value::Bool,
+    ),
+    parameter(
+        "slots",
+        "Callboard: include each instance's stable ordinal within its service",
+        Value::Flag,
+    ),
 ];
 
 /// The node that an agent request refers to.
 pub(crate) const SCOPE: &[Parameter] = &[
-    parameter("node", "Callboard: the node of the calling process", Value::Text),
-    parameter("node-address", "Callboard: the address of that node", Value::Text),
+    parameter(
+        "node",
+        "Callboard: the node of the calling process",
+        Value::Text,
+    ),
+    parameter(
+        "node-address",
+        "Callboard: the address of that node",
+        Value::Text,
+    ),
 ];
 
 /// Waits for a change of the content.
@@ -191,24 +261,48 @@ pub(crate) const HASH: &[Parameter] = &[
     parameter("wait", "The longest wait, for example 30s", Value::Duration),
 ];
 
-pub(crate) const FORMAT: &[Parameter] = &[parameter("format", "`text` returns only the status", Value::Text)];
+pub(crate) const FORMAT: &[Parameter] = &[parameter(
+    "format",
+    "`text` returns only the status",
+    Value::Text,
+)];
 
-pub(crate) const REPLACE: &[Parameter] =
-    &[parameter("replace-existing-checks", "Remove checks of the instance that are not in the request", Value::Bool)];
+pub(crate) const REPLACE: &[Parameter] = &[parameter(
+    "replace-existing-checks",
+    "Remove checks of the instance that are not in the request",
+    Value::Bool,
+)];
 
 pub(crate) const MAINTENANCE: &[Parameter] = &[
-    parameter("enable", "Whether to enable or disable maintenance mode", Value::Bool),
+    parameter(
+        "enable",
+        "Whether to enable or disable maintenance mode",
+        Value::Bool,
+    ),
     parameter("reason", "The reason, shown in the check", Value::Text),
 ];
 
-pub(crate) const NOTE: &[Parameter] = &[parameter("note", "The check output to store", Value::Text)];
-pub(crate) const MEMBERS: &[Parameter] = &[parameter("wan", "List the members of the wide-area pool", Value::Bool)];
+pub(crate) const NOTE: &[Parameter] =
+    &[parameter("note", "The check output to store", Value::Text)];
+pub(crate) const MEMBERS: &[Parameter] = &[parameter(
+    "wan",
+    "List the members of the wide-area pool",
+    Value::Bool,
+)];
 
-pub(crate) const WAN: &[Parameter] = &[parameter("wan", "The node is a server of another datacenter", Value::Bool)];
+pub(crate) const WAN: &[Parameter] = &[parameter(
+    "wan",
+    "The node is a server of another datacenter",
+    Value::Bool,
+)];
 
 pub(crate) const PEER: &[Parameter] = &[
     parameter("id", "The id of the server", Value::Text),
-    parameter("address", "The address of the server, as host:port", Value::Text),
+    parameter(
+        "address",
+        "The address of the server, as host:port",
+        Value::Text,
+    ),
 ];
 
 pub(crate) const HEIR: &[Parameter] = &[parameter("id", "The id of the new leader", Value::Text)];
@@ -220,16 +314,29 @@ pub(crate) const KEYRING: &[Parameter] = &[
 
 /// Selects the nodes that receive an event.
 pub(crate) const FOR_WHOM: &[Parameter] = &[
-    parameter("node", "Deliver only to nodes whose name matches this regular expression", Value::Text),
-    parameter("service", "Deliver only to nodes with a service that matches this regular expression", Value::Text),
+    parameter(
+        "node",
+        "Deliver only to nodes whose name matches this regular expression",
+        Value::Text,
+    ),
+    parameter(
+        "service",
+        "Deliver only to nodes with a service that matches this regular expression",
+        Value::Text,
+    ),
     parameter(
         "tag",
-        "Deliver only to nodes whose matching service has a tag that matches this regular expression",
+        "Deliver only to nodes whose matching service has a tag that matches this regular \
+         expression",
         Value::Text,
     ),
 ];
 
-pub(crate) const NAMED: &[Parameter] = &[parameter("name", "Return only events with this name", Value::Text)];
+pub(crate) const NAMED: &[Parameter] = &[parameter(
+    "name",
+    "Return only events with this name",
+    Value::Text,
+)];
 
 /// Selects keys below a prefix.
 pub(crate) const KEYS: &[Parameter] = &[
@@ -240,17 +347,29 @@ pub(crate) const KEYS: &[Parameter] = &[
         "Callboard: with keys, only those written or deleted after this index; 410 if unknown",
         Value::Number,
     ),
-    parameter("separator", "Truncate key names after the first separator behind the prefix", Value::Text),
+    parameter(
+        "separator",
+        "Truncate key names after the first separator behind the prefix",
+        Value::Text,
+    ),
     parameter("raw", "Return only the value, as bytes", Value::Flag),
 ];
 
 pub(crate) const LOCK: &[Parameter] = &[
-    parameter("flags", "An unsigned number for the client's own use", Value::Number),
+    parameter(
+        "flags",
+        "An unsigned number for the client's own use",
+        Value::Number,
+    ),
     parameter("acquire", "Acquire the lock for this session", Value::Text),
     parameter("release", "Release the lock of this session", Value::Text),
 ];
 
-pub(crate) const RECURSE: &[Parameter] = &[parameter("recurse", "Delete all keys with this prefix", Value::Flag)];
+pub(crate) const RECURSE: &[Parameter] = &[parameter(
+    "recurse",
+    "Delete all keys with this prefix",
+    Value::Flag,
+)];
 
 /// A body that is one of two types.
 pub(crate) const fn one_of<A: JsonSchema, B: JsonSchema>() -> Body {

@@ -54,35 +54,77 @@ impl<'a> Audited<'a> {
         let token = params.filled("token").map(Secret::new).or(token);
         let found = route_table::find(&path);
         let operation = found.and_then(|(entry, _)| entry.route(&request.method));
-        let declared = operation.into_iter().flat_map(|operation| operation.parameters.iter().copied().flatten());
+        let declared = operation
+            .into_iter()
+            .flat_map(|operation| operation.parameters.iter().copied().flatten());
         let line = AuditLine {
             caller,
-            via: request.extensions.get::<FromAgent>().map(|FromAgent(node)| node.clone()),
+            via: request
+                .extensions
+                .get::<FromAgent>()
+                .map(|FromAgent(node)| node.clone()),
             // Before the request, which may delete the token.
             accessor: accessor(api, token.as_ref()),
             method: clip(request.method.as_str()),
             route: found.map(|(entry, _)| entry.path),
-            target: found.map(|(entry, rest)| target(api, &entry.routes[0], rest)).unwrap_or_default(),
-            parameters: declared.map(|parameter| parameter.name).filter(|name| params.has(name)).collect(),
-            datacenter: params.filled("dc").or(params.filled("datacenter")).map(clip),
+            target: found
+                .map(|(entry, rest)| target(api, &entry.routes[0], rest))
+                .unwrap_or_default(),
+            parameters: declared
+                .map(|parameter| parameter.name)
+                .filter(|name| params.has(name))
+                .collect(),
+            datacenter: params
+                .filled("dc")
+                .or(params.filled("datacenter"))
+                .map(clip),
             ..AuditLine::default()
         };
-        Audited { api, log: Some(log), token, operation, writes: !request.method.is_safe(), line }
+        Audited {
+            api,
+            log: Some(log),
+            token,
+            operation,
+            writes: !request.method.is_safe(),
+            line,
+        }
     }
 
     /// Takes the target from the body, if the path has none.
     pub(crate) fn name_from(&mut self, body: &[u8]) {
-        if self.operation.is_some_and(|route| route.is(Mark::Transaction)) {
+        if self
+            .operation
+            .is_some_and(|route| route.is(Mark::Transaction))
+        {
             // A body that cannot be decoded has changed nothing.
-            if let Ok((ops, _)) = decode::parse(body).and_then(decode::with_unknown_fields::<Vec<TxnOpRequest>>) {
-                self.line.operations = ops.iter().take(OPS_MAX).filter(|op| op.is_write()).flat_map(describe).collect();
+            if let Ok((ops, _)) =
+                decode::parse(body).and_then(decode::with_unknown_fields::<Vec<TxnOpRequest>>)
+            {
+                self.line.operations = ops
+                    .iter()
+                    .take(OPS_MAX)
+                    .filter(|op| op.is_write())
+                    .flat_map(describe)
+                    .collect();
             }
         } else if self.line.target.is_empty()
-            && self.operation.is_some_and(|operation| matches!(operation.body, Body::Json(_) | Body::Maybe(_)))
+            && self
+                .operation
+                .is_some_and(|operation| matches!(operation.body, Body::Json(_) | Body::Maybe(_)))
             && let Ok(fields) = serde_json::from_slice::<Map<String, Value>>(body)
         {
-            let field = |name: &str| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?.1.as_str();
-            let names: Vec<_> = NAMING.into_iter().filter_map(field).filter(|name| !name.is_empty()).collect();
+            let field = |name: &str| {
+                fields
+                    .iter()
+                    .find(|(key, _)| key.eq_ignore_ascii_case(name))?
+                    .1
+                    .as_str()
+            };
+            let names: Vec<_> = NAMING
+                .into_iter()
+                .filter_map(field)
+                .filter(|name| !name.is_empty())
+                .collect();
             self.line.target = bounded(&names.join("/"));
         }
     }
@@ -91,11 +133,15 @@ impl<'a> Audited<'a> {
     pub(crate) fn responded(&mut self, response: &Response) {
         let status = response.status();
         // Health routes respond with 429 for a warning.
-        let is_result = self.operation.is_some_and(|operation| operation.also.contains(&status.as_str()));
+        let is_result = self
+            .operation
+            .is_some_and(|operation| operation.also.contains(&status.as_str()));
         let is_false = matches!(response.body(), ResponseBody::Whole(body) if body.trim_ascii_end() == b"false");
         self.line.status = Some(status.as_u16());
         self.line.result = match status {
-            _ if !self.writes && (is_result || status == StatusCode::NOT_FOUND || status.is_redirection()) => {
+            _ if !self.writes
+                && (is_result || status == StatusCode::NOT_FOUND || status.is_redirection()) =>
+            {
                 Verdict::Ok
             }
             _ if is_false || status == StatusCode::CONFLICT => Verdict::Conflict,
@@ -108,7 +154,11 @@ impl<'a> Audited<'a> {
     /// Writes the line. A client agent may have to ask a server for the accessor first.
     pub(crate) async fn finish(mut self) {
         if self.is_logged() && self.line.accessor.is_none() && self.api.acl.is_enabled() {
-            if let Some(token) = self.token.as_ref().filter(|_| self.api.cluster.is_client_agent()) {
+            if let Some(token) = self
+                .token
+                .as_ref()
+                .filter(|_| self.api.cluster.is_client_agent())
+            {
                 learn_token(self.api, token).await;
             }
             self.line.accessor = accessor(self.api, self.token.as_ref());
@@ -135,27 +185,56 @@ impl Drop for Audited<'_> {
 
 /// `None` without access control, and for an unknown token.
 fn accessor(api: &Api, token: Option<&Secret>) -> Option<Text> {
-    api.acl.access(&api.cluster.registry(), token).ok()?.accessor()
+    api.acl
+        .access(&api.cluster.registry(), token)
+        .ok()?
+        .accessor()
 }
 
-/// The argument of a path. Users mistake the secret of a token for its accessor, so only known accessors are shown.
+/// The argument of a path. Users mistake the secret of a token for its accessor, so only known
+/// accessors are shown.
 fn target(api: &Api, route: &Route, argument: &str) -> String {
     let id = argument.strip_suffix("/clone").unwrap_or(argument);
     let is_hidden = route.is(Mark::Accessor) && api.cluster.registry().acl_token(id).is_none();
-    if is_hidden { "<hidden>".to_owned() } else { bounded(argument) }
+    if is_hidden {
+        "<hidden>".to_owned()
+    } else {
+        bounded(argument)
+    }
 }
 
 /// The type, verb and name of each part of an operation. A valid one has one part.
 fn describe(op: &TxnOpRequest) -> impl Iterator<Item = String> {
-    let on_node = |node: &str, id: &str, name: &str| format!("{node}/{}", if id.is_empty() { name } else { id });
+    let on_node = |node: &str, id: &str, name: &str| {
+        format!("{node}/{}", if id.is_empty() { name } else { id })
+    };
     let parts = [
         op.kv.as_ref().map(|op| ("kv", &op.verb, op.key.clone())),
-        op.node.as_ref().map(|op| ("node", &op.verb, op.node.node.clone())),
-        op.service.as_ref().map(|op| ("service", &op.verb, on_node(&op.node, &op.service.id, &op.service.service))),
-        op.check.as_ref().map(|op| ("check", &op.verb, on_node(&op.check.node, &op.check.id, &op.check.name))),
-        op.session.as_ref().map(|op| ("session", &op.verb, op.session.id.clone())),
+        op.node
+            .as_ref()
+            .map(|op| ("node", &op.verb, op.node.node.clone())),
+        op.service.as_ref().map(|op| {
+            (
+                "service",
+                &op.verb,
+                on_node(&op.node, &op.service.id, &op.service.service),
+            )
+        }),
+        op.check.as_ref().map(|op| {
+            (
+                "check",
+                &op.verb,
+                on_node(&op.check.node, &op.check.id, &op.check.name),
+            )
+        }),
+        op.session
+            .as_ref()
+            .map(|op| ("session", &op.verb, op.session.id.clone())),
     ];
-    parts.into_iter().flatten().map(|(kind, verb, name)| format!("{kind} {} {}", clip(verb), bounded(&name)))
+    parts
+        .into_iter()
+        .flatten()
+        .map(|(kind, verb, name)| format!("{kind} {} {}", clip(verb), bounded(&name)))
 }
 
 fn bounded(name: &str) -> String {

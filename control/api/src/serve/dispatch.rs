@@ -1,7 +1,7 @@
 //! Routes a request to its handler.
 //!
-//! Decodes the path, finds the route, parses the query, runs the handler with a [`Call`], and records the response in
-//! the metrics.
+//! Decodes the path, finds the route, parses the query, runs the handler with a [`Call`], and
+//! records the response in the metrics.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -54,16 +54,34 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
     let (parts, body) = request.into_parts();
     let writes = is_write(&parts.method);
     let mut body = RequestBody::of(body, &parts);
-    let audit = |log| Box::new(Audited::begin(api, log, &parts, peer.address, token(&parts.headers)));
+    let audit = |log| {
+        Box::new(Audited::begin(
+            api,
+            log,
+            &parts,
+            peer.address,
+            token(&parts.headers),
+        ))
+    };
     let mut audited = api.audit_log.as_ref().map(audit);
-    let (route, mut response) = answer(api, parts, &mut body, peer, started, audited.as_deref_mut()).await;
+    let (route, mut response) =
+        answer(api, parts, &mut body, peer, started, audited.as_deref_mut()).await;
     if let Some(mut audited) = audited {
         audited.responded(&response);
         Box::pin(audited.finish()).await;
     }
-    let cut = matches!(response.status(), StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT);
-    if cut || body.as_ref().is_some_and(|body| body.is_longer_than(LEFT_MAX)) {
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    let cut = matches!(
+        response.status(),
+        StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT
+    );
+    if cut
+        || body
+            .as_ref()
+            .is_some_and(|body| body.is_longer_than(LEFT_MAX))
+    {
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
     }
     if let Some(body) = body {
         body.discard();
@@ -74,7 +92,8 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
     if zips {
         response = api.zipped.compress_response(response).await;
     }
-    api.telemetry.record_response(route, writes, started, response)
+    api.telemetry
+        .record_response(route, writes, started, response)
 }
 
 /// Responds to a GET request of this process itself, which needs no port and no certificate.
@@ -88,15 +107,28 @@ pub fn read_locally<'a>(
 ) -> BoxFuture<'a, http::Result<http::Response<Bytes>>> {
     Box::pin(async move {
         let token: &str = token.map_or("", |token| token.reveal());
-        let (parts, ()) = Request::get(target).header(TOKEN, token).body(())?.into_parts();
-        let (_, response) =
-            answer(api, parts, &mut None, Peer { address: None, tls: false }, Instant::now(), None).await;
+        let (parts, ()) = Request::get(target)
+            .header(TOKEN, token)
+            .body(())?
+            .into_parts();
+        let (_, response) = answer(
+            api,
+            parts,
+            &mut None,
+            Peer {
+                address: None,
+                tls: false,
+            },
+            Instant::now(),
+            None,
+        )
+        .await;
         let (head, body) = response.into_parts();
         match body.collect().await {
             Ok(body) => Ok(http::Response::from_parts(head, body.to_bytes())),
-            Err(error) => {
-                http::Response::builder().status(StatusCode::INTERNAL_SERVER_ERROR).body(error.to_string().into())
-            }
+            Err(error) => http::Response::builder()
+                .status(StatusCode::INTERNAL_SERVER_ERROR)
+                .body(error.to_string().into()),
         }
     })
 }
@@ -115,11 +147,21 @@ async fn answer(
     let is_go_client = parts
         .headers
         .get(http::header::USER_AGENT)
-        .is_some_and(|name| name.as_bytes().starts_with(crate::request::call::GO_CLIENT.as_bytes()));
+        .is_some_and(|name| {
+            name.as_bytes()
+                .starts_with(crate::request::call::GO_CLIENT.as_bytes())
+        });
     let accept_changes = accepted.is_some_and(change_stream::is_accepted);
-    let agent = parts.extensions.get::<FromAgent>().map(|FromAgent(node)| node.clone());
+    let agent = parts
+        .extensions
+        .get::<FromAgent>()
+        .map(|FromAgent(node)| node.clone());
     let link = parts.extensions.get::<FromLink>().copied();
-    let token = if api.acl.is_enabled() { token(&parts.headers) } else { None };
+    let token = if api.acl.is_enabled() {
+        token(&parts.headers)
+    } else {
+        None
+    };
     if let Err(failure) = admit(api, &parts, peer, token.as_ref()) {
         return (None, with_common_headers(api, failure.into_response()));
     }
@@ -128,28 +170,51 @@ async fn answer(
     let target = target.to_owned();
     let cache_control = parts.headers.get(CACHE_CONTROL).cloned();
     let from = forwarded_for(&parts.headers).or(peer.address);
-    // Headers and path refer to the connection's read buffer, which a blocked read must not keep in memory.
+    // Headers and path refer to the connection's read buffer, which a blocked read must not keep in
+    // memory.
     drop((parts.headers, parts.uri));
     let (raw, query) = target.split_once('?').unwrap_or((&target, ""));
     let Some(path) = &decode_path(api, raw) else {
         let text = "Invalid URL path: it must be printable UTF-8 after decoding";
-        return (None, with_common_headers(api, reply::text(StatusCode::BAD_REQUEST, text)));
+        return (
+            None,
+            with_common_headers(api, reply::text(StatusCode::BAD_REQUEST, text)),
+        );
     };
     let found = route_table::find(path);
     // As in Go's router, `/v1/kv` leads to `/v1/kv/`.
     let with_slash = (found.is_none() && raw.starts_with("/v1/")).then(|| format!("{raw}/"));
-    if let Some(clean) = clean_path(raw).or(with_slash.filter(|path| route_table::find(path).is_some())) {
-        let location = if query.is_empty() { clean } else { format!("{clean}?{query}") };
+    if let Some(clean) =
+        clean_path(raw).or(with_slash.filter(|path| route_table::find(path).is_some()))
+    {
+        let location = if query.is_empty() {
+            clean
+        } else {
+            format!("{clean}?{query}")
+        };
         return (None, reply::redirect(&location));
     }
     let Some((entry, rest)) = found else {
         return (None, unknown(api, path, &method));
     };
     let writes = is_write(&method);
-    let count =
-        |()| if entry.routes[0].is(Mark::Unlimited) { Ok(()) } else { api.limits.load().count(path, writes, started) };
-    if let Err((status, text)) = api.limits.load().admits(path, writes, peer.address).and_then(count) {
-        return (Some(entry.place), with_common_headers(api, reply::text(status, text)));
+    let count = |()| {
+        if entry.routes[0].is(Mark::Unlimited) {
+            Ok(())
+        } else {
+            api.limits.load().count(path, writes, started)
+        }
+    };
+    if let Err((status, text)) = api
+        .limits
+        .load()
+        .admits(path, writes, peer.address)
+        .and_then(count)
+    {
+        return (
+            Some(entry.place),
+            with_common_headers(api, reply::text(status, text)),
+        );
     }
     let answer = if method == Method::OPTIONS {
         Ok(reply::options(entry.allowed.clone()))
@@ -185,14 +250,23 @@ async fn answer(
             }
         }
     } else {
-        Err(Failure::Method { method, allowed: entry.allowed.clone() })
+        Err(Failure::Method {
+            method,
+            allowed: entry.allowed.clone(),
+        })
     };
-    (Some(entry.place), with_common_headers(api, answer.unwrap_or_else(Failure::into_response)))
+    (
+        Some(entry.place),
+        with_common_headers(api, answer.unwrap_or_else(Failure::into_response)),
+    )
 }
 
 /// The path without escapes; `None` if it is not printable text.
 fn decode_path<'a>(api: &Api, raw: &'a str) -> Option<Cow<'a, str>> {
-    if raw.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'%') {
+    if raw
+        .bytes()
+        .all(|byte| byte.is_ascii_graphic() && byte != b'%')
+    {
         return Some(Cow::Borrowed(raw));
     }
     let path = percent_decode_str(raw).decode_utf8().ok()?;
@@ -210,10 +284,14 @@ fn params(query: &str) -> Result<Params<'_>, Failure> {
 
 /// Refuses requests that their headers rule out on every path.
 fn admit(api: &Api, parts: &Parts, peer: Peer, token: Option<&Secret>) -> Result<(), Failure> {
-    let local = peer.address.is_some_and(|address| address.to_canonical().is_loopback());
+    let local = peer
+        .address
+        .is_some_and(|address| address.to_canonical().is_loopback());
     if local && token.is_none() && api.acl.serves_without_token() {
         let limits = api.limits.load();
-        if let Some(text) = browser::refusal(&limits.hosts, &limits.response_headers, parts, peer.tls) {
+        if let Some(text) =
+            browser::refusal(&limits.hosts, &limits.response_headers, parts, peer.tls)
+        {
             return Err(Failure::Forbidden(text));
         }
     }
@@ -233,17 +311,23 @@ fn with_common_headers(api: &Api, response: Response) -> Response {
 fn token(headers: &HeaderMap) -> Option<Secret> {
     // A value that is not text is an unknown token, and must not count as no token.
     let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).trim().to_owned();
-    let own = headers.get(TOKEN).map(text).filter(|token| !token.is_empty());
+    let own = headers
+        .get(TOKEN)
+        .map(text)
+        .filter(|token| !token.is_empty());
     let bearer = || {
         let value = headers.get(AUTHORIZATION).map(text)?;
         let (scheme, token) = value.split_once(' ')?;
-        scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned()).filter(|token| !token.is_empty())
+        scheme
+            .eq_ignore_ascii_case("bearer")
+            .then(|| token.trim().to_owned())
+            .filter(|token| !token.is_empty())
     };
     own.or_else(bearer).map(|token| Secret::new(&token))
 }
 
-/// The client address: the first entry of `X-Forwarded-For`. As in Consul it is trusted, because it only affects the
-/// order of results.
+/// The client address: the first entry of `X-Forwarded-For`. As in Consul it is trusted, because it
+/// only affects the order of results.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
     let (_, value) = headers.iter().find(|(name, _)| **name == FORWARDED_FOR)?;
     value.to_str().ok()?.split(',').next()?.trim().parse().ok()
@@ -251,8 +335,16 @@ fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
 
 /// The path without repeated slashes and dot segments; `None` if there are none.
 fn clean_path(path: &str) -> Option<String> {
-    let may_need_it = path.as_bytes().windows(2).any(|pair| matches!(pair, b"//" | b"/."));
-    if !may_need_it || !(path.contains("//") || path.split('/').any(|segment| segment == "." || segment == "..")) {
+    let may_need_it = path
+        .as_bytes()
+        .windows(2)
+        .any(|pair| matches!(pair, b"//" | b"/."));
+    if !may_need_it
+        || !(path.contains("//")
+            || path
+                .split('/')
+                .any(|segment| segment == "." || segment == ".."))
+    {
         return None;
     }
     let mut kept: Vec<&str> = Vec::new();
@@ -265,7 +357,11 @@ fn clean_path(path: &str) -> Option<String> {
             segment => kept.push(segment),
         }
     }
-    let tail = if path.ends_with('/') && !kept.is_empty() { "/" } else { "" };
+    let tail = if path.ends_with('/') && !kept.is_empty() {
+        "/"
+    } else {
+        ""
+    };
     Some(format!("/{}{tail}", kept.join("/")))
 }
 
@@ -274,7 +370,8 @@ fn unknown(api: &Api, path: &str, method: &Method) -> Response {
         return if api.identity.console {
             reply::redirect("/ui/")
         } else {
-            let text = "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
+            let text = "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the \
+                        agent configuration and restart.";
             reply::text(StatusCode::OK, text)
         };
     }
@@ -283,7 +380,8 @@ fn unknown(api: &Api, path: &str, method: &Method) -> Response {
     } else if path.contains("/v1/") {
         "Invalid URL path: not a recognized HTTP API endpoint\n".to_owned()
     } else {
-        "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n".to_owned()
+        "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"
+            .to_owned()
     };
     with_common_headers(api, reply::text(StatusCode::NOT_FOUND, text))
 }
@@ -303,8 +401,14 @@ mod tests {
         };
         check(&[], None);
         check(&[("x-consul-token", "")], None);
-        check(&[("x-consul-token", "a"), ("authorization", "Bearer b")], Some("a"));
-        check(&[("x-consul-token", ""), ("authorization", "bEARER  b ")], Some("b"));
+        check(
+            &[("x-consul-token", "a"), ("authorization", "Bearer b")],
+            Some("a"),
+        );
+        check(
+            &[("x-consul-token", ""), ("authorization", "bEARER  b ")],
+            Some("b"),
+        );
         check(&[("authorization", "Basic b")], None);
         check(&[("authorization", "Bearer")], None);
     }
@@ -312,7 +416,10 @@ mod tests {
     #[test]
     fn paths_are_normalized() {
         assert_eq!(clean_path("/v1//kv/x").as_deref(), Some("/v1/kv/x"));
-        assert_eq!(clean_path("/v1/./kv/../kv/x/").as_deref(), Some("/v1/kv/x/"));
+        assert_eq!(
+            clean_path("/v1/./kv/../kv/x/").as_deref(),
+            Some("/v1/kv/x/")
+        );
         assert_eq!(clean_path("/v1/kv/a%2F%2Fb"), None);
         assert_eq!(clean_path("/v1/kv/"), None);
         assert_eq!(clean_path("/v1/kv/.hidden/..."), None);

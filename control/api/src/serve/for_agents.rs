@@ -1,7 +1,8 @@
-//! Access control for the port between nodes: what a server checks before it writes or responds for a client agent.
+//! Access control for the port between nodes: what a server checks before it writes or responds for
+//! a client agent.
 //!
-//! An agent needs no permission to report on its own node: its address, the results of its checks and its coordinate. For
-//! everything else it needs those of the token that it sends.
+//! An agent needs no permission to report on its own node: its address, the results of its checks
+//! and its coordinate. For everything else it needs those of the token that it sends.
 
 use callboard_cluster::acl::{AccessRules, Secret};
 use callboard_cluster::{AccessControl, Agent, AgentResponse};
@@ -31,10 +32,15 @@ impl AccessControl for Api {
         if !self.acl.is_enabled() {
             return Ok(());
         }
-        let token = agent.token.clone().unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
+        let token = agent
+            .token
+            .clone()
+            .unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
         let call = Call::bare(self, Some(token));
         let own = self.node_of(agent);
-        let permitted = commands.iter().try_for_each(|command| permit(&call, own.as_ref(), command));
+        let permitted = commands
+            .iter()
+            .try_for_each(|command| permit(&call, own.as_ref(), command));
         permitted.map_err(|failure| failure.to_string())
     }
 
@@ -52,14 +58,23 @@ impl AccessControl for Api {
                 }
             }
             // The agent collects the response, so it has to end.
-            if head.headers.get(ACCEPT).is_some_and(change_stream::is_accepted) {
+            if head
+                .headers
+                .get(ACCEPT)
+                .is_some_and(change_stream::is_accepted)
+            {
                 head.headers.remove(ACCEPT);
             }
             if let Some(node) = self.node_of(&agent) {
                 head.extensions.insert(FromAgent(node));
             }
-            let peer = dispatch::Peer { address: None, tls: false };
-            dispatch::handle(self, Request::from_parts(head, body), peer).await.map(BodyExt::boxed_unsync)
+            let peer = dispatch::Peer {
+                address: None,
+                tls: false,
+            };
+            dispatch::handle(self, Request::from_parts(head, body), peer)
+                .await
+                .map(BodyExt::boxed_unsync)
         })
     }
 }
@@ -68,7 +83,10 @@ impl Api {
     /// The node of a client agent, if it is a member that is not a server.
     fn node_of(&self, agent: &Agent) -> Option<NodeName> {
         let members = self.cluster.members();
-        members.get(&agent.name).filter(|member| !member.info.is_server()).map(|member| member.name.clone())
+        members
+            .get(&agent.name)
+            .filter(|member| !member.info.is_server())
+            .map(|member| member.name.clone())
     }
 }
 
@@ -77,17 +95,27 @@ fn permit(call: &Call<'_>, own: Option<&NodeName>, command: &Command) -> Result<
     let is_own = |node: &NodeName| own.is_some_and(|own| own.folded() == node.folded());
     let of_check = |node: &NodeName, id: &CheckId| call.permit_check(node, id);
     match command {
-        Command::Register(registration) if is_own(&registration.node.name) && is_node_only(registration) => Ok(()),
+        Command::Register(registration)
+            if is_own(&registration.node.name) && is_node_only(registration) =>
+        {
+            Ok(())
+        }
         Command::Register(registration) => call.permit_registration(registration),
         Command::UpdateCheck { node, .. } if is_own(node) => Ok(()),
-        Command::UpdateCheck { node, id, .. } | Command::DeregisterCheck { node, id, .. } => of_check(node, id),
+        Command::UpdateCheck { node, id, .. } | Command::DeregisterCheck { node, id, .. } => {
+            of_check(node, id)
+        }
         Command::DeregisterInstance { node, id, .. } => call.permit_instance(node, id),
         Command::SetCoordinates(rows) => rows
             .iter()
             .filter(|row| !is_own(&row.node))
             .try_for_each(|row| call.permit(Resource::Node, row.node.as_str(), Level::Write)),
-        Command::KvSet { key, .. } | Command::KvDelete { key, .. } => call.permit(Resource::Key, key, Level::Write),
-        _ => Err(Failure::Forbidden("Permission denied: a client agent sends such writes as HTTP requests".to_owned())),
+        Command::KvSet { key, .. } | Command::KvDelete { key, .. } => {
+            call.permit(Resource::Key, key, Level::Write)
+        }
+        _ => Err(Failure::Forbidden(
+            "Permission denied: a client agent sends such writes as HTTP requests".to_owned(),
+        )),
     }
 }
 

@@ -20,20 +20,44 @@ impl LinkHandler for Api {
     }
 
     fn answer_link(&self, _: String, mut request: Request<Incoming>) -> AgentResponse<'_> {
-        let node = request.headers().get(ASKED_NODE).map(|node| String::from_utf8_lossy(node.as_bytes()));
+        let node = request
+            .headers()
+            .get(ASKED_NODE)
+            .map(|node| String::from_utf8_lossy(node.as_bytes()));
         if let Some(node) = node.and_then(|node| NodeName::parse(&node).ok()) {
             request.extensions_mut().insert(FromAgent(node));
         }
-        let link = if request.headers().contains_key(FOR_PRIMARY) { FromLink::ForPrimary } else { FromLink::Named };
+        let link = if request.headers().contains_key(FOR_PRIMARY) {
+            FromLink::ForPrimary
+        } else {
+            FromLink::Named
+        };
         request.extensions_mut().insert(link);
         // The default token of this server is for its own clients.
-        if request.headers().get(TOKEN).is_none_or(|token| token.as_bytes().trim_ascii().is_empty()) {
-            request.headers_mut().insert(TOKEN, HeaderValue::from_static(ANONYMOUS_SECRET));
+        if request
+            .headers()
+            .get(TOKEN)
+            .is_none_or(|token| token.as_bytes().trim_ascii().is_empty())
+        {
+            request
+                .headers_mut()
+                .insert(TOKEN, HeaderValue::from_static(ANONYMOUS_SECRET));
         }
         Box::pin(async move {
-            let mut response = dispatch::handle(self, request, Peer { address: None, tls: false }).await;
+            let mut response = dispatch::handle(
+                self,
+                request,
+                Peer {
+                    address: None,
+                    tls: false,
+                },
+            )
+            .await;
             if link == FromLink::ForPrimary {
-                response.headers_mut().insert(GLOBAL_INDEX, self.cluster.registry().global_index().0.into());
+                response.headers_mut().insert(
+                    GLOBAL_INDEX,
+                    self.cluster.registry().global_index().0.into(),
+                );
             }
             response.map(BodyExt::boxed_unsync)
         })

@@ -1,5 +1,6 @@
-//! Limits the time in which a client sends the headers of a request. Between two requests a connection may be idle for
-//! as long as the client wants: client pools keep connections, and some do not retry a write on a closed connection.
+//! Limits the time in which a client sends the headers of a request. Between two requests a
+//! connection may be idle for as long as the client wants: client pools keep connections, and some
+//! do not retry a write on a closed connection.
 
 use std::io;
 use std::pin::Pin;
@@ -38,7 +39,12 @@ pub(crate) struct HeaderTimer<S> {
 
 impl<S> HeaderTimer<S> {
     pub(crate) fn new(stream: S, requests: Requests, limit: Duration) -> HeaderTimer<S> {
-        HeaderTimer { stream, requests, limit, running: None }
+        HeaderTimer {
+            stream,
+            requests,
+            limit,
+            running: None,
+        }
     }
 }
 
@@ -54,9 +60,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimer<S> {
         let count = this.requests.count();
         this.running = this.running.take().filter(|(begun, _)| *begun == count);
         if read.is_pending() {
-            let Some((_, over)) = &mut this.running else { return Poll::Pending };
+            let Some((_, over)) = &mut this.running else {
+                return Poll::Pending;
+            };
             let over = over.get_or_insert_with(|| Box::pin(tokio::time::sleep(this.limit)));
-            return over.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()));
+            return over
+                .as_mut()
+                .poll(context)
+                .map(|()| Err(io::ErrorKind::TimedOut.into()));
         }
         let is_answering = count % 2 == 1;
         if !is_answering && buffer.filled().len() > filled && this.running.is_none() {
@@ -67,7 +78,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimer<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for HeaderTimer<S> {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -113,11 +128,17 @@ mod tests {
             assert_eq!(server.read(&mut byte).await.unwrap(), 1);
             requests.step();
             let waits = tokio::time::timeout(LIMIT * 100, server.read(&mut byte)).await;
-            assert!(waits.is_err(), "so does one whose request is being answered");
+            assert!(
+                waits.is_err(),
+                "so does one whose request is being answered"
+            );
             requests.step();
         }
         client.write_all(b"G").await.unwrap();
         assert_eq!(server.read(&mut byte).await.unwrap(), 1);
-        assert_eq!(server.read(&mut byte).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(
+            server.read(&mut byte).await.unwrap_err().kind(),
+            io::ErrorKind::TimedOut
+        );
     }
 }

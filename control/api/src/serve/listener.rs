@@ -1,7 +1,8 @@
 //! The HTTP sockets: accepts connections, limits them, and drains them when the node stops.
 //!
-//! A connection that begins with the HTTP/2 preface (RFC 9113, section 3.4) uses HTTP/2, so that all blocking queries
-//! of a client can share one connection. Others use HTTP/1.1. With TLS, ALPN decides (RFC 7301).
+//! A connection that begins with the HTTP/2 preface (RFC 9113, section 3.4) uses HTTP/2, so that
+//! all blocking queries of a client can share one connection. Others use HTTP/1.1. With TLS, ALPN
+//! decides (RFC 7301).
 
 use std::convert::Infallible;
 use std::io;
@@ -39,8 +40,8 @@ mod tests;
 
 /// How long a client may take to send the headers of a request once they have begun.
 const HEADER_MAX: Duration = Duration::from_secs(120);
-/// TCP keepalive finds the clients that vanished without closing the connection: the idle time before a probe, and
-/// between two probes.
+/// TCP keepalive finds the clients that vanished without closing the connection: the idle time
+/// before a probe, and between two probes.
 const PROBE_AFTER: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a TLS handshake may take.
@@ -91,7 +92,9 @@ impl Security {
     fn mark(self, response: &mut Response) {
         if self == Security::Tls {
             let name = http::header::X_CONTENT_TYPE_OPTIONS;
-            response.headers_mut().insert(name, http::HeaderValue::from_static("nosniff"));
+            response
+                .headers_mut()
+                .insert(name, http::HeaderValue::from_static("nosniff"));
         }
     }
 }
@@ -106,25 +109,38 @@ enum Accepted {
 impl HttpListener {
     async fn accept(&self) -> io::Result<(Accepted, IpAddr)> {
         match self {
-            HttpListener::Tcp(listener) => {
-                listener.accept().await.map(|(stream, peer)| (Accepted::Tcp(stream), peer.ip()))
-            }
+            HttpListener::Tcp(listener) => listener
+                .accept()
+                .await
+                .map(|(stream, peer)| (Accepted::Tcp(stream), peer.ip())),
             HttpListener::Tls(listener, tls) => {
                 let (stream, peer) = listener.accept().await?;
                 // Read for each connection, because certificates can be reloaded.
-                Ok((Accepted::Tls(stream, TlsAcceptor::from(tls.server_config())), peer.ip()))
+                Ok((
+                    Accepted::Tls(stream, TlsAcceptor::from(tls.server_config())),
+                    peer.ip(),
+                ))
             }
-            HttpListener::Unix(listener) => listener.accept().await.map(|(stream, _)| (Accepted::Unix(stream), LOCAL)),
+            HttpListener::Unix(listener) => listener
+                .accept()
+                .await
+                .map(|(stream, _)| (Accepted::Unix(stream), LOCAL)),
         }
     }
 }
 
 /// Serves requests until `stop` is cancelled, then gives open ones `DRAIN_MAX` to finish.
-pub fn serve(api: Arc<Api>, listeners: Vec<HttpListener>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+pub fn serve(
+    api: Arc<Api>,
+    listeners: Vec<HttpListener>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let clients = ClientConnections::default();
         let connections = TaskTracker::new();
-        let loops = listeners.iter().map(|listener| accept(&api, listener, &clients, &connections, &stop));
+        let loops = listeners
+            .iter()
+            .map(|listener| accept(&api, listener, &clients, &connections, &stop));
         tokio::select! {
             _ = futures_util::future::join_all(loops) => {}
             () = clear_caches(&api) => {}
@@ -132,13 +148,20 @@ pub fn serve(api: Arc<Api>, listeners: Vec<HttpListener>, stop: CancellationToke
         // Accept no new connections while open ones finish.
         drop(listeners);
         connections.close();
-        if tokio::time::timeout(DRAIN_MAX, connections.wait()).await.is_err() {
-            warn!(left = connections.len(), "stopped before all open requests completed");
+        if tokio::time::timeout(DRAIN_MAX, connections.wait())
+            .await
+            .is_err()
+        {
+            warn!(
+                left = connections.len(),
+                "stopped before all open requests completed"
+            );
         }
     })
 }
 
-/// Clears the caches periodically, so that an idle node frees their memory. Active readers pay one more encoding.
+/// Clears the caches periodically, so that an idle node frees their memory. Active readers pay one
+/// more encoding.
 async fn clear_caches(api: &Api) {
     loop {
         tokio::time::sleep(CACHE_LIFE).await;
@@ -163,7 +186,10 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 // Usually file descriptors have run out: wait for some to be closed.
-                warn!(error = &error as &dyn std::error::Error, "could not accept an HTTP connection; retrying");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "could not accept an HTTP connection; retrying"
+                );
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }
@@ -171,11 +197,17 @@ async fn accept(
         let (place, descriptor) = match admit(api, clients, peer) {
             Ok(admitted) => admitted,
             Err(rejection) => {
-                let Ok(descriptor) = Descriptor::take(Purpose::Refusal) else { continue };
+                let Ok(descriptor) = Descriptor::take(Purpose::Refusal) else {
+                    continue;
+                };
                 let release = |()| drop(descriptor);
                 match arrived {
-                    Accepted::Tcp(stream) => connections.spawn(refuse(stream, rejection).map(release)),
-                    Accepted::Unix(stream) => connections.spawn(refuse(stream, rejection).map(release)),
+                    Accepted::Tcp(stream) => {
+                        connections.spawn(refuse(stream, rejection).map(release))
+                    }
+                    Accepted::Unix(stream) => {
+                        connections.spawn(refuse(stream, rejection).map(release))
+                    }
                     // A client that expects TLS could not read a plain text response.
                     Accepted::Tls(..) => continue,
                 };
@@ -187,27 +219,46 @@ async fn accept(
         let stop = stop.child_token();
         let release = |()| drop(descriptor);
         match arrived {
-            Accepted::Tcp(stream) => connections.spawn(over_tcp(api, stream, place, stop).map(release)),
-            Accepted::Tls(stream, tls) => connections.spawn(over_tls(api, tls, stream, place, stop).map(release)),
-            Accepted::Unix(stream) => connections.spawn(over_unix(api, stream, place, stop).map(release)),
+            Accepted::Tcp(stream) => {
+                connections.spawn(over_tcp(api, stream, place, stop).map(release))
+            }
+            Accepted::Tls(stream, tls) => {
+                connections.spawn(over_tls(api, tls, stream, place, stop).map(release))
+            }
+            Accepted::Unix(stream) => {
+                connections.spawn(over_unix(api, stream, place, stop).map(release))
+            }
         };
     }
 }
 
 /// Counts a connection against the limit of its address and that of the process.
-fn admit(api: &Api, clients: &ClientConnections, peer: IpAddr) -> Result<(ConnectionPermit, Descriptor), Rejection> {
+fn admit(
+    api: &Api,
+    clients: &ClientConnections,
+    peer: IpAddr,
+) -> Result<(ConnectionPermit, Descriptor), Rejection> {
     let max = api.limits.load().connections_per_client;
     let Some(place) = clients.enter(peer, max) else {
         let text = format!(
-            "Your IP is issuing too many concurrent connections, please rate limit your calls (limits.http_max_conns_per_client = {max})\n"
+            "Your IP is issuing too many concurrent connections, please rate limit your calls \
+             (limits.http_max_conns_per_client = {max})\n"
         );
         return Err((StatusCode::TOO_MANY_REQUESTS, text));
     };
     let descriptor = Descriptor::take(Purpose::Client);
-    Ok((place, descriptor.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")))?))
+    Ok((
+        place,
+        descriptor.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")))?,
+    ))
 }
 
-async fn over_tcp(api: Arc<Api>, stream: TcpStream, place: ConnectionPermit, stop: CancellationToken) {
+async fn over_tcp(
+    api: Arc<Api>,
+    stream: TcpStream,
+    place: ConnectionPermit,
+    stop: CancellationToken,
+) {
     configure(&stream);
     let _open = api.telemetry.connection();
     let begins = tokio::select! {
@@ -216,15 +267,41 @@ async fn over_tcp(api: Arc<Api>, stream: TcpStream, place: ConnectionPermit, sto
     };
     let result = match begins {
         Err(error) => {
-            debug!(error = &error as &dyn std::error::Error, "HTTP connection closed with an error");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                "HTTP connection closed with an error"
+            );
             return;
         }
-        // Boxed, so that a blocked HTTP/1 connection does not carry the larger state of an HTTP/2 one.
-        Ok(true) => Box::pin(multiplexed(&api, stream, Security::None, Some(place.address), stop)).await,
-        Ok(false) => plain(&api, stream, Security::None, Some(place.address), &place, stop).await,
+        // Boxed, so that a blocked HTTP/1 connection does not carry the larger state of an HTTP/2
+        // one.
+        Ok(true) => {
+            Box::pin(multiplexed(
+                &api,
+                stream,
+                Security::None,
+                Some(place.address),
+                stop,
+            ))
+            .await
+        }
+        Ok(false) => {
+            plain(
+                &api,
+                stream,
+                Security::None,
+                Some(place.address),
+                &place,
+                stop,
+            )
+            .await
+        }
     };
     if let Err(error) = result {
-        debug!(error = &error as &dyn std::error::Error, "HTTP connection closed with an error");
+        debug!(
+            error = &error as &dyn std::error::Error,
+            "HTTP connection closed with an error"
+        );
     }
     drop(place);
 }
@@ -248,34 +325,74 @@ async fn over_tls(
             return;
         }
         Ok(Err(error)) => {
-            debug!(error = &error as &dyn std::error::Error, "TLS handshake failed");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                "TLS handshake failed"
+            );
             return;
         }
         Ok(Ok(stream)) => match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => Box::pin(multiplexed(&api, stream, Security::Tls, Some(place.address), stop)).await,
-            _ => Box::pin(plain(&api, stream, Security::Tls, Some(place.address), &place, stop)).await,
+            Some(b"h2") => {
+                Box::pin(multiplexed(
+                    &api,
+                    stream,
+                    Security::Tls,
+                    Some(place.address),
+                    stop,
+                ))
+                .await
+            }
+            _ => {
+                Box::pin(plain(
+                    &api,
+                    stream,
+                    Security::Tls,
+                    Some(place.address),
+                    &place,
+                    stop,
+                ))
+                .await
+            }
         },
     };
     if let Err(error) = result {
-        debug!(error = &error as &dyn std::error::Error, "HTTP connection closed with an error");
+        debug!(
+            error = &error as &dyn std::error::Error,
+            "HTTP connection closed with an error"
+        );
     }
     drop(place);
 }
 
-async fn over_unix(api: Arc<Api>, stream: UnixStream, place: ConnectionPermit, stop: CancellationToken) {
+async fn over_unix(
+    api: Arc<Api>,
+    stream: UnixStream,
+    place: ConnectionPermit,
+    stop: CancellationToken,
+) {
     let _open = api.telemetry.connection();
     if let Err(error) = plain(&api, stream, Security::None, None, &place, stop).await {
-        debug!(error = &error as &dyn std::error::Error, "HTTP connection closed with an error");
+        debug!(
+            error = &error as &dyn std::error::Error,
+            "HTTP connection closed with an error"
+        );
     }
     drop(place);
 }
 
 /// Sets the options of a socket. Requests are served even if this fails.
 fn configure(stream: &TcpStream) {
-    let probes = TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(PROBE_INTERVAL);
-    let set = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_tcp_keepalive(&probes));
+    let probes = TcpKeepalive::new()
+        .with_time(PROBE_AFTER)
+        .with_interval(PROBE_INTERVAL);
+    let set = stream
+        .set_nodelay(true)
+        .and_then(|()| SockRef::from(stream).set_tcp_keepalive(&probes));
     if let Err(error) = set {
-        debug!(error = &error as &dyn std::error::Error, "setting options of an HTTP connection failed");
+        debug!(
+            error = &error as &dyn std::error::Error,
+            "setting options of an HTTP connection failed"
+        );
     }
 }
 
@@ -311,7 +428,15 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let answer = |request| async move {
-        let mut response = handle(api, request, Peer { address: peer, tls: security == Security::Tls }).await;
+        let mut response = handle(
+            api,
+            request,
+            Peer {
+                address: peer,
+                tls: security == Security::Tls,
+            },
+        )
+        .await;
         security.mark(&mut response);
         if response.extensions().get::<CountedApart>().is_some() {
             place.count_apart(api.limits.load().connections_per_client);
@@ -321,7 +446,8 @@ where
     one_by_one(stream, api.limits.load().header_bytes_max, answer, stop).await
 }
 
-/// Responds to the requests of an HTTP/1.1 connection one after the other, for as long as the client keeps it open.
+/// Responds to the requests of an HTTP/1.1 connection one after the other, for as long as the
+/// client keeps it open.
 async fn one_by_one<S, A>(
     stream: S,
     header_bytes_max: usize,
@@ -335,11 +461,18 @@ where
     let requests = Requests::default();
     let stream = TokioIo::new(HeaderTimer::new(stream, requests.clone(), HEADER_MAX));
     let service = service_fn(|request| {
-        // Before the first poll: the connection is read again in between, which would start the timer for headers.
+        // Before the first poll: the connection is read again in between, which would start the
+        // timer for headers.
         requests.step();
-        answer(request).inspect(|_| requests.step()).map(Ok::<_, Infallible>)
+        answer(request)
+            .inspect(|_| requests.step())
+            .map(Ok::<_, Infallible>)
     });
-    let mut connection = pin!(http1::Builder::new().max_buf_size(header_bytes_max).serve_connection(stream, service));
+    let mut connection = pin!(
+        http1::Builder::new()
+            .max_buf_size(header_bytes_max)
+            .serve_connection(stream, service)
+    );
     let served = tokio::select! {
         // A request that has arrived must be read before the shutdown.
         biased;
@@ -366,7 +499,15 @@ where
     let service = service_fn(|request: Request<Incoming>| {
         let api = api.clone();
         async move {
-            let mut response = handle(&api, request, Peer { address: peer, tls: security == Security::Tls }).await;
+            let mut response = handle(
+                &api,
+                request,
+                Peer {
+                    address: peer,
+                    tls: security == Security::Tls,
+                },
+            )
+            .await;
             security.mark(&mut response);
             Ok::<_, Infallible>(response)
         }
@@ -394,7 +535,8 @@ where
 
 async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, (status, text): Rejection) {
     let answer = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{text}",
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: \
+         {}\r\nConnection: close\r\n\r\n{text}",
         text.len()
     );
     let result: io::Result<()> = async {
@@ -403,7 +545,10 @@ async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, (status, text)
     }
     .await;
     if let Err(error) = result {
-        debug!(error = &error as &dyn std::error::Error, "could not send the rejection of a connection");
+        debug!(
+            error = &error as &dyn std::error::Error,
+            "could not send the rejection of a connection"
+        );
         return;
     }
     crate::request::body::refused(stream).await;

@@ -13,16 +13,35 @@ use crate::route::{Mark, Route};
 const STATUSES: [(&str, &str); 12] = [
     ("400", "The request is invalid; the body names the reason"),
     ("401", "Access control is disabled"),
-    ("403", "The token is unknown or lacks a permission, or the path is blocked"),
+    (
+        "403",
+        "The token is unknown or lacks a permission, or the path is blocked",
+    ),
     ("404", "Not found"),
-    ("405", "Method not allowed; the header Allow lists the allowed ones"),
+    (
+        "405",
+        "Method not allowed; the header Allow lists the allowed ones",
+    ),
     ("408", "The request body did not arrive in time"),
     ("409", "A server runs a release that cannot store the write"),
-    ("413", "The request body exceeds a limit, which the body names"),
+    (
+        "413",
+        "The request body exceeds a limit, which the body names",
+    ),
     ("415", "Unsupported media type"),
-    ("429", "A limit on requests or connections is reached; for health endpoints: status warning"),
-    ("500", "The request conflicts with the present state, or there is no leader; Consul uses this status for both"),
-    ("503", "For health endpoints: status critical or maintenance"),
+    (
+        "429",
+        "A limit on requests or connections is reached; for health endpoints: status warning",
+    ),
+    (
+        "500",
+        "The request conflicts with the present state, or there is no leader; Consul uses this \
+         status for both",
+    ),
+    (
+        "503",
+        "For health endpoints: status critical or maintenance",
+    ),
 ];
 
 /// The OpenAPI document of `routes`.
@@ -36,7 +55,8 @@ pub(crate) fn describe(routes: impl Iterator<Item = &'static Route>) -> Value {
     let mut generator = settings.into_generator();
     let mut paths = json!({});
     for route in routes {
-        paths[route.template][route.method.to_lowercase()] = describe_operation(route, &mut generator);
+        paths[route.template][route.method.to_lowercase()] =
+            describe_operation(route, &mut generator);
     }
     let mut schemas = generator.take_definitions(true);
     for (name, schema) in &mut schemas {
@@ -50,7 +70,10 @@ pub(crate) fn describe(routes: impl Iterator<Item = &'static Route>) -> Value {
         .iter()
         .map(|(status, meaning)| {
             let text = json!({"text/plain": {"schema": {"type": "string"}}});
-            ((*status).to_owned(), json!({"description": meaning, "content": text}))
+            (
+                (*status).to_owned(),
+                json!({"description": meaning, "content": text}),
+            )
         })
         .collect();
     json!({
@@ -89,17 +112,28 @@ fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     if let Some(Value::Object(kinds)) = &mut answer
         && has_change_stream(route)
     {
-        kinds.insert(MEDIA_TYPE.to_owned(), json!({"schema": {"$ref": "#/components/schemas/ChangeLine"}}));
+        kinds.insert(
+            MEDIA_TYPE.to_owned(),
+            json!({"schema": {"$ref": "#/components/schemas/ChangeLine"}}),
+        );
     }
-    let success = answer
-        .map_or_else(|| json!({"description": "Done"}), |content| json!({"description": "Done", "content": content}));
+    let success = answer.map_or_else(
+        || json!({"description": "Done"}),
+        |content| json!({"description": "Done", "content": content}),
+    );
     responses.insert("200".to_owned(), success);
     for (status, _) in STATUSES {
-        responses.insert(status.to_owned(), json!({"$ref": format!("#/components/responses/{status}")}));
+        responses.insert(
+            status.to_owned(),
+            json!({"$ref": format!("#/components/responses/{status}")}),
+        );
     }
     for status in route.also {
         let content = content(route.answer, generator);
-        responses.insert((*status).to_owned(), json!({"description": "Failed", "content": content}));
+        responses.insert(
+            (*status).to_owned(),
+            json!({"description": "Failed", "content": content}),
+        );
     }
     let mut described = json!({
         "operationId": operation_id(route),
@@ -112,7 +146,8 @@ fn describe_operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     if let Some(mut content) = content(route.body, generator) {
         // Handlers decide which fields are required.
         strip_required(&mut content);
-        described["requestBody"] = json!({"required": !matches!(route.body, Body::Maybe(_)), "content": content});
+        described["requestBody"] =
+            json!({"required": !matches!(route.body, Body::Maybe(_)), "content": content});
     }
     described
 }
@@ -144,14 +179,23 @@ fn change_line() -> Value {
 }
 
 fn operation_id(route: &Route) -> String {
-    let words = route.path().split('/').filter(|word| !word.is_empty() && *word != "v1");
+    let words = route
+        .path()
+        .split('/')
+        .filter(|word| !word.is_empty() && *word != "v1");
     let words: Vec<&str> = std::iter::once(route.method).chain(words).collect();
     words.join("-").to_lowercase()
 }
 
 /// The family of a path: its first segment.
 fn tag(route: &Route) -> &'static str {
-    route.path().trim_start_matches("/v1/").trim_matches('/').split('/').next().unwrap_or_default()
+    route
+        .path()
+        .trim_start_matches("/v1/")
+        .trim_matches('/')
+        .split('/')
+        .next()
+        .unwrap_or_default()
 }
 
 fn describe_parameter(parameter: &Parameter) -> Value {
@@ -169,15 +213,23 @@ fn describe_parameter(parameter: &Parameter) -> Value {
 fn content(body: Body, generator: &mut SchemaGenerator) -> Option<Value> {
     match body {
         Body::Empty => None,
-        Body::Json(shape) | Body::Maybe(shape) => Some(json!({"application/json": {"schema": shape(generator)}})),
-        Body::Object(members) => Some(json!({"application/json": {"schema": object(members)}})),
-        Body::Objects(members) => {
-            Some(json!({"application/json": {"schema": {"type": "array", "items": object(members)}}}))
+        Body::Json(shape) | Body::Maybe(shape) => {
+            Some(json!({"application/json": {"schema": shape(generator)}}))
         }
+        Body::Object(members) => Some(json!({"application/json": {"schema": object(members)}})),
+        Body::Objects(members) => Some(
+            json!({"application/json": {"schema": {"type": "array", "items": object(members)}}}),
+        ),
         Body::Several(bodies) => {
             let mut all = Map::new();
             for content in bodies.iter().filter_map(|body| content(*body, generator)) {
-                all.extend(content.as_object().into_iter().flatten().map(|(kind, body)| (kind.clone(), body.clone())));
+                all.extend(
+                    content
+                        .as_object()
+                        .into_iter()
+                        .flatten()
+                        .map(|(kind, body)| (kind.clone(), body.clone())),
+                );
             }
             Some(Value::Object(all))
         }
@@ -211,7 +263,11 @@ mod tests {
         for route in route_table::all() {
             let described = &document["paths"][route.template][route.method.to_lowercase()];
             assert_eq!(described["summary"], route.about, "{}", route.path());
-            assert!(described["responses"]["200"].is_object(), "{}", route.path());
+            assert!(
+                described["responses"]["200"].is_object(),
+                "{}",
+                route.path()
+            );
         }
     }
 

@@ -9,8 +9,9 @@ use http::{HeaderValue, Method};
 use serde_json::{Map, Value};
 
 use crate::handlers::{
-    acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, history, kv,
-    operator, problems, prometheus, query, release, resolve, session, snapshot, status, traffic, txn, ui, xds,
+    acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway,
+    health, history, kv, operator, problems, prometheus, query, release, resolve, session,
+    snapshot, status, traffic, txn, ui, xds,
 };
 use crate::response::reply;
 use crate::route::schema::schema_of;
@@ -74,10 +75,15 @@ static FAMILIES: &[&[Route]] = &[
 ];
 
 /// Declared here because the document is generated from this table.
-const OPENAPI: &[Route] = &[route::get("/v1/openapi.json", "The OpenAPI document of this API", |call| {
-    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| reply::encode(&openapi::describe(all()), true));
-    Box::pin(async { Ok(reply::json_bytes(call.api.heavy(|| DOCUMENT.clone()).await)) })
-})
+const OPENAPI: &[Route] = &[route::get(
+    "/v1/openapi.json",
+    "The OpenAPI document of this API",
+    |call| {
+        static DOCUMENT: LazyLock<Bytes> =
+            LazyLock::new(|| reply::encode(&openapi::describe(all()), true));
+        Box::pin(async { Ok(reply::json_bytes(call.api.heavy(|| DOCUMENT.clone()).await)) })
+    },
+)
 .local()
 .returns(schema_of::<Map<String, Value>>())
 .marked(Mark::Extension)
@@ -95,7 +101,9 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn route(&self, method: &Method) -> Option<&'static Route> {
-        self.routes.iter().find(|route| route.method == method.as_str())
+        self.routes
+            .iter()
+            .find(|route| route.method == method.as_str())
     }
 }
 
@@ -104,7 +112,12 @@ static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| {
     let entry = |(place, routes): (usize, &'static [Route])| {
         let methods: Vec<&str> = routes.iter().map(|route| route.method).collect();
         let allowed = HeaderValue::try_from(format!("OPTIONS,{}", methods.join(",")));
-        Entry { path: routes[0].path(), routes, allowed: allowed.expect("names of methods fit into a header"), place }
+        Entry {
+            path: routes[0].path(),
+            routes,
+            allowed: allowed.expect("names of methods fit into a header"),
+            place,
+        }
     };
     let mut entries: Vec<Entry> = by_path().enumerate().map(entry).collect();
     entries.sort_unstable_by_key(|entry| entry.path);
@@ -113,7 +126,9 @@ static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| {
 
 /// The routes of one path are declared next to each other.
 fn by_path() -> impl Iterator<Item = &'static [Route]> {
-    FAMILIES.iter().flat_map(|family| family.chunk_by(|one, next| one.template == next.template))
+    FAMILIES
+        .iter()
+        .flat_map(|family| family.chunk_by(|one, next| one.template == next.template))
 }
 
 /// All routes.
@@ -145,16 +160,32 @@ mod tests {
     #[test]
     fn paths_are_matched_to_routes_and_arguments() {
         let check = |path: &str, expect: Option<(&str, &str)>| {
-            assert_eq!(find(path).map(|(entry, rest)| (entry.path, rest)), expect, "{path}");
+            assert_eq!(
+                find(path).map(|(entry, rest)| (entry.path, rest)),
+                expect,
+                "{path}"
+            );
         };
         check("/v1/kv/", Some(("/v1/kv/", "")));
         check("/v1/kv/a/b c/d", Some(("/v1/kv/", "a/b c/d")));
         check("/v1/kv", None);
-        check("/v1/agent/service/register", Some(("/v1/agent/service/register", "")));
+        check(
+            "/v1/agent/service/register",
+            Some(("/v1/agent/service/register", "")),
+        );
         check("/v1/agent/service/web", Some(("/v1/agent/service/", "web")));
-        check("/v1/agent/service/deregister/a/b", Some(("/v1/agent/service/deregister/", "a/b")));
-        check("/v1/agent/health/service/name/x", Some(("/v1/agent/health/service/name/", "x")));
-        check("/v1/agent/service/registered", Some(("/v1/agent/service/", "registered")));
+        check(
+            "/v1/agent/service/deregister/a/b",
+            Some(("/v1/agent/service/deregister/", "a/b")),
+        );
+        check(
+            "/v1/agent/health/service/name/x",
+            Some(("/v1/agent/health/service/name/", "x")),
+        );
+        check(
+            "/v1/agent/service/registered",
+            Some(("/v1/agent/service/", "registered")),
+        );
         check("/v1/status/leader", Some(("/v1/status/leader", "")));
         check("/v1/status/leader/x", None);
         check("/v1/nope", None);

@@ -14,8 +14,8 @@ use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};
 use crate::route::{Bridged, Handler, Host, Mark, Place, ResponseFuture, Right, Route};
 
-/// The largest body, in bytes, that is decoded for a caller who may write nothing of its kind. The refusal of such a
-/// body can name the object.
+/// The largest body, in bytes, that is decoded for a caller who may write nothing of its kind. The
+/// refusal of such a body can name the object.
 const UNADMITTED_BODY_MAX: u64 = 16 * 1024;
 
 /// Runs a route on this node, or passes the request on. `target` is its path and query as received.
@@ -27,9 +27,20 @@ pub(crate) async fn run(
 ) -> Result<Response, Failure> {
     let role = call.api.cluster.role();
     let is_leader = route.host == Host::Leader && call.api.cluster.is_leader();
-    let node = Standing { role, is_leader, is_guarded: role == Role::ReadReplica && call.api.acl.is_leader_guarded() };
-    let mut datacenter = call.other_datacenter().filter(|_| route.place != Place::Local).unwrap_or_default();
-    let mut about = if datacenter.is_empty() { about(call, route) } else { About::OtherDatacenter };
+    let node = Standing {
+        role,
+        is_leader,
+        is_guarded: role == Role::ReadReplica && call.api.acl.is_leader_guarded(),
+    };
+    let mut datacenter = call
+        .other_datacenter()
+        .filter(|_| route.place != Place::Local)
+        .unwrap_or_default();
+    let mut about = if datacenter.is_empty() {
+        about(call, route)
+    } else {
+        About::OtherDatacenter
+    };
     loop {
         // Boxed, because the state of the largest branch is copied for every request.
         match destination(route, node, about, call.link) {
@@ -44,8 +55,12 @@ pub(crate) async fn run(
             },
             Destination::Server => return Box::pin(server_read::read(call, route, target)).await,
             Destination::Leader => return Box::pin(to_leader(call, route, target)).await,
-            Destination::Copy => return Box::pin(copy_read::read(call, route, &datacenter, target)).await,
-            Destination::Datacenter => return Box::pin(to_datacenter(call, route, &datacenter, target)).await,
+            Destination::Copy => {
+                return Box::pin(copy_read::read(call, route, &datacenter, target)).await;
+            }
+            Destination::Datacenter => {
+                return Box::pin(to_datacenter(call, route, &datacenter, target)).await;
+            }
             Destination::Primary => return Box::pin(to_primary(call, route, target)).await,
             Destination::Nowhere => return Err(refusal(about)),
         }
@@ -66,16 +81,28 @@ fn refusal(about: About) -> Failure {
     match about {
         About::OtherDatacenter => Failure::Datacenter,
         About::Global => Failure::NotPrimary,
-        _ => Failure::Forbidden("Permission denied: other datacenters cannot call this route".to_owned()),
+        _ => Failure::Forbidden(
+            "Permission denied: other datacenters cannot call this route".to_owned(),
+        ),
     }
 }
 
 fn is_bridged(call: &Call<'_>, route: &Route) -> bool {
-    route.bridged != Bridged::No && call.api.consul.current(&call.api.cluster.registry()).is_some()
+    route.bridged != Bridged::No
+        && call
+            .api
+            .consul
+            .current(&call.api.cluster.registry())
+            .is_some()
 }
 
 /// Runs a route here, unless a move from Consul gives its data another home.
-async fn at_home(call: &mut Call<'_>, of_path: &[Route], route: &Route, target: &str) -> Result<Response, Failure> {
+async fn at_home(
+    call: &mut Call<'_>,
+    of_path: &[Route],
+    route: &Route,
+    target: &str,
+) -> Result<Response, Failure> {
     let api = call.api;
     while is_bridged(call, route)
         && let Some(link) = Box::pin(moving::settled(call, route)).await?
@@ -109,7 +136,11 @@ async fn here(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<R
     })
 }
 
-async fn respond(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<Response, Failure> {
+async fn respond(
+    call: &mut Call<'_>,
+    of_path: &[Route],
+    route: &Route,
+) -> Result<Response, Failure> {
     admit(call, route)?;
     if route.writes() {
         call.note_undeclared(of_path, route).await?;
@@ -121,9 +152,10 @@ async fn respond(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Resul
             let mut query = prepare(call, &options, |options| build(call, options)).await?;
             query.has_stream &= route.streams();
             // An index that this cluster has not reached is one of Consul's.
-            options
-                .index
-                .take_if(|seen| is_bridged(call, route) && *seen > query.index(&call.api.cluster.registry()).on_wire());
+            options.index.take_if(|seen| {
+                is_bridged(call, route)
+                    && *seen > query.index(&call.api.cluster.registry()).on_wire()
+            });
             Box::pin(read(call, &options, query)).await
         }
     }
@@ -132,12 +164,21 @@ async fn respond(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Resul
 /// Refuses a caller without the declared right, before the body is read.
 fn admit(call: &Call<'_>, route: &Route) -> Result<(), Failure> {
     if !call.api.acl.is_enabled() {
-        return if route.is(Mark::AccessControl) { Err(Failure::NoAccessControl) } else { Ok(()) };
+        return if route.is(Mark::AccessControl) {
+            Err(Failure::NoAccessControl)
+        } else {
+            Ok(())
+        };
     }
-    let is_large = call.body.as_ref().is_some_and(|body| body.is_longer_than(UNADMITTED_BODY_MAX));
+    let is_large = call
+        .body
+        .as_ref()
+        .is_some_and(|body| body.is_longer_than(UNADMITTED_BODY_MAX));
     match route.right {
         Right::Global(resource, level) => call.permit(resource, "", level),
-        Right::Agent(level) => call.permit(Resource::Agent, call.api.identity.node_name.as_str(), level),
+        Right::Agent(level) => {
+            call.permit(Resource::Agent, call.api.identity.node_name.as_str(), level)
+        }
         Right::Writing(kinds) if is_large => Ok(call.access()?.permit_any(kinds, Level::Write)?),
         Right::Writing(_) | Right::OnObjects => Ok(()),
     }

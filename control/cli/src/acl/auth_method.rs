@@ -223,7 +223,10 @@ fn write_method(flags: &MethodWrite, body: &mut Value) -> Result<(), Failure> {
         ("ServiceAccountJWT", &flags.kubernetes_service_account_jwt),
     ] {
         // The server refuses settings that are not an object.
-        if let Some(word) = word.as_ref().filter(|_| body["Config"].is_object() || body["Config"].is_null()) {
+        if let Some(word) = word
+            .as_ref()
+            .filter(|_| body["Config"].is_object() || body["Config"].is_null())
+        {
             body["Config"][field] = argument_text(word)?.into();
         }
     }
@@ -237,28 +240,53 @@ pub(crate) async fn methods(methods: Methods) -> CommandResult {
             let mut body = json!({});
             write_method(&flags, &mut body)?;
             let doing = "Failed to create new auth method";
-            let answer = flags.client.api()?.put_json(doing, Target::new("/v1/acl/auth-method"), &body).await?;
+            let answer = flags
+                .client
+                .api()?
+                .put_json(doing, Target::new("/v1/acl/auth-method"), &body)
+                .await?;
             print_object(&decode(doing, &answer)?, &flags.shape, method)?;
         }
         MethodCommand::Update(flags) => {
             let api = flags.client.api()?;
-            let mut body = api.json("Error reading auth method", Target::of(METHOD, &flags.name)).await?;
+            let mut body = api
+                .json("Error reading auth method", Target::of(METHOD, &flags.name))
+                .await?;
             write_method(&flags, &mut body)?;
             let doing = "Error updating auth method";
-            let answer = api.put_json(doing, Target::of(METHOD, &flags.name), &body).await?;
+            let answer = api
+                .put_json(doing, Target::of(METHOD, &flags.name), &body)
+                .await?;
             print_object(&decode(doing, &answer)?, &flags.shape, method)?;
         }
         MethodCommand::Read(flags) => {
-            let found = flags.client.api()?.json("Error reading auth method", Target::of(METHOD, &flags.name)).await?;
+            let found = flags
+                .client
+                .api()?
+                .json("Error reading auth method", Target::of(METHOD, &flags.name))
+                .await?;
             print_object(&found, &flags.shape, method)?;
         }
         MethodCommand::Delete(flags) => {
-            flags.client.api()?.delete("Error deleting auth method", Target::of(METHOD, &flags.name)).await?;
+            flags
+                .client
+                .api()?
+                .delete(
+                    "Error deleting auth method",
+                    Target::of(METHOD, &flags.name),
+                )
+                .await?;
             print_line(format!("Auth method {:?} deleted successfully", flags.name))?;
         }
         MethodCommand::List(flags) => {
             let target = Target::new("/v1/acl/auth-methods");
-            let found = rows(flags.client.api()?.json("Error listing auth methods", target).await?);
+            let found = rows(
+                flags
+                    .client
+                    .api()?
+                    .json("Error listing auth methods", target)
+                    .await?,
+            );
             listed(&found, &flags.shape, method)?;
         }
     }
@@ -288,14 +316,23 @@ pub(crate) async fn rules(rules: Rules) -> CommandResult {
             let mut body = json!({});
             write_rule(&flags, &mut body);
             let doing = "Failed to create new binding rule";
-            let answer = flags.client.api()?.put_json(doing, Target::new("/v1/acl/binding-rule"), &body).await?;
+            let answer = flags
+                .client
+                .api()?
+                .put_json(doing, Target::new("/v1/acl/binding-rule"), &body)
+                .await?;
             print_object(&decode(doing, &answer)?, &flags.shape, rule)?;
         }
         RuleCommand::Update(flags) => {
             let api = flags.client.api()?;
-            let id = flags.id.as_deref().ok_or_else(|| Failure::usage("Must specify the -id parameter"))?;
+            let id = flags
+                .id
+                .as_deref()
+                .ok_or_else(|| Failure::usage("Must specify the -id parameter"))?;
             let id = whole_id(&api, "binding rule", RULES, "ID", id).await?;
-            let mut body = api.json("Error reading binding rule", Target::of(RULE, &id)).await?;
+            let mut body = api
+                .json("Error reading binding rule", Target::of(RULE, &id))
+                .await?;
             write_rule(&flags, &mut body);
             let doing = "Error updating binding rule";
             let answer = api.put_json(doing, Target::of(RULE, &id), &body).await?;
@@ -304,17 +341,29 @@ pub(crate) async fn rules(rules: Rules) -> CommandResult {
         RuleCommand::Read(flags) => {
             let api = flags.client.api()?;
             let id = whole_id(&api, "binding rule", RULES, "ID", &flags.id).await?;
-            print_object(&api.json("Error reading binding rule", Target::of(RULE, &id)).await?, &flags.shape, rule)?;
+            print_object(
+                &api.json("Error reading binding rule", Target::of(RULE, &id))
+                    .await?,
+                &flags.shape,
+                rule,
+            )?;
         }
         RuleCommand::Delete(flags) => {
             let api = flags.client.api()?;
             let id = whole_id(&api, "binding rule", RULES, "ID", &flags.id).await?;
-            api.delete("Error deleting binding rule", Target::of(RULE, &id)).await?;
+            api.delete("Error deleting binding rule", Target::of(RULE, &id))
+                .await?;
             print_line(format!("Binding rule {id:?} deleted successfully"))?;
         }
         RuleCommand::List(flags) => {
             let target = Target::new(RULES).maybe("authmethod", flags.method.as_deref());
-            let found = rows(flags.client.api()?.json("Error listing binding rules", target).await?);
+            let found = rows(
+                flags
+                    .client
+                    .api()?
+                    .json("Error listing binding rules", target)
+                    .await?,
+            );
             listed(&found, &flags.shape, rule)?;
         }
     }
@@ -326,20 +375,36 @@ pub(crate) async fn templates(templates: Templates) -> CommandResult {
     match templates.command {
         TemplateCommand::List(flags) => {
             let target = Target::new("/v1/acl/templated-policies");
-            let found: Value = flags.client.api()?.json("Error listing templated policies", target).await?;
-            let found: Vec<Value> = found.as_object().into_iter().flat_map(|map| map.values().cloned()).collect();
+            let found: Value = flags
+                .client
+                .api()?
+                .json("Error listing templated policies", target)
+                .await?;
+            let found: Vec<Value> = found
+                .as_object()
+                .into_iter()
+                .flat_map(|map| map.values().cloned())
+                .collect();
             listed(&found, &flags.shape, template)?;
         }
         TemplateCommand::Read(flags) => {
             let target = Target::new(format!("/v1/acl/templated-policy/name/{}", flags.name));
-            let found = flags.client.api()?.json("Error reading templated policy", target).await?;
+            let found = flags
+                .client
+                .api()?
+                .json("Error reading templated policy", target)
+                .await?;
             print_object(&found, &flags.shape, template)?;
         }
         TemplateCommand::Preview(flags) => {
             let target = Target::new(format!("/v1/acl/templated-policy/preview/{}", flags.name));
             let body = variables(&flags.var)?.to_string();
             let doing = "Failed to generate the templated policy preview";
-            let answer = flags.client.api()?.send(doing, Method::POST, target, body).await?;
+            let answer = flags
+                .client
+                .api()?
+                .send(doing, Method::POST, target, body)
+                .await?;
             print_object(&decode(doing, &answer)?, &flags.shape, policy)?;
         }
     }

@@ -1,4 +1,5 @@
-//! `acl`: bootstrap, agent tokens, and the subcommands for tokens, policies, roles and auth methods.
+//! `acl`: bootstrap, agent tokens, and the subcommands for tokens, policies, roles and auth
+//! methods.
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -52,7 +53,8 @@ struct Bootstrap {
 struct SetAgentToken {
     #[command(flatten)]
     client: ClientFlags,
-    /// Type of the token: default, agent, recovery, replication, config_file_service_registration or dns
+    /// Type of the token: default, agent, recovery, replication, config_file_service_registration
+    /// or dns
     kind: String,
     /// Secret of the token
     secret: crate::client::Secret,
@@ -69,10 +71,19 @@ pub(crate) async fn run(acl: Acl) -> CommandResult {
         AclCommand::BindingRule(rules) => auth_method::rules(rules).await,
         AclCommand::TemplatedPolicy(templates) => auth_method::templates(templates).await,
         AclCommand::SetAgentToken(set) => {
-            let target =
-                Target::of("/v1/agent/token/", if set.kind == "recovery" { "agent_recovery" } else { &set.kind });
+            let target = Target::of(
+                "/v1/agent/token/",
+                if set.kind == "recovery" {
+                    "agent_recovery"
+                } else {
+                    &set.kind
+                },
+            );
             let doing = format!("Failed to set ACL token {:?}", set.kind);
-            set.client.api()?.put_json(&doing, target, &json!({"Token": set.secret.0})).await?;
+            set.client
+                .api()?
+                .put_json(&doing, target, &json!({"Token": set.secret.0}))
+                .await?;
             print_line(format!("ACL token {:?} set successfully", set.kind))?;
             Ok(0)
         }
@@ -85,13 +96,20 @@ async fn create_first_token(bootstrap: Bootstrap) -> CommandResult {
         Some(path) => {
             let secret = file_text(path)?.trim().to_owned();
             if secret.is_empty() {
-                return Err(Failure::new(Kind::Usage, format!("{path} contains no secret")));
+                return Err(Failure::new(
+                    Kind::Usage,
+                    format!("{path} contains no secret"),
+                ));
             }
             json!({"BootstrapSecret": secret}).to_string()
         }
     };
     let doing = "Failed ACL bootstrapping";
-    let answer = bootstrap.client.api()?.put(doing, Target::new("/v1/acl/bootstrap"), body).await?;
+    let answer = bootstrap
+        .client
+        .api()?
+        .put(doing, Target::new("/v1/acl/bootstrap"), body)
+        .await?;
     let made: Value = decode(doing, &answer)?;
     print_object(&made, &bootstrap.shape, token)?;
     Ok(0)

@@ -9,16 +9,33 @@ use crate::flags::{ListFlag, ShapeFlag};
 use crate::output::{print_line, text};
 
 /// Prints one object.
-pub(crate) fn print_object(value: &Value, shape: &ShapeFlag, lines: fn(&Value) -> String) -> Result<(), Failure> {
-    if shape.is_data() { shape.print(value) } else { print_line(lines(value).trim_end()) }
+pub(crate) fn print_object(
+    value: &Value,
+    shape: &ShapeFlag,
+    lines: fn(&Value) -> String,
+) -> Result<(), Failure> {
+    if shape.is_data() {
+        shape.print(value)
+    } else {
+        print_line(lines(value).trim_end())
+    }
 }
 
 /// Prints a list of objects, with an empty line after each.
-pub(crate) fn listed(found: &[Value], shape: &ListFlag, lines: fn(&Value) -> String) -> Result<(), Failure> {
+pub(crate) fn listed(
+    found: &[Value],
+    shape: &ListFlag,
+    lines: fn(&Value) -> String,
+) -> Result<(), Failure> {
     if shape.is_data() {
         // The fields by which other commands identify the object.
         let fields = ["AccessorID", "Name", "TemplateName", "ID"];
-        return shape.print(&found, found.iter().filter_map(|row| fields.iter().find_map(|field| row[field].as_str())));
+        return shape.print(
+            &found,
+            found
+                .iter()
+                .filter_map(|row| fields.iter().find_map(|field| row[field].as_str())),
+        );
     }
     found.iter().try_for_each(|value| print_line(lines(value)))
 }
@@ -28,7 +45,11 @@ fn members(value: &Value, titles: &[(&str, &str)]) -> String {
     let mut lines = String::new();
     for (title, member) in titles {
         if !value[*member].is_null() {
-            lines.push_str(&format!("{:<18}{}\n", format!("{title}:"), text(value, member)));
+            lines.push_str(&format!(
+                "{:<18}{}\n",
+                format!("{title}:"),
+                text(value, member)
+            ));
         }
     }
     lines
@@ -40,27 +61,49 @@ fn list(value: &Value, title: &str, member: &str, line: impl Fn(&Value) -> Strin
     if found.is_empty() {
         return String::new();
     }
-    let lines: Vec<String> = found.iter().map(|row| format!("   {}\n", line(row))).collect();
+    let lines: Vec<String> = found
+        .iter()
+        .map(|row| format!("   {}\n", line(row)))
+        .collect();
     format!("{title}:\n{}", lines.concat())
 }
 
 fn joined(value: &Value, member: &str, otherwise: &str) -> String {
-    let found: Vec<String> =
-        rows(value[member].clone()).iter().filter_map(|row| row.as_str().map(str::to_owned)).collect();
-    if found.is_empty() { otherwise.to_owned() } else { found.join(", ") }
+    let found: Vec<String> = rows(value[member].clone())
+        .iter()
+        .filter_map(|row| row.as_str().map(str::to_owned))
+        .collect();
+    if found.is_empty() {
+        otherwise.to_owned()
+    } else {
+        found.join(", ")
+    }
 }
 
 fn links(value: &Value) -> String {
     let link = |row: &Value| format!("{} - {}", text(row, "ID"), text(row, "Name"));
-    let service =
-        |row: &Value| format!("{} (Datacenters: {})", text(row, "ServiceName"), joined(row, "Datacenters", "all"));
-    let node = |row: &Value| format!("{} (Datacenter: {})", text(row, "NodeName"), text(row, "Datacenter"));
+    let service = |row: &Value| {
+        format!(
+            "{} (Datacenters: {})",
+            text(row, "ServiceName"),
+            joined(row, "Datacenters", "all")
+        )
+    };
+    let node = |row: &Value| {
+        format!(
+            "{} (Datacenter: {})",
+            text(row, "NodeName"),
+            text(row, "Datacenter")
+        )
+    };
     [
         list(value, "Policies", "Policies", link),
         list(value, "Roles", "Roles", link),
         list(value, "Service Identities", "ServiceIdentities", service),
         list(value, "Node Identities", "NodeIdentities", node),
-        list(value, "Templated Policies", "TemplatedPolicies", |row| text(row, "TemplateName")),
+        list(value, "Templated Policies", "TemplatedPolicies", |row| {
+            text(row, "TemplateName")
+        }),
     ]
     .concat()
 }
@@ -77,22 +120,44 @@ pub(crate) fn token(value: &Value) -> String {
         ("Expiration Time", "ExpirationTime"),
     ];
     let expanded = rows(value["ExpandedPolicies"].clone());
-    let expanded: String = expanded.iter().map(|row| format!("\nPolicy:\n{}", policy(row))).collect();
+    let expanded: String = expanded
+        .iter()
+        .map(|row| format!("\nPolicy:\n{}", policy(row)))
+        .collect();
     members(value, &titles) + &links(value) + &expanded
 }
 
 /// A policy.
 pub(crate) fn policy(value: &Value) -> String {
-    let titles = [("ID", "ID"), ("Name", "Name"), ("Description", "Description")];
-    let datacenters = format!("{:<18}{}\n", "Datacenters:", joined(value, "Datacenters", ""));
+    let titles = [
+        ("ID", "ID"),
+        ("Name", "Name"),
+        ("Description", "Description"),
+    ];
+    let datacenters = format!(
+        "{:<18}{}\n",
+        "Datacenters:",
+        joined(value, "Datacenters", "")
+    );
     let rules = text(value, "Rules");
-    let rules = if rules.is_empty() { String::new() } else { format!("Rules:\n{}\n", rules.trim_end()) };
+    let rules = if rules.is_empty() {
+        String::new()
+    } else {
+        format!("Rules:\n{}\n", rules.trim_end())
+    };
     members(value, &titles) + &datacenters + &rules
 }
 
 /// A role.
 pub(crate) fn role(value: &Value) -> String {
-    members(value, &[("ID", "ID"), ("Name", "Name"), ("Description", "Description")]) + &links(value)
+    members(
+        value,
+        &[
+            ("ID", "ID"),
+            ("Name", "Name"),
+            ("Description", "Description"),
+        ],
+    ) + &links(value)
 }
 
 /// An auth method.
@@ -105,7 +170,11 @@ pub(crate) fn method(value: &Value) -> String {
         ("MaxTokenTTL", "MaxTokenTTL"),
         ("TokenLocality", "TokenLocality"),
     ];
-    let config = if value["Config"].is_object() { format!("Config:\n{:#}\n", value["Config"]) } else { String::new() };
+    let config = if value["Config"].is_object() {
+        format!("Config:\n{:#}\n", value["Config"])
+    } else {
+        String::new()
+    };
     members(value, &titles) + &config
 }
 
@@ -144,31 +213,59 @@ pub(crate) struct Which {
 }
 
 impl Which {
-    /// Reads the object. `one` is the path of a single object (`/v1/acl/policy/`), `all` that of the list.
-    pub(crate) async fn find(&self, api: &Api, what: &str, one: &str, all: &str) -> Result<Value, Failure> {
+    /// Reads the object. `one` is the path of a single object (`/v1/acl/policy/`), `all` that of
+    /// the list.
+    pub(crate) async fn find(
+        &self,
+        api: &Api,
+        what: &str,
+        one: &str,
+        all: &str,
+    ) -> Result<Value, Failure> {
         let doing = format!("Error reading {what}");
         match (&self.id, &self.name) {
             (Some(id), None) => {
                 let id = whole_id(api, what, all, "ID", id).await?;
                 api.json(&doing, Target::of(one, &id)).await
             }
-            (None, Some(name)) => api.json(&doing, Target::of(&format!("{one}name/"), name)).await,
-            _ => Err(Failure::usage("Must specify either the -id or -name parameters")),
+            (None, Some(name)) => {
+                api.json(&doing, Target::of(&format!("{one}name/"), name))
+                    .await
+            }
+            _ => Err(Failure::usage(
+                "Must specify either the -id or -name parameters",
+            )),
         }
     }
 }
 
 /// Completes a prefix of an id; a complete id is returned unchanged.
-pub(crate) async fn whole_id(api: &Api, what: &str, all: &str, member: &str, part: &str) -> Result<String, Failure> {
+pub(crate) async fn whole_id(
+    api: &Api,
+    what: &str,
+    all: &str,
+    member: &str,
+    part: &str,
+) -> Result<String, Failure> {
     const WHOLE: usize = 36;
     if part.len() >= WHOLE {
         return Ok(part.to_owned());
     }
-    let found = rows(api.json(&format!("Error listing {what}"), Target::new(all)).await?);
-    let ids: Vec<String> = found.iter().map(|row| text(row, member)).filter(|id| id.starts_with(part)).collect();
+    let found = rows(
+        api.json(&format!("Error listing {what}"), Target::new(all))
+            .await?,
+    );
+    let ids: Vec<String> = found
+        .iter()
+        .map(|row| text(row, member))
+        .filter(|id| id.starts_with(part))
+        .collect();
     match ids.as_slice() {
         [id] => Ok(id.clone()),
-        [] => Err(Failure::new(Kind::NotFound, format!("Error! no {what} has an id that begins with {part:?}"))),
+        [] => Err(Failure::new(
+            Kind::NotFound,
+            format!("Error! no {what} has an id that begins with {part:?}"),
+        )),
         _ => Err(Failure::usage(format!(
             "{part:?} matches the ids of several objects of type {what}; give more characters"
         ))),
@@ -202,7 +299,8 @@ pub(crate) struct Links {
 /// Links by id and by name, as the API expects them.
 pub(crate) fn linked(ids: &[String], names: &[String]) -> Vec<Value> {
     let ids = ids.iter().map(|id| json!({"ID": id}));
-    ids.chain(names.iter().map(|name| json!({"Name": name}))).collect()
+    ids.chain(names.iter().map(|name| json!({"Name": name})))
+        .collect()
 }
 
 impl Links {
@@ -224,7 +322,9 @@ impl Links {
         let mut nodes = Vec::new();
         for text in &self.node_identity {
             let Some((node, datacenter)) = text.rsplit_once(':') else {
-                return Err(Failure::usage(format!("-node-identity {text:?} is invalid; accepted: NODE:DATACENTER")));
+                return Err(Failure::usage(format!(
+                    "-node-identity {text:?} is invalid; accepted: NODE:DATACENTER"
+                )));
             };
             nodes.push(json!({"NodeName": node, "Datacenter": datacenter}));
         }
@@ -232,7 +332,8 @@ impl Links {
             body["NodeIdentities"] = json!(nodes);
         }
         if let Some(template) = &self.templated_policy {
-            body["TemplatedPolicies"] = json!([{"TemplateName": template, "TemplateVariables": variables(&self.var)?}]);
+            body["TemplatedPolicies"] =
+                json!([{"TemplateName": template, "TemplateVariables": variables(&self.var)?}]);
         }
         Ok(())
     }
@@ -243,7 +344,9 @@ pub(crate) fn variables(pairs: &[String]) -> Result<Value, Failure> {
     let mut variables = json!({});
     for pair in pairs {
         let Some((name, value)) = pair.split_once(':') else {
-            return Err(Failure::usage(format!("-var {pair:?} is invalid; accepted: NAME:VALUE")));
+            return Err(Failure::usage(format!(
+                "-var {pair:?} is invalid; accepted: NAME:VALUE"
+            )));
         };
         variables[name] = json!(value);
     }
@@ -258,8 +361,8 @@ mod tests {
     fn a_token_has_the_format_that_scripts_parse() {
         let value = json!({"AccessorID": "a", "SecretID": "s", "Description": "", "Local": false,
             "Policies": [{"ID": "1", "Name": "p"}], "ServiceIdentities": [{"ServiceName": "web"}]});
-        let expect = "AccessorID:       a\nSecretID:         s\nDescription:      \nLocal:            false\n\
-            Policies:\n   1 - p\nService Identities:\n   web (Datacenters: all)\n";
+        let expect = "AccessorID:       a\nSecretID:         s\nDescription:      \nLocal:            \
+             false\nPolicies:\n   1 - p\nService Identities:\n   web (Datacenters: all)\n";
         assert_eq!(token(&value), expect);
     }
 
@@ -275,7 +378,16 @@ mod tests {
         let expect = json!({"Policies": [{"Name": "p"}], "NodeIdentities": [1],
             "ServiceIdentities": [{"ServiceName": "web", "Datacenters": ["a", "b"]}, {"ServiceName": "db"}]});
         assert_eq!(body, expect);
-        let wrong = Links { node_identity: vec!["n1".into()], ..Links::default() };
-        assert!(wrong.write_to(&mut body).unwrap_err().text.contains("NODE:DATACENTER"));
+        let wrong = Links {
+            node_identity: vec!["n1".into()],
+            ..Links::default()
+        };
+        assert!(
+            wrong
+                .write_to(&mut body)
+                .unwrap_err()
+                .text
+                .contains("NODE:DATACENTER")
+        );
     }
 }

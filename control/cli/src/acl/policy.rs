@@ -60,8 +60,8 @@ struct PolicyCreate {
     /// Description
     #[arg(long, default_value = "")]
     description: String,
-    /// Rules as HCL or JSON, for example 'key_prefix "app/" { policy = "read" }'; `-` reads standard input, `@FILE` a
-    /// file
+    /// Rules as HCL or JSON, for example 'key_prefix "app/" { policy = "read" }'; `-` reads
+    /// standard input, `@FILE` a file
     #[arg(long)]
     rules: Option<String>,
     /// Apply the policy only in this datacenter; may be repeated
@@ -159,11 +159,21 @@ struct ObjectType {
     lines: fn(&Value) -> String,
 }
 
-const POLICY: ObjectType =
-    ObjectType { what: "policy", title: "Policy", one: "/v1/acl/policy/", all: "/v1/acl/policies", lines: policy };
+const POLICY: ObjectType = ObjectType {
+    what: "policy",
+    title: "Policy",
+    one: "/v1/acl/policy/",
+    all: "/v1/acl/policies",
+    lines: policy,
+};
 
-const ROLE: ObjectType =
-    ObjectType { what: "role", title: "Role", one: "/v1/acl/role/", all: "/v1/acl/roles", lines: role };
+const ROLE: ObjectType = ObjectType {
+    what: "role",
+    title: "Role",
+    one: "/v1/acl/role/",
+    all: "/v1/acl/roles",
+    lines: role,
+};
 
 impl ObjectType {
     async fn find(self, api: &Api, which: &Which) -> Result<Value, Failure> {
@@ -180,28 +190,44 @@ impl ObjectType {
 
     async fn update(self, api: &Api, shape: &ShapeFlag, body: &Value) -> CommandResult {
         let doing = format!("Error updating {}", self.what);
-        let answer = api.put_json(&doing, Target::of(self.one, &text(body, "ID")), body).await?;
+        let answer = api
+            .put_json(&doing, Target::of(self.one, &text(body, "ID")), body)
+            .await?;
         print_object(&decode(&doing, &answer)?, shape, self.lines)?;
         Ok(0)
     }
 
     async fn read(self, flags: Read) -> CommandResult {
         let api = flags.client.api()?;
-        print_object(&self.find(&api, &flags.which).await?, &flags.shape, self.lines)?;
+        print_object(
+            &self.find(&api, &flags.which).await?,
+            &flags.shape,
+            self.lines,
+        )?;
         Ok(0)
     }
 
     async fn delete(self, flags: Delete) -> CommandResult {
         let api = flags.client.api()?;
         let id = text(&self.find(&api, &flags.which).await?, "ID");
-        api.delete(&format!("Error deleting {} {id:?}", self.what), Target::of(self.one, &id)).await?;
+        api.delete(
+            &format!("Error deleting {} {id:?}", self.what),
+            Target::of(self.one, &id),
+        )
+        .await?;
         print_line(format!("{} {id:?} deleted successfully", self.title))?;
         Ok(0)
     }
 
     async fn list(self, flags: List) -> CommandResult {
         let doing = format!("Error listing {}", self.what);
-        let found = rows(flags.client.api()?.json(&doing, Target::new(self.all)).await?);
+        let found = rows(
+            flags
+                .client
+                .api()?
+                .json(&doing, Target::new(self.all))
+                .await?,
+        );
         listed(&found, &flags.shape, self.lines)?;
         Ok(0)
     }
@@ -212,7 +238,14 @@ pub(crate) async fn policies(policies: Policies) -> CommandResult {
     match policies.command {
         PolicyCommand::Create(flags) => {
             let mut body = json!({"Name": flags.name, "Description": flags.description});
-            body["Rules"] = json!(flags.rules.as_deref().map(argument_text).transpose()?.unwrap_or_default());
+            body["Rules"] = json!(
+                flags
+                    .rules
+                    .as_deref()
+                    .map(argument_text)
+                    .transpose()?
+                    .unwrap_or_default()
+            );
             if !flags.valid_datacenter.is_empty() {
                 body["Datacenters"] = json!(flags.valid_datacenter);
             }
@@ -221,13 +254,22 @@ pub(crate) async fn policies(policies: Policies) -> CommandResult {
         PolicyCommand::Update(flags) => {
             let api = flags.client.api()?;
             // Together with -id, -name is the new name.
-            let which =
-                Which { name: flags.which.name.clone().filter(|_| flags.which.id.is_none()), ..flags.which.clone() };
+            let which = Which {
+                name: flags
+                    .which
+                    .name
+                    .clone()
+                    .filter(|_| flags.which.id.is_none()),
+                ..flags.which.clone()
+            };
             let mut body = POLICY.find(&api, &which).await?;
             let changes = [
                 ("Name", flags.which.name.clone()),
                 ("Description", flags.description),
-                ("Rules", flags.rules.as_deref().map(argument_text).transpose()?),
+                (
+                    "Rules",
+                    flags.rules.as_deref().map(argument_text).transpose()?,
+                ),
             ];
             for (member, value) in changes {
                 if let Some(value) = value {
@@ -255,10 +297,19 @@ pub(crate) async fn roles(roles: Roles) -> CommandResult {
         }
         RoleCommand::Update(flags) => {
             let api = flags.client.api()?;
-            let which =
-                Which { name: flags.which.name.clone().filter(|_| flags.which.id.is_none()), ..flags.which.clone() };
+            let which = Which {
+                name: flags
+                    .which
+                    .name
+                    .clone()
+                    .filter(|_| flags.which.id.is_none()),
+                ..flags.which.clone()
+            };
             let mut body = ROLE.find(&api, &which).await?;
-            for (member, value) in [("Name", flags.which.name.clone()), ("Description", flags.description)] {
+            for (member, value) in [
+                ("Name", flags.which.name.clone()),
+                ("Description", flags.description),
+            ] {
                 if let Some(value) = value {
                     body[member] = json!(value);
                 }

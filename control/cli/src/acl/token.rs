@@ -166,12 +166,22 @@ pub(crate) async fn run(tokens: Tokens) -> CommandResult {
         TokenCommand::Delete(flags) => {
             let api = flags.client.api()?;
             let id = flags.which.id(&api).await?;
-            api.delete(&format!("Error deleting token {id:?}"), Target::of(ONE, &id)).await?;
+            api.delete(
+                &format!("Error deleting token {id:?}"),
+                Target::of(ONE, &id),
+            )
+            .await?;
             print_line(format!("Token {id:?} deleted successfully"))?;
             Ok(0)
         }
         TokenCommand::List(flags) => {
-            let found = rows(flags.client.api()?.json("Error listing tokens", Target::new(ALL)).await?);
+            let found = rows(
+                flags
+                    .client
+                    .api()?
+                    .json("Error listing tokens", Target::new(ALL))
+                    .await?,
+            );
             listed(&found, &flags.shape, token)?;
             Ok(0)
         }
@@ -196,7 +206,11 @@ async fn create(flags: Create) -> CommandResult {
         }
     }
     let doing = "Failed to create new token";
-    let answer = flags.client.api()?.put_json(doing, Target::new("/v1/acl/token"), &body).await?;
+    let answer = flags
+        .client
+        .api()?
+        .put_json(doing, Target::new("/v1/acl/token"), &body)
+        .await?;
     print_object(&decode(doing, &answer)?, &flags.shape, token)?;
     Ok(0)
 }
@@ -207,7 +221,12 @@ async fn read(flags: Read) -> CommandResult {
         true => Target::new("/v1/acl/token/self"),
         false => Target::of(ONE, &flags.which.id(&api).await?),
     };
-    let found: Value = api.json("Error reading token", target.flag("expanded", flags.expanded)).await?;
+    let found: Value = api
+        .json(
+            "Error reading token",
+            target.flag("expanded", flags.expanded),
+        )
+        .await?;
     print_object(&found, &flags.shape, token)?;
     Ok(0)
 }
@@ -215,7 +234,9 @@ async fn read(flags: Read) -> CommandResult {
 async fn update(flags: Update) -> CommandResult {
     let api = flags.client.api()?;
     let id = flags.which.id(&api).await?;
-    let mut body: Value = api.json("Error reading token", Target::of(ONE, &id)).await?;
+    let mut body: Value = api
+        .json("Error reading token", Target::of(ONE, &id))
+        .await?;
     if let Some(description) = flags.description {
         body["Description"] = json!(description);
     }
@@ -241,9 +262,14 @@ async fn update(flags: Update) -> CommandResult {
 async fn copy(flags: Copied) -> CommandResult {
     let api = flags.client.api()?;
     let id = flags.which.id(&api).await?;
-    let body = flags.description.map_or_else(|| json!({}), |description| json!({"Description": description}));
+    let body = flags.description.map_or_else(
+        || json!({}),
+        |description| json!({"Description": description}),
+    );
     let doing = "Failed to clone token";
-    let answer = api.put_json(doing, Target::new(format!("{ONE}{id}/clone")), &body).await?;
+    let answer = api
+        .put_json(doing, Target::new(format!("{ONE}{id}/clone")), &body)
+        .await?;
     print_object(&decode(doing, &answer)?, &flags.shape, token)?;
     Ok(0)
 }

@@ -22,21 +22,44 @@ pub(crate) struct Completion {
 }
 
 /// Prints the script, for the name under which the binary was called.
-pub(crate) async fn run(completion: Completion, mut root: clap::Command, exit_codes: ExitCodes) -> CommandResult {
+pub(crate) async fn run(
+    completion: Completion,
+    mut root: clap::Command,
+    exit_codes: ExitCodes,
+) -> CommandResult {
     if let Some(line) = &completion.line {
         root.build();
-        let Some(position) = Position::at_end(&root, line) else { return Ok(0) };
-        let words: BTreeSet<String> = position.fixed().into_iter().chain(live(&position).await).collect();
-        for word in words.iter().filter(|word| word.starts_with(&position.begun) && printable_cell(word) == **word) {
+        let Some(position) = Position::at_end(&root, line) else {
+            return Ok(0);
+        };
+        let words: BTreeSet<String> = position
+            .fixed()
+            .into_iter()
+            .chain(live(&position).await)
+            .collect();
+        for word in words
+            .iter()
+            .filter(|word| word.starts_with(&position.begun) && printable_cell(word) == **word)
+        {
             print_line(format!("{}{word}", position.lead))?;
         }
         return Ok(0);
     }
-    let name = if exit_codes == ExitCodes::Consul { "consul" } else { "callboard" };
+    let name = if exit_codes == ExitCodes::Consul {
+        "consul"
+    } else {
+        "callboard"
+    };
     let script = match completion.shell {
-        Shell::Bash => include_str!("script.bash").replace("callboard", name).into_bytes(),
-        Shell::Zsh => include_str!("script.zsh").replace("callboard", name).into_bytes(),
-        Shell::Fish => include_str!("script.fish").replace("callboard", name).into_bytes(),
+        Shell::Bash => include_str!("script.bash")
+            .replace("callboard", name)
+            .into_bytes(),
+        Shell::Zsh => include_str!("script.zsh")
+            .replace("callboard", name)
+            .into_bytes(),
+        Shell::Fish => include_str!("script.fish")
+            .replace("callboard", name)
+            .into_bytes(),
         shell => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut root, name, &mut script);

@@ -25,16 +25,25 @@ impl<'a> Position<'a> {
         let mut begun = words.pop()?;
         begun.pop();
         let (path, flags, lead) = Default::default();
-        let mut at = Position { path, command: root, argument: None, flags, lead, begun };
+        let mut at = Position {
+            path,
+            command: root,
+            argument: None,
+            flags,
+            lead,
+            begun,
+        };
         let mut positionals = 0;
         for word in words.iter().skip(1).skip_while(|word| *word == "consul") {
             if let Some(flag) = at.argument.take() {
-                at.flags.extend(flag.get_long().map(|name| (name, word.clone())));
+                at.flags
+                    .extend(flag.get_long().map(|name| (name, word.clone())));
             } else if let Some((flag, value)) = at.flag_with_value(word) {
                 at.flags.extend(flag.get_long().map(|name| (name, value)));
             } else if word.starts_with('-') {
-                at.argument =
-                    at.flag(word).filter(|flag| flag.get_action().takes_values() && !flag.is_require_equals_set());
+                at.argument = at.flag(word).filter(|flag| {
+                    flag.get_action().takes_values() && !flag.is_require_equals_set()
+                });
             } else if let Some(inner) = at.command.find_subcommand(word) {
                 at.path.push(inner.get_name());
                 at.command = inner;
@@ -54,20 +63,41 @@ impl<'a> Position<'a> {
     /// The words that the definition of the command line allows here.
     pub(super) fn fixed(&self) -> Vec<String> {
         if let Some(argument) = self.argument {
-            return argument.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
+            return argument
+                .get_possible_values()
+                .iter()
+                .map(|value| value.get_name().to_owned())
+                .collect();
         }
         if !self.begun.starts_with('-') {
-            return self.command.get_subcommands().map(|inner| inner.get_name().to_owned()).collect();
+            return self
+                .command
+                .get_subcommands()
+                .map(|inner| inner.get_name().to_owned())
+                .collect();
         }
-        let dashes = if self.begun.starts_with("--") { "--" } else { "-" };
-        let flags = self.command.get_arguments().filter(|flag| !flag.is_hide_set()).filter_map(Arg::get_long);
+        let dashes = if self.begun.starts_with("--") {
+            "--"
+        } else {
+            "-"
+        };
+        let flags = self
+            .command
+            .get_arguments()
+            .filter(|flag| !flag.is_hide_set())
+            .filter_map(Arg::get_long);
         flags.map(|name| format!("{dashes}{name}")).collect()
     }
 
     fn flag(&self, word: &str) -> Option<&'a Arg> {
         let name = word.strip_prefix('-')?.trim_start_matches('-');
-        let is_short = |flag: &Arg| flag.get_short().is_some_and(|short| name.chars().eq([short]));
-        self.command.get_arguments().find(|flag| flag.get_long() == Some(name) || is_short(flag))
+        let is_short = |flag: &Arg| {
+            flag.get_short()
+                .is_some_and(|short| name.chars().eq([short]))
+        };
+        self.command
+            .get_arguments()
+            .find(|flag| flag.get_long() == Some(name) || is_short(flag))
     }
 
     fn flag_with_value(&self, word: &str) -> Option<(&'a Arg, String)> {

@@ -14,9 +14,9 @@ use crate::output::write;
 
 /// Diagnose problems and suggest remedies
 ///
-/// Examines the whole path: the connection to the agent, TLS, clocks, the token, DNS, quorum and gossip, the services and
-/// resources of the node, and the calls that SDKs and sidecars report. With SERVICE, it also connects to the ports of the
-/// service's instances, as its callers do.
+/// Examines the whole path: the connection to the agent, TLS, clocks, the token, DNS, quorum and
+/// gossip, the services and resources of the node, and the calls that SDKs and sidecars report.
+/// With SERVICE, it also connects to the ports of the service's instances, as its callers do.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exit codes:
@@ -26,7 +26,8 @@ Exit codes:
 Examples:
   callboard doctor
   callboard doctor web
-  callboard doctor -http-addr 10.0.0.7:8500,10.0.0.8:8500   compares the clocks and views of two nodes
+  callboard doctor -http-addr 10.0.0.7:8500,10.0.0.8:8500   compares the clocks and views of two \
+                        nodes
   callboard doctor -o json | jq -r '.Findings[] | select(.Outcome == \"failed\") | .Remedy'")]
 pub(crate) struct Doctor {
     #[command(flatten)]
@@ -39,10 +40,15 @@ pub(crate) struct Doctor {
 
 /// Prints the findings.
 pub(crate) async fn run(doctor: Doctor) -> CommandResult {
-    let findings = judge(&Box::pin(facts::gather(&doctor.client, doctor.service.as_deref())).await?);
+    let findings =
+        judge(&Box::pin(facts::gather(&doctor.client, doctor.service.as_deref())).await?);
     match doctor.shape.is_data() {
         true => doctor.shape.print(&json!({"Findings": findings.0}))?,
         false => write(screen(&findings, &doctor.shape.terminal()).as_bytes())?,
     }
-    Ok(if findings.count(Outcome::Failed) > 0 { PROBLEMS_FOUND } else { 0 })
+    Ok(if findings.count(Outcome::Failed) > 0 {
+        PROBLEMS_FOUND
+    } else {
+        0
+    })
 }

@@ -46,14 +46,22 @@ pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result
     for address in api.client.servers() {
         facts.servers.push(server::examine(flags, address).await);
     }
-    let Some(answers) = facts.servers.iter().find(|server| matches!(server.answer, Some(Ok(_)))) else {
+    let Some(answers) = facts
+        .servers
+        .iter()
+        .find(|server| matches!(server.answer, Some(Ok(_))))
+    else {
         return Ok(facts);
     };
     let address = answers.address.clone();
     let flags = flags.at(&address);
     let api = flags.api()?;
     // The DNS server listens beside the API.
-    let host = address.authority().rsplit_once(':').map(|(host, _)| host).filter(|_| !address.is_unix());
+    let host = address
+        .authority()
+        .rsplit_once(':')
+        .map(|(host, _)| host)
+        .filter(|_| !address.is_unix());
     let node = node::examine(&flags, &api, host).await?;
     facts.cluster = Some(status::examine(&flags).await?);
     if let Some(service) = service {

@@ -68,21 +68,45 @@ impl Findings {
     }
 
     /// Records something that works, but should be changed.
-    pub(super) fn warning(&mut self, part: Part, text: impl Into<String>, remedy: impl Into<String>) {
+    pub(super) fn warning(
+        &mut self,
+        part: Part,
+        text: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
         self.add(part, Outcome::Warning, text, remedy);
     }
 
     /// Records a failed check.
-    pub(super) fn failed(&mut self, part: Part, text: impl Into<String>, remedy: impl Into<String>) {
+    pub(super) fn failed(
+        &mut self,
+        part: Part,
+        text: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
         self.add(part, Outcome::Failed, text, remedy);
     }
 
-    fn add(&mut self, part: Part, outcome: Outcome, text: impl Into<String>, remedy: impl Into<String>) {
-        self.0.push(Finding { part, outcome, text: text.into(), remedy: remedy.into() });
+    fn add(
+        &mut self,
+        part: Part,
+        outcome: Outcome,
+        text: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        self.0.push(Finding {
+            part,
+            outcome,
+            text: text.into(),
+            remedy: remedy.into(),
+        });
     }
 
     /// How many results have this outcome.
     pub(super) fn count(&self, outcome: Outcome) -> usize {
-        self.0.iter().filter(|finding| finding.outcome == outcome).count()
+        self.0
+            .iter()
+            .filter(|finding| finding.outcome == outcome)
+            .count()
     }
 }

@@ -1,6 +1,8 @@
-//! `doctor`: finds why something does not work, from the connection to the agent to the ports of a service.
+//! `doctor`: finds why something does not work, from the connection to the agent to the ports of a
+//! service.
 //!
-//! `server`, `dns`, `node` and `service` gather facts, `judge` decides what is wrong and what to do, and `screen` prints it.
+//! `server`, `dns`, `node` and `service` gather facts, `judge` decides what is wrong and what to
+//! do, and `screen` prints it.
 
 mod command;
 mod dns;

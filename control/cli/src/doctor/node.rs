@@ -26,7 +26,8 @@ pub(super) struct NodeFacts {
     pub(super) host: Sight<Value>,
     /// Its metrics as Prometheus text.
     pub(super) metrics: Option<String>,
-    /// The DNS response for the node's own service; none if it has no DNS server, or its port is unknown.
+    /// The DNS response for the node's own service; none if it has no DNS server, or its port is
+    /// unknown.
     pub(super) dns: Option<(DnsServer, Result<Reply, String>)>,
 }
 
@@ -34,19 +35,28 @@ pub(super) struct NodeFacts {
 ///
 /// # Errors
 /// If the node cannot be reached any more.
-pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) -> Result<NodeFacts, Failure> {
+pub(super) async fn examine(
+    flags: &ClientFlags,
+    api: &Api,
+    host: Option<&str>,
+) -> Result<NodeFacts, Failure> {
     let (own, token, registered, host_info) = tokio::try_join!(
         api.look::<Value>(Target::new("/v1/agent/self")),
         api.look(Target::new("/v1/acl/token/self")),
         api.look(Target::new("/v1/agent/services")),
         api.look(Target::new("/v1/agent/host")),
     )?;
-    let name = own.value().and_then(|own| own["Config"]["NodeName"].as_str()).map(str::to_owned);
+    let name = own
+        .value()
+        .and_then(|own| own["Config"]["NodeName"].as_str())
+        .map(str::to_owned);
     let catalogued = match &name {
         Some(name) => Some(api.look(Target::of("/v1/catalog/node/", name)).await?),
         None => None,
     };
-    let metrics = api.get("reading the metrics", Target::new("/metrics")).await;
+    let metrics = api
+        .get("reading the metrics", Target::new("/metrics"))
+        .await;
     let mut facts = NodeFacts {
         own,
         token_source: flags.token_source(),
@@ -55,10 +65,15 @@ pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) 
         catalogued,
         host: host_info,
         // Missing metrics are not a problem of the node.
-        metrics: metrics.ok().map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
+        metrics: metrics
+            .ok()
+            .map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
         dns: None,
     };
-    if let Some(server) = host.zip(facts.own.value()).and_then(|(host, own)| DnsServer::of(host, &own["DebugConfig"])) {
+    if let Some(server) = host
+        .zip(facts.own.value())
+        .and_then(|(host, own)| DnsServer::of(host, &own["DebugConfig"]))
+    {
         let reply = server.look_up(api, "consul").await?;
         facts.dns = Some((server, reply));
     }

@@ -13,7 +13,10 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
     for (place, finding) in findings.0.iter().enumerate() {
         if last != Some(finding.part) {
             let gap = if last.is_some() { "\n" } else { "" };
-            out.push_str(&format!("{gap}{}\n", terminal.paint(Tone::Strong, title(finding.part))));
+            out.push_str(&format!(
+                "{gap}{}\n",
+                terminal.paint(Tone::Strong, title(finding.part))
+            ));
             last = Some(finding.part);
         }
         let (tone, word) = match finding.outcome {
@@ -23,12 +26,23 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
             Outcome::Failed => (Tone::Bad, "fail"),
         };
         let gap = " ".repeat(INDENT - 2 - word.len());
-        out.push_str(&format!("  {}{gap}{}\n", terminal.paint(tone, word), terminal.wrap(INDENT, &finding.text)));
+        out.push_str(&format!(
+            "  {}{gap}{}\n",
+            terminal.paint(tone, word),
+            terminal.wrap(INDENT, &finding.text)
+        ));
         // Print a remedy once for consecutive findings that share it.
-        let is_repeated = findings.0.get(place + 1).is_some_and(|next| next.remedy == finding.remedy);
+        let is_repeated = findings
+            .0
+            .get(place + 1)
+            .is_some_and(|next| next.remedy == finding.remedy);
         if !finding.remedy.is_empty() && !is_repeated {
             let remedy = terminal.wrap(INDENT + 4, &finding.remedy);
-            out.push_str(&format!("{}{} {remedy}\n", " ".repeat(INDENT), terminal.paint(Tone::Strong, "do:")));
+            out.push_str(&format!(
+                "{}{} {remedy}\n",
+                " ".repeat(INDENT),
+                terminal.paint(Tone::Strong, "do:")
+            ));
         }
     }
     let counted = |outcome, one: &str, several: &str| match findings.count(outcome) {
@@ -44,7 +58,11 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
         (None, None) => Tone::Good,
     };
     let counts: Vec<String> = failures.into_iter().chain(warnings).collect();
-    let verdict = if counts.is_empty() { "no problem found".to_owned() } else { counts.join(", ") };
+    let verdict = if counts.is_empty() {
+        "no problem found".to_owned()
+    } else {
+        counts.join(", ")
+    };
     out.push_str(&format!("\n{}\n", terminal.paint(tone, &verdict)));
     out
 }

@@ -1,4 +1,5 @@
-//! One address of the API: whether a program listens there, its protocol, its certificate and its clock.
+//! One address of the API: whether a program listens there, its protocol, its certificate and its
+//! clock.
 
 use std::io;
 use std::time::{Duration, SystemTime};
@@ -27,7 +28,8 @@ pub(super) struct ServerFacts {
     pub(super) address: Address,
     /// How long opening a connection took, or why there is none.
     pub(super) connected: Result<Duration, io::Error>,
-    /// The certificate, or why there is no TLS; none if the address is neither `https://` nor refuses HTTP.
+    /// The certificate, or why there is no TLS; none if the address is neither `https://` nor
+    /// refuses HTTP.
     pub(super) certificate: Option<Result<Certificate, String>>,
     /// The response to a request; none if there is no connection.
     pub(super) answer: Option<Result<Answer, Failure>>,
@@ -36,7 +38,8 @@ pub(super) struct ServerFacts {
 /// The facts taken from a response.
 #[derive(Debug)]
 pub(super) struct Answer {
-    /// How far the server's clock is ahead of the local clock, in seconds; none if it does not send its time.
+    /// How far the server's clock is ahead of the local clock, in seconds; none if it does not
+    /// send its time.
     pub(super) clock_ahead: Option<i64>,
     /// The members that it knows.
     pub(super) members: Sight<Vec<Member>>,
@@ -46,7 +49,12 @@ pub(super) struct Answer {
 pub(super) async fn examine(flags: &ClientFlags, address: &Address) -> ServerFacts {
     let start = tokio::time::Instant::now();
     let connected = connect(address).await.map(|()| start.elapsed());
-    let mut facts = ServerFacts { address: address.clone(), connected, certificate: None, answer: None };
+    let mut facts = ServerFacts {
+        address: address.clone(),
+        connected,
+        certificate: None,
+        answer: None,
+    };
     if facts.connected.is_err() {
         return facts;
     }
@@ -68,46 +76,79 @@ pub(super) async fn connect(address: &Address) -> io::Result<()> {
             None => TcpStream::connect(address.authority()).await.map(drop),
         }
     };
-    tokio::time::timeout(CONNECT_MAX, opened).await.unwrap_or_else(|elapsed| Err(elapsed.into()))
+    tokio::time::timeout(CONNECT_MAX, opened)
+        .await
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
 }
 
 /// Describes a connection error, without the OS error number.
 pub(super) fn reason(error: &io::Error) -> String {
     let text = error.to_string();
-    text.split(" (os error").next().unwrap_or_default().to_lowercase()
+    text.split(" (os error")
+        .next()
+        .unwrap_or_default()
+        .to_lowercase()
 }
 
 async fn answer(flags: &ClientFlags) -> Result<Answer, Failure> {
     let api = flags.api()?;
     let sent = SystemTime::now();
-    let answer = api.client.request_within(Method::GET, "/v1/status/leader", Bytes::new(), ANSWER_MAX).await?;
+    let answer = api
+        .client
+        .request_within(Method::GET, "/v1/status/leader", Bytes::new(), ANSWER_MAX)
+        .await?;
     let answer = success("reading the leader", answer)?;
     // Another program on this port may respond to every request.
     let _: String = decode("this is not an agent", &answer)?;
-    let clock_ahead = answer.header("date").and_then(seconds).map(|theirs| ahead(theirs, sent, SystemTime::now()));
-    Ok(Answer { clock_ahead, members: api.look(Target::new("/v1/agent/members")).await? })
+    let clock_ahead = answer
+        .header("date")
+        .and_then(seconds)
+        .map(|theirs| ahead(theirs, sent, SystemTime::now()));
+    Ok(Answer {
+        clock_ahead,
+        members: api.look(Target::new("/v1/agent/members")).await?,
+    })
 }
 
-/// How far a remote clock is ahead. It was read between two readings of the local clock, and truncated to seconds.
+/// How far a remote clock is ahead. It was read between two readings of the local clock, and
+/// truncated to seconds.
 fn ahead(theirs: i64, sent: SystemTime, received: SystemTime) -> i64 {
     let seconds = |time: SystemTime| {
-        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let since = time
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
         i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
     };
     let (first, last) = (seconds(sent), seconds(received));
-    if theirs < first { theirs - first } else { (theirs - last).max(0) }
+    if theirs < first {
+        theirs - first
+    } else {
+        (theirs - last).max(0)
+    }
 }
 
-/// The seconds since 1970 of a date such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, section 5.6.7).
+/// The seconds since 1970 of a date such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, section
+/// 5.6.7).
 fn seconds(text: &str) -> Option<i64> {
-    const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+    const MONTHS: [&str; 12] = [
+        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+    ];
     let mut words = text.split_once(", ")?.1.split(' ');
     let day = words.next()?.parse().ok()?;
     let month = words.next()?;
     let month = u8::try_from(MONTHS.iter().position(|name| *name == month)? + 1).ok()?;
-    let date = Date::from_calendar_date(words.next()?.parse().ok()?, Month::try_from(month).ok()?, day).ok()?;
+    let date = Date::from_calendar_date(
+        words.next()?.parse().ok()?,
+        Month::try_from(month).ok()?,
+        day,
+    )
+    .ok()?;
     let mut clock = words.next()?.split(':').map(str::parse::<u8>);
-    let (hour, minute, second) = (clock.next()?.ok()?, clock.next()?.ok()?, clock.next()?.ok()?);
+    let (hour, minute, second) = (
+        clock.next()?.ok()?,
+        clock.next()?.ok()?,
+        clock.next()?.ok()?,
+    );
     let time = date.with_hms(hour, minute, second).ok()?;
     Some(OffsetDateTime::unix_timestamp(time.assume_utc()))
 }
@@ -119,11 +160,23 @@ mod tests {
     #[test]
     fn the_time_of_a_server_is_compared() {
         assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(784_111_777));
-        for wrong in ["", "now", "Sun, 06 Nov 1994", "Sun, 31 Feb 1994 08:49:37 GMT", "Sun, 06 Nov 1994 08:49 GMT"] {
+        for wrong in [
+            "",
+            "now",
+            "Sun, 06 Nov 1994",
+            "Sun, 31 Feb 1994 08:49:37 GMT",
+            "Sun, 06 Nov 1994 08:49 GMT",
+        ] {
             assert_eq!(seconds(wrong), None, "{wrong}");
         }
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        assert_eq!((ahead(100, at(100), at(102)), ahead(101, at(100), at(102))), (0, 0));
-        assert_eq!((ahead(90, at(100), at(102)), ahead(112, at(100), at(102))), (-10, 10));
+        assert_eq!(
+            (ahead(100, at(100), at(102)), ahead(101, at(100), at(102))),
+            (0, 0)
+        );
+        assert_eq!(
+            (ahead(90, at(100), at(102)), ahead(112, at(100), at(102))),
+            (-10, 10)
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! A named service: its instances, their ports as this machine reaches them, its rules and its DNS name.
+//! A named service: its instances, their ports as this machine reaches them, its rules and its DNS
+//! name.
 
 use std::io;
 
@@ -53,14 +54,26 @@ pub(super) async fn examine(
     name: &str,
     dns_server: Option<&dns::DnsServer>,
 ) -> Result<ServiceFacts, Failure> {
-    let mut entries: Sight<Vec<ServiceEntry>> = api.look(Target::of("/v1/health/service/", name)).await?;
-    fill_outputs(api, entries.value_mut().into_iter().flatten().flat_map(|entry| &mut entry.checks)).await?;
+    let mut entries: Sight<Vec<ServiceEntry>> =
+        api.look(Target::of("/v1/health/service/", name)).await?;
+    fill_outputs(
+        api,
+        entries
+            .value_mut()
+            .into_iter()
+            .flatten()
+            .flat_map(|entry| &mut entry.checks),
+    )
+    .await?;
     let instances = match entries {
         Sight::Seen { value, is_filtered } => {
             let tried = stream::iter(value.into_iter().enumerate())
                 .map(|(place, entry)| instance(entry, place < PORTS_MAX))
                 .buffered(CONNECTIONS);
-            Sight::Seen { value: tried.collect::<Vec<Instance>>().await, is_filtered }
+            Sight::Seen {
+                value: tried.collect::<Vec<Instance>>().await,
+                is_filtered,
+            }
         }
         Sight::Denied(reason) => Sight::Denied(reason),
         Sight::Failed(reason) => Sight::Failed(reason),
@@ -70,12 +83,20 @@ pub(super) async fn examine(
         _ => None,
     };
     let (entries, _) = rule_entries(api).await?;
-    let rules = compile(&entries.into_iter().collect(), name, "").map(drop).map_err(|error| error.to_string());
+    let rules = compile(&entries.into_iter().collect(), name, "")
+        .map(drop)
+        .map_err(|error| error.to_string());
     let dns = match dns_server {
         Some(server) => Some(server.look_up(api, name).await?),
         None => None,
     };
-    Ok(ServiceFacts { name: name.to_owned(), instances, near, rules, dns })
+    Ok(ServiceFacts {
+        name: name.to_owned(),
+        instances,
+        near,
+        rules,
+        dns,
+    })
 }
 
 async fn instance(entry: ServiceEntry, is_tried: bool) -> Instance {
@@ -85,5 +106,9 @@ async fn instance(entry: ServiceEntry, is_tried: bool) -> Instance {
         true => Some(connect(&Address::new(endpoint.host(), endpoint.port())).await),
         false => None,
     };
-    Instance { entry, address: endpoint.authority().to_owned(), connected }
+    Instance {
+        entry,
+        address: endpoint.authority().to_owned(),
+        connected,
+    }
 }

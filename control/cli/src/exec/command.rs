@@ -1,8 +1,8 @@
 //! `exec`: runs a command on other nodes and prints its output.
 //!
-//! The protocol is Consul's (see `callboard_node::exec`): a job held by a session, an event that announces it, and keys with the
-//! results, which are read with blocking queries. When this command ends, the session ends, and with it the remote
-//! programs.
+//! The protocol is Consul's (see `callboard_node::exec`): a job held by a session, an event that
+//! announces it, and keys with the results, which are read with blocking queries. When this command
+//! ends, the session ends, and with it the remote programs.
 
 use std::time::Duration;
 
@@ -68,25 +68,45 @@ impl Exec {
     fn job(&self) -> Result<Job, Failure> {
         let by_shell = self.shell.by_shell()?;
         let wait = i64::try_from(time("-wait", &self.wait)?.as_nanos()).unwrap_or(i64::MAX);
-        let job = Job { wait, ..Job::default() };
+        let job = Job {
+            wait,
+            ..Job::default()
+        };
         if self.program == ["-"] {
             let script = data("-")?;
             return match script.is_empty() {
                 true => Err(Failure::usage("no command given: standard input is empty")),
-                false => Ok(Job { script: Base64(script), ..job }),
+                false => Ok(Job {
+                    script: Base64(script),
+                    ..job
+                }),
             };
         }
         Ok(match by_shell {
-            true => Job { command: self.program.join(" "), ..job },
-            false => Job { args: self.program.clone(), ..job },
+            true => Job {
+                command: self.program.join(" "),
+                ..job
+            },
+            false => Job {
+                args: self.program.clone(),
+                ..job
+            },
         })
     }
 
     /// Checks that the filters are valid.
     fn validate(&self) -> Result<(), Failure> {
-        let (node_filter, service_filter, tag_filter) = (self.node.clone(), self.service.clone(), self.tag.clone());
-        let event = UserEvent { node_filter, service_filter, tag_filter, ..UserEvent::default() };
-        EventFilter::of(&event).map(drop).map_err(|error| Failure::usage(error.to_string()))
+        let (node_filter, service_filter, tag_filter) =
+            (self.node.clone(), self.service.clone(), self.tag.clone());
+        let event = UserEvent {
+            node_filter,
+            service_filter,
+            tag_filter,
+            ..UserEvent::default()
+        };
+        EventFilter::of(&event)
+            .map(drop)
+            .map_err(|error| Failure::usage(error.to_string()))
     }
 }
 
@@ -94,13 +114,22 @@ impl Exec {
 pub(crate) async fn run(exec: Exec) -> CommandResult {
     exec.validate()?;
     let job = exec.job()?;
-    let (wait, replication) = (time("-wait", &exec.wait)?, time("-wait-repl", &exec.wait_repl)?);
+    let (wait, replication) = (
+        time("-wait", &exec.wait)?,
+        time("-wait-repl", &exec.wait_repl)?,
+    );
     let api = exec.client.api()?;
     api.require_own_datacenter("exec").await?;
     if api.remote().forwards_to_consul().await? {
-        return Err(Failure::new(Kind::Conflict, "exec does not work during a move from Consul, until the cutover"));
+        return Err(Failure::new(
+            Kind::Conflict,
+            "exec does not work during a move from Consul, until the cutover",
+        ));
     }
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let (mut terminate, mut interrupt) = (
+        listen(SignalKind::terminate())?,
+        listen(SignalKind::interrupt())?,
+    );
     let settings = SessionSettings {
         name: "Remote Exec".to_owned(),
         ttl: TTL,
@@ -109,8 +138,17 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
         ..SessionSettings::default()
     };
     let session = api.client.session(&settings).await?;
-    let call = JobCall { prefix: exec.prefix.clone(), session: session.id().to_owned(), ..JobCall::default() };
-    let remote = RemoteJob { api: &api, call: &call, keys: call.keys(), verbose: exec.verbose };
+    let call = JobCall {
+        prefix: exec.prefix.clone(),
+        session: session.id().to_owned(),
+        ..JobCall::default()
+    };
+    let remote = RemoteJob {
+        api: &api,
+        call: &call,
+        keys: call.keys(),
+        verbose: exec.verbose,
+    };
     remote.print_step(&format!("Session: {}", session.id()));
     let ended = tokio::select! {
         ended = remote.ask(&exec, &job, wait, replication) => ended,
@@ -143,13 +181,25 @@ impl RemoteJob<'_> {
     }
 
     /// Writes the job, fires the event, and follows the results until the nodes are silent.
-    async fn ask(&self, exec: &Exec, job: &Job, wait: Duration, replication: Duration) -> CommandResult {
+    async fn ask(
+        &self,
+        exec: &Exec,
+        job: &Job,
+        wait: Duration,
+        replication: Duration,
+    ) -> CommandResult {
         let json = |error| Failure::caused_by(Kind::Failed, "writing JSON", &error);
-        let how = KvPut { acquire: Some(self.call.session.clone()), ..KvPut::default() };
+        let how = KvPut {
+            acquire: Some(self.call.session.clone()),
+            ..KvPut::default()
+        };
         let job = serde_json::to_vec(job).map_err(json)?;
         let call = serde_json::to_vec(&self.call.clone().with_digest(&job)).map_err(json)?;
         if !self.api.client.kv_put(&self.keys.job(), job, &how).await? {
-            return Err(Failure::new(Kind::Conflict, format!("another session holds {}", self.keys.job())));
+            return Err(Failure::new(
+                Kind::Conflict,
+                format!("another session holds {}", self.keys.job()),
+            ));
         }
         tokio::time::sleep(replication).await;
         let target = Target::of("/v1/event/fire/", event::EXEC)
@@ -165,12 +215,20 @@ impl RemoteJob<'_> {
             return Ok(0);
         }
         print_note(tally.to_string());
-        self.print_step(&format!("Completed in {:.2} seconds", started.elapsed().as_secs_f64()));
+        self.print_step(&format!(
+            "Completed in {:.2} seconds",
+            started.elapsed().as_secs_f64()
+        ));
         Ok(if tally.is_well() { 0 } else { FAILED_THERE })
     }
 
     /// Prints results until the nodes are silent. Returns whether the output is still being read.
-    async fn follow(&self, wait: Duration, tally: &mut Tally, lines: &mut Lines) -> Result<bool, Failure> {
+    async fn follow(
+        &self,
+        wait: Duration,
+        tally: &mut Tally,
+        lines: &mut Lines,
+    ) -> Result<bool, Failure> {
         let (client, folder) = (&self.api.client, self.keys.folder());
         let mut tree = Tree::new(self.keys.clone());
         let mut options = ReadOptions::default();
@@ -196,7 +254,12 @@ impl RemoteJob<'_> {
     }
 
     /// Processes a new key and returns the output to print.
-    async fn process(&self, news: &News, tally: &mut Tally, lines: &mut Lines) -> Result<Vec<u8>, Failure> {
+    async fn process(
+        &self,
+        news: &News,
+        tally: &mut Tally,
+        lines: &mut Lines,
+    ) -> Result<Vec<u8>, Failure> {
         let node = &news.node;
         if news.part == Part::Ack {
             tally.acknowledged();
@@ -204,7 +267,13 @@ impl RemoteJob<'_> {
             return Ok(Vec::new());
         }
         let key = self.keys.key(node, news.part);
-        let Some(row) = self.api.client.kv_get(&key, &ReadOptions::default()).await?.value else {
+        let Some(row) = self
+            .api
+            .client
+            .kv_get(&key, &ReadOptions::default())
+            .await?
+            .value
+        else {
             // The key is deleted only with the session, whose end is reported elsewhere.
             return Ok(Vec::new());
         };
@@ -219,7 +288,10 @@ impl RemoteJob<'_> {
             return Ok(lines.push(node, &value));
         }
         let text = String::from_utf8_lossy(&value);
-        let code = text.trim().parse().map_err(|error: std::num::ParseIntError| unusable(&error))?;
+        let code = text
+            .trim()
+            .parse()
+            .map_err(|error: std::num::ParseIntError| unusable(&error))?;
         tally.completed(code);
         print_note(format!("==> {node}: finished with exit code {code}"));
         Ok(lines.unfinished_line(node))
@@ -228,7 +300,10 @@ impl RemoteJob<'_> {
     /// Ends the session, which deletes its keys, and deletes any others.
     async fn clear(&self, session: Session) -> Result<(), Failure> {
         session.end().await;
-        self.api.client.kv_delete(self.keys.folder(), KvRemove::Prefix).await?;
+        self.api
+            .client
+            .kv_delete(self.keys.folder(), KvRemove::Prefix)
+            .await?;
         Ok(())
     }
 }

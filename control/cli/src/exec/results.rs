@@ -1,4 +1,5 @@
-//! Tracks the results of a remote command: which keys are new, what to print, and how the command ended. Pure.
+//! Tracks the results of a remote command: which keys are new, what to print, and how the command
+//! ended. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -28,17 +29,28 @@ pub(crate) struct Tree {
 impl Tree {
     /// Starts without any results.
     pub(crate) fn new(job: JobKeys) -> Tree {
-        Tree { job, last: HashMap::new() }
+        Tree {
+            job,
+            last: HashMap::new(),
+        }
     }
 
-    /// The new results among all keys. A node's results are ordered: the acknowledgement, the output, the exit code.
+    /// The new results among all keys. A node's results are ordered: the acknowledgement, the
+    /// output, the exit code.
     pub(crate) fn new_results(&mut self, keys: &[String]) -> Vec<News> {
         let found = keys.iter().filter_map(|key| self.job.read(key));
-        let is_news = |(node, part): &(&str, Part)| self.last.get(*node).is_none_or(|last| part > last);
-        let mut news: Vec<News> =
-            found.filter(is_news).map(|(node, part)| News { node: node.to_owned(), part }).collect();
+        let is_news =
+            |(node, part): &(&str, Part)| self.last.get(*node).is_none_or(|last| part > last);
+        let mut news: Vec<News> = found
+            .filter(is_news)
+            .map(|(node, part)| News {
+                node: node.to_owned(),
+                part,
+            })
+            .collect();
         news.sort_unstable();
-        self.last.extend(news.iter().map(|news| (news.node.clone(), news.part)));
+        self.last
+            .extend(news.iter().map(|news| (news.node.clone(), news.part)));
         news
     }
 }
@@ -65,7 +77,11 @@ impl Tally {
 
     /// The allowed time without a response; twice as long while the command is running on a node.
     pub(crate) fn silence_limit(&self, wait: Duration) -> Duration {
-        if self.acked > self.ended { wait.saturating_mul(2) } else { wait }
+        if self.acked > self.ended {
+            wait.saturating_mul(2)
+        } else {
+            wait
+        }
     }
 
     /// Whether the command succeeded on every node that started it.
@@ -76,11 +92,16 @@ impl Tally {
 
 impl std::fmt::Display for Tally {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} / {} node(s) completed / acknowledged", self.ended, self.acked)
+        write!(
+            f,
+            "{} / {} node(s) completed / acknowledged",
+            self.ended, self.acked
+        )
     }
 }
 
-/// Assembles the output of the nodes into lines with the node's name. A line is printed once it is complete.
+/// Assembles the output of the nodes into lines with the node's name. A line is printed once it is
+/// complete.
 #[derive(Debug, Default)]
 pub(crate) struct Lines {
     unfinished: BTreeMap<String, Vec<u8>>,
@@ -115,7 +136,10 @@ impl Lines {
     /// The unterminated last lines of all nodes.
     pub(crate) fn unfinished_lines(&mut self) -> Vec<u8> {
         let nodes: Vec<String> = self.unfinished.keys().cloned().collect();
-        nodes.iter().flat_map(|node| self.unfinished_line(node)).collect()
+        nodes
+            .iter()
+            .flat_map(|node| self.unfinished_line(node))
+            .collect()
     }
 }
 
@@ -134,7 +158,12 @@ mod tests {
     use callboard_node::exec::JobCall;
 
     fn job() -> JobKeys {
-        JobCall { prefix: "_rexec".to_owned(), session: "s".to_owned(), ..JobCall::default() }.keys()
+        JobCall {
+            prefix: "_rexec".to_owned(),
+            session: "s".to_owned(),
+            ..JobCall::default()
+        }
+        .keys()
     }
 
     #[test]
@@ -142,22 +171,46 @@ mod tests {
         let job = job();
         let mut tree = Tree::new(job.clone());
         let keys = |parts: &[(&str, Part)]| {
-            let mut keys: Vec<String> = parts.iter().map(|(node, part)| job.key(node, *part)).collect();
+            let mut keys: Vec<String> = parts
+                .iter()
+                .map(|(node, part)| job.key(node, *part))
+                .collect();
             keys.extend([job.job(), "other".to_owned()]);
             keys.sort();
             keys
         };
         let news = |parts: &[(&str, Part)]| -> Vec<News> {
-            parts.iter().map(|(node, part)| News { node: (*node).to_owned(), part: *part }).collect()
+            parts
+                .iter()
+                .map(|(node, part)| News {
+                    node: (*node).to_owned(),
+                    part: *part,
+                })
+                .collect()
         };
         let first = [("a", Part::Ack), ("b", Part::Ack), ("b", Part::Out(0))];
         assert_eq!(tree.new_results(&keys(&first)), news(&first));
         assert_eq!(tree.new_results(&keys(&first)), []);
-        let more = [("a", Part::Out(0)), ("a", Part::Out(1)), ("a", Part::Exit), ("b", Part::Out(1))];
-        assert_eq!(tree.new_results(&keys(&[&first[..], &more[..]].concat())), news(&more));
+        let more = [
+            ("a", Part::Out(0)),
+            ("a", Part::Out(1)),
+            ("a", Part::Exit),
+            ("b", Part::Out(1)),
+        ];
+        assert_eq!(
+            tree.new_results(&keys(&[&first[..], &more[..]].concat())),
+            news(&more)
+        );
         let later = [("b", Part::Out(7)), ("c", Part::Ack)];
-        assert_eq!(tree.new_results(&keys(&later)), news(&later), "a node may take away what was read");
-        assert_eq!(tree.new_results(&keys(&[&more[..], &later[..]].concat())), []);
+        assert_eq!(
+            tree.new_results(&keys(&later)),
+            news(&later),
+            "a node may take away what was read"
+        );
+        assert_eq!(
+            tree.new_results(&keys(&[&more[..], &later[..]].concat())),
+            []
+        );
     }
 
     #[test]
@@ -181,7 +234,10 @@ mod tests {
         let mut lines = Lines::default();
         let text = |printed: Vec<u8>| String::from_utf8(printed).unwrap();
         assert_eq!(text(lines.push("a", b"one\ntw")), "    a: one\n");
-        assert_eq!(text(lines.push("b", b"x\n\ny\n")), "    b: x\n    b: \n    b: y\n");
+        assert_eq!(
+            text(lines.push("b", b"x\n\ny\n")),
+            "    b: x\n    b: \n    b: y\n"
+        );
         assert_eq!(text(lines.push("a", b"o\n")), "    a: two\n");
         assert_eq!(text(lines.push("a", b"end")), "");
         assert_eq!(text(lines.unfinished_line("a")), "    a: end\n");

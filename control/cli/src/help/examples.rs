@@ -1,4 +1,5 @@
-//! Adds the lines of `examples.txt` to the help texts. A command that has more to say declares its own `after_help`.
+//! Adds the lines of `examples.txt` to the help texts. A command that has more to say declares its
+//! own `after_help`.
 
 use clap::Command;
 
@@ -10,17 +11,35 @@ pub fn with_examples(path: &str, command: Command) -> Command {
         return command;
     }
     let lines: Vec<String> = if command.has_subcommands() {
-        command.get_subcommands().filter_map(first_example).collect()
+        command
+            .get_subcommands()
+            .filter_map(first_example)
+            .collect()
     } else {
         let calls = |line: &&str| {
-            let rest = line.strip_prefix("callboard ").and_then(|line| line.strip_prefix(path));
+            let rest = line
+                .strip_prefix("callboard ")
+                .and_then(|line| line.strip_prefix(path));
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         };
-        include_str!("examples.txt").lines().filter(calls).map(|line| format!("  {line}")).collect()
+        include_str!("examples.txt")
+            .lines()
+            .filter(calls)
+            .map(|line| format!("  {line}"))
+            .collect()
     };
     command.after_help(format!("{HEADING}{}", lines.join("\n")))
 }
 
 fn first_example(command: &Command) -> Option<String> {
-    Some(command.get_after_help()?.to_string().split_once(HEADING)?.1.lines().next()?.to_owned())
+    Some(
+        command
+            .get_after_help()?
+            .to_string()
+            .split_once(HEADING)?
+            .1
+            .lines()
+            .next()?
+            .to_owned(),
+    )
 }

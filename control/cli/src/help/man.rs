@@ -16,7 +16,14 @@ pub(crate) struct Man {
 
 /// Runs `man`.
 pub(crate) fn run(Man { folder }: &Man, root: Command) -> CommandResult {
-    let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(root, folder));
-    written.map_err(|error| Failure::caused_by(Kind::Failed, format!("writing to {}", folder.display()), &error))?;
+    let written =
+        std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(root, folder));
+    written.map_err(|error| {
+        Failure::caused_by(
+            Kind::Failed,
+            format!("writing to {}", folder.display()),
+            &error,
+        )
+    })?;
     Ok(0)
 }

@@ -1,4 +1,5 @@
-//! Adds a part to the directory of a running cluster, with the tokens that its files contain: both or neither.
+//! Adds a part to the directory of a running cluster, with the tokens that its files contain: both
+//! or neither.
 
 use std::path::PathBuf;
 
@@ -23,16 +24,33 @@ impl Addition {
     pub(super) async fn begin(cluster: &Directory, name: &str) -> Result<Addition, Failure> {
         let path = cluster.path.join(name);
         let path = path.strip_prefix(".").unwrap_or(&path).to_owned();
-        let hint = "files are never overwritten; to start again, delete the directory and its tokens";
+        let hint =
+            "files are never overwritten; to start again, delete the directory and its tokens";
         directory::check_absent(&path).map_err(|failure| failure.hint(hint))?;
         let token = Secret(cluster.management_token.clone());
-        let api = ClientFlags::api_at(urls(cluster.addresses.iter().copied()), cluster.path.join(CA), token)?;
-        let accepted = api.get("checking management.token", Target::new("/v1/acl/token/self")).await;
-        accepted.map_err(|failure| failure.hint("this creates tokens: start the servers and run finish.sh first"))?;
-        Ok(Addition { api, path, tokens: Vec::new() })
+        let api = ClientFlags::api_at(
+            urls(cluster.addresses.iter().copied()),
+            cluster.path.join(CA),
+            token,
+        )?;
+        let accepted = api
+            .get(
+                "checking management.token",
+                Target::new("/v1/acl/token/self"),
+            )
+            .await;
+        accepted.map_err(|failure| {
+            failure.hint("this creates tokens: start the servers and run finish.sh first")
+        })?;
+        Ok(Addition {
+            api,
+            path,
+            tokens: Vec::new(),
+        })
     }
 
-    /// Plans a token and returns its secret. It is global, because other datacenters check it when their services are read.
+    /// Plans a token and returns its secret. It is global, because other datacenters check it when
+    /// their services are read.
     pub(super) fn token(&mut self, description: String, mut links: Value) -> String {
         let secret = Uuid::new_v4().to_string();
         links["Description"] = description.into();
@@ -49,14 +67,28 @@ impl Addition {
             for token in &self.tokens {
                 // A request that fails may still have taken effect.
                 sent += 1;
-                self.api.put_json("creating a token", Target::new("/v1/acl/token"), token).await?;
+                self.api
+                    .put_json("creating a token", Target::new("/v1/acl/token"), token)
+                    .await?;
             }
             directory::write(&self.path, files)
         };
-        let Err(failure) = created.await else { return Ok(self.path) };
-        for accessor in self.tokens[..sent].iter().filter_map(|token| token["AccessorID"].as_str()) {
-            if let Err(error) = self.api.delete("deleting it", Target::of("/v1/acl/token/", accessor)).await {
-                print_note(format!("warning: the unused token {accessor} may be left: {}", error.line()));
+        let Err(failure) = created.await else {
+            return Ok(self.path);
+        };
+        for accessor in self.tokens[..sent]
+            .iter()
+            .filter_map(|token| token["AccessorID"].as_str())
+        {
+            if let Err(error) = self
+                .api
+                .delete("deleting it", Target::of("/v1/acl/token/", accessor))
+                .await
+            {
+                print_note(format!(
+                    "warning: the unused token {accessor} may be left: {}",
+                    error.line()
+                ));
             }
         }
         Err(failure)

@@ -1,4 +1,5 @@
-//! The directory of a cluster: reads an existing one, and writes a new one completely or not at all.
+//! The directory of a cluster: reads an existing one, and writes a new one completely or not at
+//! all.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -44,18 +45,43 @@ pub(super) struct Directory {
 impl Directory {
     pub(super) fn read(folder: &Path) -> Result<Directory, Failure> {
         let read = |name: &str| file_text(&folder.join(name).to_string_lossy());
-        let unreadable = |error| Failure::caused_by(Kind::Failed, format!("reading {}", folder.display()), &error);
-        let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(unreadable)?;
-        let ca = Issued { certificate: read(CA)?, key: read(CA_KEY)? };
+        let unreadable = |error| {
+            Failure::caused_by(
+                Kind::Failed,
+                format!("reading {}", folder.display()),
+                &error,
+            )
+        };
+        let entries = fs::read_dir(folder)
+            .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+            .map_err(unreadable)?;
+        let ca = Issued {
+            certificate: read(CA)?,
+            key: read(CA_KEY)?,
+        };
         let management_token = read(MANAGEMENT_TOKEN)?.trim().to_owned();
         let (mut datacenter, mut addresses, mut nodes) = (None, Vec::new(), Vec::new());
-        for path in entries.iter().map(|entry| entry.path().join("callboard.hcl")).filter(|path| path.is_file()) {
+        for path in entries
+            .iter()
+            .map(|entry| entry.path().join("callboard.hcl"))
+            .filter(|path| path.is_file())
+        {
             let path = path.to_string_lossy();
             let settings = definition_file::read(&path, &path)?;
             let lacking = |what: &str| Failure::usage(format!("{path} has no {what}"));
-            let setting = |key: &str| settings[key].as_str().map(str::to_owned).ok_or_else(|| lacking(key));
-            let address = setting("bind_addr")?.parse().map_err(|_| lacking("IP address in bind_addr"))?;
-            nodes.push(Node { name: setting("node_name")?, address });
+            let setting = |key: &str| {
+                settings[key]
+                    .as_str()
+                    .map(str::to_owned)
+                    .ok_or_else(|| lacking(key))
+            };
+            let address = setting("bind_addr")?
+                .parse()
+                .map_err(|_| lacking("IP address in bind_addr"))?;
+            nodes.push(Node {
+                name: setting("node_name")?,
+                address,
+            });
             if settings["server"] == true {
                 addresses.push(address);
                 datacenter = Some(setting("datacenter")?.to_lowercase());
@@ -63,21 +89,39 @@ impl Directory {
         }
         addresses.sort();
         nodes.sort_by_key(|node| node.address);
-        let lacking = || Failure::usage(format!("{} has no configuration of a server", folder.display()));
+        let lacking = || {
+            Failure::usage(format!(
+                "{} has no configuration of a server",
+                folder.display()
+            ))
+        };
         let datacenter = datacenter.ok_or_else(lacking)?;
-        Ok(Directory { path: folder.to_owned(), datacenter, addresses, nodes, ca, management_token })
+        Ok(Directory {
+            path: folder.to_owned(),
+            datacenter,
+            addresses,
+            nodes,
+            ca,
+            management_token,
+        })
     }
 }
 
 /// The HTTPS ports of servers, as the value of `-http-addr`.
 pub(super) fn urls(addresses: impl Iterator<Item = IpAddr>) -> String {
-    addresses.map(|address| format!("https://{}", SocketAddr::new(address, HTTPS_PORT))).collect::<Vec<_>>().join(",")
+    addresses
+        .map(|address| format!("https://{}", SocketAddr::new(address, HTTPS_PORT)))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Fails if there is anything at the path.
 pub(super) fn check_absent(path: &Path) -> Result<(), Failure> {
     match fs::symlink_metadata(path) {
-        Ok(_) => Err(Failure::new(Kind::Conflict, format!("{} exists", path.display()))),
+        Ok(_) => Err(Failure::new(
+            Kind::Conflict,
+            format!("{} exists", path.display()),
+        )),
         Err(_) => Ok(()),
     }
 }
@@ -85,9 +129,14 @@ pub(super) fn check_absent(path: &Path) -> Result<(), Failure> {
 /// Creates a directory that only its owner can read, with these paths and contents.
 pub(super) fn write(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> Result<(), Failure> {
     let write = || -> io::Result<()> {
-        let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let parent = folder
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty())
+            .unwrap_or(Path::new("."));
         fs::create_dir_all(parent)?;
-        let mut draft = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir_in(parent)?;
+        let mut draft = tempfile::Builder::new()
+            .permissions(fs::Permissions::from_mode(0o700))
+            .tempdir_in(parent)?;
         for (name, text) in files {
             let path = draft.path().join(name);
             path.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -99,5 +148,11 @@ pub(super) fn write(folder: &Path, files: &[(impl AsRef<Path>, String)]) -> Resu
         draft.disable_cleanup(true);
         Ok(())
     };
-    write().map_err(|error| Failure::caused_by(Kind::Failed, format!("writing {}", folder.display()), &error))
+    write().map_err(|error| {
+        Failure::caused_by(
+            Kind::Failed,
+            format!("writing {}", folder.display()),
+            &error,
+        )
+    })
 }

@@ -9,7 +9,9 @@ use serde_json::json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::directory::{CA, CA_KEY, Directory, GOSSIP_PORT, HTTPS_PORT, LINK_PORT, MANAGEMENT_TOKEN, Node, urls};
+use super::directory::{
+    CA, CA_KEY, Directory, GOSSIP_PORT, HTTPS_PORT, LINK_PORT, MANAGEMENT_TOKEN, Node, urls,
+};
 use crate::error::{Failure, Kind};
 use crate::keygen::gossip_key;
 
@@ -44,13 +46,22 @@ impl Cluster {
             (new_authority()?, Uuid::new_v4().to_string())
         };
         let (gossip_key, dns_token) = (gossip_key()?, Uuid::new_v4());
-        let RoleParts { links, token, prepare } = self.role_parts(&management_token);
+        let RoleParts {
+            links,
+            token,
+            prepare,
+        } = self.role_parts(&management_token);
         let urls = urls(self.servers.iter().map(|server| server.address));
         let mut files = common(&ca, &management_token, dns_token, &urls, &prepare);
         for server in &self.servers {
             let issued = issue(server, Role::Server, &self.datacenter, self.days, &ca, None)?;
-            let others = self.servers.iter().filter(|other| other.name != server.name);
-            let others: Vec<_> = others.map(|other| SocketAddr::new(other.address, GOSSIP_PORT)).collect();
+            let others = self
+                .servers
+                .iter()
+                .filter(|other| other.name != server.name);
+            let others: Vec<_> = others
+                .map(|other| SocketAddr::new(other.address, GOSSIP_PORT))
+                .collect();
             let configuration = format!(
                 include_str!("templates/callboard.hcl"),
                 name = server.name,
@@ -60,7 +71,11 @@ impl Cluster {
                 others = json!(others),
                 https_port = HTTPS_PORT,
                 gossip_key = gossip_key,
-                server = format_args!(include_str!("templates/server.hcl"), count = self.servers.len(), links = links),
+                server = format_args!(
+                    include_str!("templates/server.hcl"),
+                    count = self.servers.len(),
+                    links = links
+                ),
                 token = token,
                 dns_token = dns_token,
             );
@@ -69,8 +84,14 @@ impl Cluster {
                 ("ca.pem", ca.certificate.clone()),
                 ("server.pem", issued.certificate),
                 ("server-key.pem", issued.key),
-                ("callboard.service", include_str!("templates/callboard.service").to_owned()),
-                ("install.sh", include_str!("templates/install.sh").to_owned()),
+                (
+                    "callboard.service",
+                    include_str!("templates/callboard.service").to_owned(),
+                ),
+                (
+                    "install.sh",
+                    include_str!("templates/install.sh").to_owned(),
+                ),
             ];
             files.extend(own.map(|(name, text)| (format!("{}/{name}", server.name), text)));
         }
@@ -78,14 +99,30 @@ impl Cluster {
     }
 
     fn role_parts(&self, management_token: &str) -> RoleParts {
-        let Some(Directory { datacenter, addresses, .. }) = &self.primary else {
+        let Some(Directory {
+            datacenter,
+            addresses,
+            ..
+        }) = &self.primary
+        else {
             let token = format!("initial_management = \"{management_token}\"");
-            return RoleParts { links: String::new(), token, prepare: String::new() };
+            return RoleParts {
+                links: String::new(),
+                token,
+                prepare: String::new(),
+            };
         };
-        let servers: Vec<_> = addresses.iter().map(|address| SocketAddr::new(*address, LINK_PORT)).collect();
+        let servers: Vec<_> = addresses
+            .iter()
+            .map(|address| SocketAddr::new(*address, LINK_PORT))
+            .collect();
         let secret = Uuid::new_v4();
         RoleParts {
-            links: format!(include_str!("templates/links.hcl"), primary = datacenter, servers = json!(servers)),
+            links: format!(
+                include_str!("templates/links.hcl"),
+                primary = datacenter,
+                servers = json!(servers)
+            ),
             token: format!("replication        = \"{secret}\""),
             prepare: format!(
                 include_str!("templates/replication.sh"),
@@ -99,8 +136,11 @@ impl Cluster {
 }
 
 pub(super) fn new_authority() -> Result<Issued, Failure> {
-    let options =
-        AuthorityOptions { common_name: "Callboard Agent CA".to_owned(), days: AUTHORITY_DAYS, names: Vec::new() };
+    let options = AuthorityOptions {
+        common_name: "Callboard Agent CA".to_owned(),
+        days: AUTHORITY_DAYS,
+        names: Vec::new(),
+    };
     authority(&options, OffsetDateTime::now_utc())
         .map_err(|error| Failure::caused_by(Kind::Failed, "creating the CA", &error))
 }
@@ -113,13 +153,20 @@ pub(super) fn common(
     urls: &str,
     prepare: &str,
 ) -> Vec<(String, String)> {
-    let finish =
-        format!(include_str!("templates/finish.sh"), prepare = prepare, accessor = Uuid::new_v4(), secret = dns_token);
+    let finish = format!(
+        include_str!("templates/finish.sh"),
+        prepare = prepare,
+        accessor = Uuid::new_v4(),
+        secret = dns_token
+    );
     let files = [
         (CA, ca.certificate.clone()),
         (CA_KEY, ca.key.clone()),
         (MANAGEMENT_TOKEN, format!("{management_token}\n")),
-        ("env.sh", format!(include_str!("templates/env.sh"), urls = urls)),
+        (
+            "env.sh",
+            format!(include_str!("templates/env.sh"), urls = urls),
+        ),
         ("finish.sh", finish),
     ];
     files.map(|(name, text)| (name.to_owned(), text)).into()

@@ -19,16 +19,28 @@ service_prefix "" { policy = "read" }
 /// Creates the files and the token, and returns the next steps.
 pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
     let mut addition = Addition::begin(cluster, "prometheus").await?;
-    let policies: Vec<Policy> = addition.api.json("listing the policies", Target::new("/v1/acl/policies")).await?;
+    let policies: Vec<Policy> = addition
+        .api
+        .json("listing the policies", Target::new("/v1/acl/policies"))
+        .await?;
     let name = format!("{POLICY}-{}", cluster.datacenter);
     if !policies.iter().any(|policy| policy.name == name) {
         let policy = json!({"Name": name, "Rules": RULES, "Datacenters": [cluster.datacenter]});
-        addition.api.put_json("creating a policy", Target::new("/v1/acl/policy"), &policy).await?;
+        addition
+            .api
+            .put_json("creating a policy", Target::new("/v1/acl/policy"), &policy)
+            .await?;
     }
-    let token = addition.token(format!("Prometheus of {}", cluster.datacenter), json!({"Policies": [{"Name": name}]}));
+    let token = addition.token(
+        format!("Prometheus of {}", cluster.datacenter),
+        json!({"Policies": [{"Name": name}]}),
+    );
     let files = [
         ("prometheus.yml", configuration(&cluster.addresses)),
-        ("alerts.yml", include_str!("templates/alerts.yml").to_owned()),
+        (
+            "alerts.yml",
+            include_str!("templates/alerts.yml").to_owned(),
+        ),
         ("callboard-ca.pem", cluster.ca.certificate.clone()),
         ("callboard.token", token + "\n"),
     ];
@@ -41,13 +53,18 @@ Copy the directory to the host of Prometheus, and run there:
     ))
 }
 
-/// The shipped file has lines for three example servers. Those of the first are repeated for each real one.
+/// The shipped file has lines for three example servers. Those of the first are repeated for each
+/// real one.
 fn configuration(servers: &[IpAddr]) -> String {
     const FIRST: &str = "10.0.0.1:8501";
     let mut text = String::new();
     for line in include_str!("templates/prometheus.yml").split_inclusive('\n') {
         if line.contains(FIRST) {
-            text.extend(servers.iter().map(|ip| line.replace(FIRST, &SocketAddr::new(*ip, HTTPS_PORT).to_string())));
+            text.extend(
+                servers
+                    .iter()
+                    .map(|ip| line.replace(FIRST, &SocketAddr::new(*ip, HTTPS_PORT).to_string())),
+            );
         } else if !line.contains("10.0.0.") {
             text += line;
         }
@@ -62,8 +79,14 @@ mod tests {
     #[test]
     fn the_servers_replace_the_examples() {
         let examples = [1, 2, 3].map(|host| IpAddr::from([10, 0, 0, host]));
-        assert_eq!(configuration(&examples), include_str!("templates/prometheus.yml"));
+        assert_eq!(
+            configuration(&examples),
+            include_str!("templates/prometheus.yml")
+        );
         let text = configuration(&["fd00::1".parse().unwrap()]);
-        assert!(text.matches("[fd00::1]:8501").count() == 4 && !text.contains("10.0."), "{text}");
+        assert!(
+            text.matches("[fd00::1]:8501").count() == 4 && !text.contains("10.0."),
+            "{text}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `init -renew`: signs the key of every node again, and hands the certificates to the running nodes.
+//! `init -renew`: signs the key of every node again, and hands the certificates to the running
+//! nodes.
 
 use callboard_cluster::private_files;
 use callboard_cluster::tls::issue::Role;
@@ -16,8 +17,13 @@ use crate::output::{print_line, print_note};
 pub(super) async fn run(cluster: &Directory, days: u32) -> CommandResult {
     let now = OffsetDateTime::now_utc().unix_timestamp();
     let end = now + i64::from(days) * 86_400;
-    if let Some(ca) = Certificate::from_pem(&cluster.ca.certificate).filter(|ca| ca.validity(end) == Validity::Ended) {
-        print_note(format!("warning: the CA expires first, on {}; rotate.md tells how to replace it", ca.end(now)));
+    if let Some(ca) = Certificate::from_pem(&cluster.ca.certificate)
+        .filter(|ca| ca.validity(end) == Validity::Ended)
+    {
+        print_note(format!(
+            "warning: the CA expires first, on {}; rotate.md tells how to replace it",
+            ca.end(now)
+        ));
     }
     let mut failed = Vec::new();
     for node in &cluster.nodes {
@@ -32,23 +38,58 @@ pub(super) async fn run(cluster: &Directory, days: u32) -> CommandResult {
     if failed.is_empty() {
         return Ok(0);
     }
-    let hint = "if a node is down or its certificate has expired, copy the new server.pem or client.pem from its \
-        directory to /etc/callboard/control on its host";
+    let hint = "if a node is down or its certificate has expired, copy the new server.pem or \
+                client.pem from its directory to /etc/callboard/control on its host";
     Err(Failure::new(Kind::Failed, format!("not renewed: {}", failed.join(", "))).hint(hint))
 }
 
 async fn renew(cluster: &Directory, node: &Node, days: u32) -> Result<(), Failure> {
-    let role = if cluster.addresses.contains(&node.address) { Role::Server } else { Role::Client };
-    let path = |suffix: &str| cluster.path.join(&node.name).join(format!("{}{suffix}.pem", role.as_str()));
+    let role = if cluster.addresses.contains(&node.address) {
+        Role::Server
+    } else {
+        Role::Client
+    };
+    let path = |suffix: &str| {
+        cluster
+            .path
+            .join(&node.name)
+            .join(format!("{}{suffix}.pem", role.as_str()))
+    };
     let key = file_text(&path("-key").to_string_lossy())?;
-    let certificate = issue(node, role, &cluster.datacenter, days, &cluster.ca, Some(&key))?.certificate;
+    let certificate = issue(
+        node,
+        role,
+        &cluster.datacenter,
+        days,
+        &cluster.ca,
+        Some(&key),
+    )?
+    .certificate;
     let end = |pem: &str| Certificate::from_pem(pem).map(|certificate| certificate.not_after);
     if end(&certificate) < end(&file_text(&path("").to_string_lossy())?) {
-        return Err(Failure::usage(format!("its certificate is valid for more than {days} days; raise -days")));
+        return Err(Failure::usage(format!(
+            "its certificate is valid for more than {days} days; raise -days"
+        )));
     }
-    let unwritable = |error| Failure::caused_by(Kind::Failed, format!("writing {}", path("").display()), &error);
+    let unwritable = |error| {
+        Failure::caused_by(
+            Kind::Failed,
+            format!("writing {}", path("").display()),
+            &error,
+        )
+    };
     private_files::replace(&path(""), certificate.as_bytes()).map_err(unwritable)?;
     let token = Secret(cluster.management_token.clone());
-    let api = ClientFlags::api_at(urls([node.address].into_iter()), cluster.path.join(CA), token)?;
-    api.put("sending the certificate", Target::new("/v1/agent/certificate"), certificate).await.map(drop)
+    let api = ClientFlags::api_at(
+        urls([node.address].into_iter()),
+        cluster.path.join(CA),
+        token,
+    )?;
+    api.put(
+        "sending the certificate",
+        Target::new("/v1/agent/certificate"),
+        certificate,
+    )
+    .await
+    .map(drop)
 }

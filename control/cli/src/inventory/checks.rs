@@ -82,11 +82,25 @@ pub(crate) async fn run(checks: Checks) -> CommandResult {
         Checks::Watch(selection) => {
             let Listing { shape, client, .. } = &selection.listing;
             let rows = |checks: Vec<HealthCheck>| selection.rows(&checks);
-            CHECKS.watch(&client.api()?, selection.target(), shape, rows).await
+            CHECKS
+                .watch(&client.api()?, selection.target(), shape, rows)
+                .await
         }
-        Checks::History { check, scope: Scope { service, node }, history } => {
-            let target = changes().parameter("kind", "check").maybe("check", check.as_deref());
-            history.print(target.maybe("service", service.as_deref()).maybe("node", node.as_deref())).await
+        Checks::History {
+            check,
+            scope: Scope { service, node },
+            history,
+        } => {
+            let target = changes()
+                .parameter("kind", "check")
+                .maybe("check", check.as_deref());
+            history
+                .print(
+                    target
+                        .maybe("service", service.as_deref())
+                        .maybe("node", node.as_deref()),
+                )
+                .await
         }
         Checks::Pass(report) => report.send("pass", "passing").await,
         Checks::Warn(report) => report.send("warn", "warning").await,
@@ -105,8 +119,11 @@ impl Selection {
 
     fn rows(&self, checks: &[HealthCheck]) -> Vec<Value> {
         let node = self.scope.node.as_ref();
-        let fits = |check: &&HealthCheck| node.is_none_or(|node| node.eq_ignore_ascii_case(check.node.as_str()));
-        self.listing.select(checks.iter().filter(fits).map(rows::check))
+        let fits = |check: &&HealthCheck| {
+            node.is_none_or(|node| node.eq_ignore_ascii_case(check.node.as_str()))
+        };
+        self.listing
+            .select(checks.iter().filter(fits).map(rows::check))
     }
 
     async fn read(&self) -> Result<Vec<Value>, Failure> {
@@ -119,7 +136,8 @@ impl Selection {
 
 impl Report {
     async fn send(&self, verb: &str, status: &str) -> CommandResult {
-        let target = Target::of(&format!("/v1/agent/check/{verb}/"), &self.check).maybe("note", self.note.as_deref());
+        let target = Target::of(&format!("/v1/agent/check/{verb}/"), &self.check)
+            .maybe("note", self.note.as_deref());
         let (api, doing) = (self.client.api()?, "updating the check");
         api.require_own_datacenter(doing).await?;
         api.put(doing, target, "").await?;
@@ -130,17 +148,31 @@ impl Report {
 
 /// Several nodes can have a check with the id.
 async fn get(id: &str, selection: &Selection) -> CommandResult {
-    let (found, others): (Vec<_>, Vec<_>) = selection.read().await?.into_iter().partition(|row| row["Check"] == id);
+    let (found, others): (Vec<_>, Vec<_>) = selection
+        .read()
+        .await?
+        .into_iter()
+        .partition(|row| row["Check"] == id);
     if found.is_empty() {
-        return Err(unknown("check", id, others.iter().map(|row| text(row, "Check")), "callboard checks list"));
+        return Err(unknown(
+            "check",
+            id,
+            others.iter().map(|row| text(row, "Check")),
+            "callboard checks list",
+        ));
     }
     if selection.listing.shape.is_data() {
         return CHECKS.print(&found, &selection.listing.shape);
     }
     for row in &found {
-        let fields = ["Check", "Name", "Node", "Service", "Instance", "Type", "Interval", "Timeout", "Notes", "Status"];
+        let fields = [
+            "Check", "Name", "Node", "Service", "Instance", "Type", "Interval", "Timeout", "Notes",
+            "Status",
+        ];
         let filled = fields.into_iter().filter(|field| row[field] != "");
-        let lines: Vec<_> = filled.map(|field| vec![Cell::new(Tone::Strong, field), cell(row, field)]).collect();
+        let lines: Vec<_> = filled
+            .map(|field| vec![Cell::new(Tone::Strong, field), cell(row, field)])
+            .collect();
         write(Terminal::of_stdout().table(0, &lines).as_bytes())?;
         print_line(format!("\n{}\n", text(row, "Output").trim_end()))?;
     }

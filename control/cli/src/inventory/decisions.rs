@@ -1,4 +1,5 @@
-//! Creates, deletes and lists operators' decisions, which outlast the registrations of an instance or a node.
+//! Creates, deletes and lists operators' decisions, which outlast the registrations of an instance
+//! or a node.
 
 use std::fmt;
 
@@ -20,7 +21,14 @@ const NO_ROUTE: &[u8] = b"Invalid URL path";
 const DECISIONS: Layout = Layout {
     what: "decisions",
     key: &["ID", "Node"],
-    columns: &["ID", "Node", "Service", "Registered", "Weight", "Maintenance"],
+    columns: &[
+        "ID",
+        "Node",
+        "Service",
+        "Registered",
+        "Weight",
+        "Maintenance",
+    ],
     wide: &["Warning", "Retention"],
 };
 
@@ -79,12 +87,25 @@ impl About {
     }
 }
 
-/// Stores a decision. Returns false, after a warning, while the cluster has nodes of a release without decisions.
-pub(super) async fn make(api: &Api, doing: &str, target: Target, expiry: &Expiry) -> Result<bool, Failure> {
-    let is_stored = send(api, doing, Method::PUT, target.parameter("forget-after", expiry)).await?;
+/// Stores a decision. Returns false, after a warning, while the cluster has nodes of a release
+/// without decisions.
+pub(super) async fn make(
+    api: &Api,
+    doing: &str,
+    target: Target,
+    expiry: &Expiry,
+) -> Result<bool, Failure> {
+    let is_stored = send(
+        api,
+        doing,
+        Method::PUT,
+        target.parameter("forget-after", expiry),
+    )
+    .await?;
     if !is_stored {
         print_note(
-            "warning: the servers or the contacted agent are not all upgraded, so the change ends with the next registration",
+            "warning: the servers or the contacted agent are not all upgraded, so the change ends \
+             with the next registration",
         );
     }
     Ok(is_stored)
@@ -104,11 +125,18 @@ async fn send(api: &Api, doing: &str, method: Method, target: Target) -> Result<
     }
 }
 
-/// Lists the decisions about deregistered instances with this id, or about deregistered nodes if the id is empty.
+/// Lists the decisions about deregistered instances with this id, or about deregistered nodes if
+/// the id is empty.
 pub(super) async fn of_deregistered(api: &Api, instance: &str) -> Result<Vec<Decision>, Failure> {
     // A release without the route has no decisions.
-    let all: Option<Vec<Decision>> = api.json_if("reading the decisions", Target::new(PATH)).await?;
-    Ok(all.into_iter().flatten().filter(|row| !row.registered && row.instance == instance).collect())
+    let all: Option<Vec<Decision>> = api
+        .json_if("reading the decisions", Target::new(PATH))
+        .await?;
+    Ok(all
+        .into_iter()
+        .flatten()
+        .filter(|row| !row.registered && row.instance == instance)
+        .collect())
 }
 
 /// Prints all decisions.

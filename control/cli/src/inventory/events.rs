@@ -37,8 +37,12 @@ impl Selection {
         if self.user {
             return Target::new("/v1/event/list");
         }
-        let target = changes().maybe("service", self.service.as_deref()).maybe("node", self.node.as_deref());
-        self.kind.iter().fold(target, |target, kind| target.parameter("kind", kind))
+        let target = changes()
+            .maybe("service", self.service.as_deref())
+            .maybe("node", self.node.as_deref());
+        self.kind
+            .iter()
+            .fold(target, |target, kind| target.parameter("kind", kind))
     }
 }
 

@@ -14,17 +14,21 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::listen;
 use crate::output::{print_error, print_note};
 
-/// The minimum time between two reads, which limits the load of a registry that changes all the time.
+/// The minimum time between two reads, which limits the load of a registry that changes all the
+/// time.
 const ROUND_MIN: Duration = Duration::from_millis(500);
 
-/// Calls `each` with every response. Once the first read has succeeded, only a refused token is an error: the agent may
-/// restart.
+/// Calls `each` with every response. Once the first read has succeeded, only a refused token is an
+/// error: the agent may restart.
 pub(super) async fn follow<T: DeserializeOwned>(
     api: &Api,
     target: Target,
     mut each: impl FnMut(T) -> Result<(), Failure>,
 ) -> CommandResult {
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let (mut terminate, mut interrupt) = (
+        listen(SignalKind::terminate())?,
+        listen(SignalKind::interrupt())?,
+    );
     let rounds = async {
         let (first, index) = read(api, &target, None).await?;
         each(first)?;
@@ -42,7 +46,9 @@ pub(super) async fn follow<T: DeserializeOwned>(
                 Err(failure) if failure.kind == Kind::Denied => return Err(failure),
                 Err(failure) => {
                     if index.take().is_some() {
-                        print_error(&failure.hint("retrying until the agent responds; Ctrl-C stops"));
+                        print_error(
+                            &failure.hint("retrying until the agent responds; Ctrl-C stops"),
+                        );
                     }
                 }
             }
@@ -56,9 +62,22 @@ pub(super) async fn follow<T: DeserializeOwned>(
     }
 }
 
-async fn read<T: DeserializeOwned>(api: &Api, target: &Target, index: Option<&str>) -> Result<(T, String), Failure> {
+async fn read<T: DeserializeOwned>(
+    api: &Api,
+    target: &Target,
+    index: Option<&str>,
+) -> Result<(T, String), Failure> {
     let doing = "watching";
-    let target = target.clone().maybe("index", index).parameter("wait", format!("{}s", PATIENCE.as_secs() / 2));
-    let answer = success(doing, api.ask(Method::GET, target, Bytes::new(), PATIENCE).await?)?;
-    Ok((decode(doing, &answer)?, answer.header(INDEX).unwrap_or_default().to_owned()))
+    let target = target
+        .clone()
+        .maybe("index", index)
+        .parameter("wait", format!("{}s", PATIENCE.as_secs() / 2));
+    let answer = success(
+        doing,
+        api.ask(Method::GET, target, Bytes::new(), PATIENCE).await?,
+    )?;
+    Ok((
+        decode(doing, &answer)?,
+        answer.header(INDEX).unwrap_or_default().to_owned(),
+    ))
 }

@@ -40,7 +40,11 @@ pub(super) fn changes() -> Target {
 impl History {
     /// Prints the last rows, the oldest first.
     pub(super) async fn print(&self, target: Target) -> CommandResult {
-        let rows: Vec<Value> = self.client.api()?.json("reading the history", target).await?;
+        let rows: Vec<Value> = self
+            .client
+            .api()?
+            .json("reading the history", target)
+            .await?;
         match self.last_of(&rows) {
             rows if self.shape.is_data() => self.shape.print(&rows)?,
             [] => print_note("No entries found; a node knows only those since its start"),
@@ -53,9 +57,13 @@ impl History {
     pub(super) async fn tail(&self, target: Target) -> CommandResult {
         let mut last: Option<Value> = None;
         let show = |rows: Vec<Value>| {
-            let new = last.as_ref().map_or_else(|| self.last_of(&rows), |last| after(&rows, last));
+            let new = last
+                .as_ref()
+                .map_or_else(|| self.last_of(&rows), |last| after(&rows, last));
             if last.is_some() && new.len() == usize::from(ROWS_MAX) {
-                print_note(format!("{ROWS_MAX} or more changes at once; earlier ones are left out"));
+                print_note(format!(
+                    "{ROWS_MAX} or more changes at once; earlier ones are left out"
+                ));
             }
             let id = last.get_or_insert_default();
             if let Some(row) = rows.last() {
@@ -75,13 +83,16 @@ impl History {
         rows.iter().try_for_each(|row| match self.shape.shape {
             Shape::Json => print_line(row.to_string()),
             Shape::Yaml => print_line(format!("---\n{}", yaml(row)?)),
-            Shape::Table | Shape::Wide if row["Kind"].is_null() => print_line(printable_cell(&user_event(row))),
+            Shape::Table | Shape::Wide if row["Kind"].is_null() => {
+                print_line(printable_cell(&user_event(row)))
+            }
             Shape::Table | Shape::Wide => write(change(row, &terminal).as_bytes()),
         })
     }
 }
 
-/// The rows after the one with this id, which may have left the list. The ids of changes increase; those of user events are random.
+/// The rows after the one with this id, which may have left the list. The ids of changes increase;
+/// those of user events are random.
 fn after<'a>(rows: &'a [Value], id: &Value) -> &'a [Value] {
     let is_known = |row: &Value| match id.as_u64() {
         Some(id) => row["ID"].as_u64() <= Some(id),
@@ -92,20 +103,31 @@ fn after<'a>(rows: &'a [Value], id: &Value) -> &'a [Value] {
 
 fn user_event(row: &Value) -> String {
     let payload = text(row, "Payload");
-    let payload = STANDARD.decode(&payload).map_or(payload, |bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let payload = STANDARD.decode(&payload).map_or(payload, |bytes| {
+        String::from_utf8_lossy(&bytes).into_owned()
+    });
     format!("{}  {}  {payload}", text(row, "ID"), text(row, "Name"))
 }
 
 fn change(row: &Value, terminal: &Terminal) -> String {
-    let [time, kind, action, node, check] = ["Time", "Kind", "Action", "Node", "CheckID"].map(|field| text(row, field));
-    let maintenance = if action == "removed" { "resumed" } else { "maintenance" };
+    let [time, kind, action, node, check] =
+        ["Time", "Kind", "Action", "Node", "CheckID"].map(|field| text(row, field));
+    let maintenance = if action == "removed" {
+        "resumed"
+    } else {
+        "maintenance"
+    };
     let (kind, action, subject) = match kind.as_str() {
         "check" if check == NODE_MAINTENANCE => ("node", maintenance, node),
         "check" => match check.strip_prefix(SERVICE_MAINTENANCE) {
             Some(id) => ("instance", maintenance, format!("{id} on {node}")),
             None => ("check", &*action, format!("{check} on {node}")),
         },
-        "instance" => ("instance", &*action, format!("{} on {node}", text(row, "ServiceID"))),
+        "instance" => (
+            "instance",
+            &*action,
+            format!("{} on {node}", text(row, "ServiceID")),
+        ),
         "service" => ("service", &*action, text(row, "Service")),
         "key" => ("key", &*action, text(row, "Key")),
         kind => (kind, &*action, node),
@@ -121,7 +143,10 @@ fn change(row: &Value, terminal: &Terminal) -> String {
         _ => Tone::Plain,
     };
     let [time, kind, action, subject] = [&time, kind, action, &subject].map(printable_cell);
-    let (time, action) = (terminal.paint(Tone::Faint, &time), terminal.paint(tone, &format!("{action:<12}")));
+    let (time, action) = (
+        terminal.paint(Tone::Faint, &time),
+        terminal.paint(tone, &format!("{action:<12}")),
+    );
     format!("{time}  {kind:<8}  {action}  {subject}\n")
 }
 

@@ -1,4 +1,5 @@
-//! Finds an instance by its id, and changes it. The owner of its registration decides whether a drain deregisters it.
+//! Finds an instance by its id, and changes it. The owner of its registration decides whether a
+//! drain deregisters it.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ use crate::error::{Failure, Kind};
 use crate::flags::listen;
 use crate::output::{print_line, print_note, text};
 
-/// The reason of the maintenance that a drain starts. The console writes and recognizes the same text.
+/// The reason of the maintenance that a drain starts. The console writes and recognizes the same
+/// text.
 const DRAINED: &str = "drained";
 
 /// The arguments that name an instance.
@@ -71,35 +73,66 @@ impl Which {
         maintenance.set(&instance.subject()).await
     }
 
-    /// Takes the instance out of use, waits for calls in flight, and deregisters it unless its owner would register it
-    /// again.
-    pub(super) async fn drain(&self, wait: Duration, consent: &Consent, expiry: &Expiry) -> Result<(), Failure> {
+    /// Takes the instance out of use, waits for calls in flight, and deregisters it unless its
+    /// owner would register it again.
+    pub(super) async fn drain(
+        &self,
+        wait: Duration,
+        consent: &Consent,
+        expiry: &Expiry,
+    ) -> Result<(), Failure> {
         let instance = self.find().await?;
         let (id, node) = (&self.instance, &instance.node.name);
         instance.warn_if_last();
-        let question = if instance.would_return() { "Drain" } else { "Drain and deregister" };
+        let question = if instance.would_return() {
+            "Drain"
+        } else {
+            "Drain and deregister"
+        };
         consent.require(&format!("{question} {id} on {node}?"))?;
-        let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+        let (mut terminate, mut interrupt) = (
+            listen(SignalKind::terminate())?,
+            listen(SignalKind::interrupt())?,
+        );
         instance.subject().start(DRAINED, expiry).await?;
-        print_note(format!("Waiting {} for calls in flight", GoDuration::from(wait)));
+        print_note(format!(
+            "Waiting {} for calls in flight",
+            GoDuration::from(wait)
+        ));
         let undo = format!("`callboard services maintenance -disable -node {node} {id}`");
         let stopped = || {
-            Failure::new(Kind::Partial, format!("interrupted; {id} stays registered and in maintenance"))
-                .hint(format!("{undo} puts it back into use"))
+            Failure::new(
+                Kind::Partial,
+                format!("interrupted; {id} stays registered and in maintenance"),
+            )
+            .hint(format!("{undo} puts it back into use"))
         };
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             _ = terminate.recv() => return Err(stopped()),
             _ = interrupt.recv() => return Err(stopped()),
         }
-        let same = Which { instance: id.clone(), node: Some(node.clone()), client: self.client.clone() };
+        let same = Which {
+            instance: id.clone(),
+            node: Some(node.clone()),
+            client: self.client.clone(),
+        };
         match same.find().await {
             Ok(now) if status(&now.node.checks_of(id)) != "maintenance" => {
-                return Err(Failure::new(Kind::Conflict, format!("{id} was put back into use during the drain")));
+                return Err(Failure::new(
+                    Kind::Conflict,
+                    format!("{id} was put back into use during the drain"),
+                ));
             }
             Ok(now) if now.would_return() => {
-                let owner = if now.owner == Owner::Application { "its application" } else { "the agent of its node" };
-                print_note(format!("It stays listed as drained while {owner} registers it; {undo} ends the drain"));
+                let owner = if now.owner == Owner::Application {
+                    "its application"
+                } else {
+                    "the agent of its node"
+                };
+                print_note(format!(
+                    "It stays listed as drained while {owner} registers it; {undo} ends the drain"
+                ));
                 return print_line(format!("{id} is drained"));
             }
             Ok(now) => now.deregister().await?,
@@ -107,7 +140,9 @@ impl Which {
             Err(failure) if failure.kind == Kind::NotFound => {}
             Err(failure) => return Err(failure),
         }
-        print_note(format!("If it registers again within {expiry}, it is still drained; {undo} ends the drain"));
+        print_note(format!(
+            "If it registers again within {expiry}, it is still drained; {undo} ends the drain"
+        ));
         print_line(format!("{id} is drained and deregistered"))
     }
 
@@ -118,25 +153,39 @@ impl Which {
             Ok(instance) => instance.node.name,
             Err(failure) => self.node_of_deregistered(failure).await?,
         };
-        let (doing, target) = (format!("resetting the weight of {id}"), About::Weight.target(&node, id));
-        print_line(match decisions::end(&self.client.api()?, &doing, target).await? {
-            true => format!("{id} has its registered weight again"),
-            false => format!("{id} has its registered weight already"),
-        })
+        let (doing, target) = (
+            format!("resetting the weight of {id}"),
+            About::Weight.target(&node, id),
+        );
+        print_line(
+            match decisions::end(&self.client.api()?, &doing, target).await? {
+                true => format!("{id} has its registered weight again"),
+                false => format!("{id} has its registered weight already"),
+            },
+        )
     }
 
-    /// The node of an instance that was not found, if there are decisions about it; otherwise the failure of the search.
+    /// The node of an instance that was not found, if there are decisions about it; otherwise the
+    /// failure of the search.
     async fn node_of_deregistered(&self, failure: Failure) -> Result<String, Failure> {
         if failure.kind != Kind::NotFound || self.instance.is_empty() {
             return Err(failure);
         }
         let mut found = decisions::of_deregistered(&self.client.api()?, &self.instance).await?;
-        found.retain(|row| self.node.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&row.node)));
+        found.retain(|row| {
+            self.node
+                .as_ref()
+                .is_none_or(|name| name.eq_ignore_ascii_case(&row.node))
+        });
         match &found[..] {
             [] => Err(failure),
             [row] => Ok(row.node.clone()),
-            [first, ..] => Err(Failure::usage(format!("{} nodes had an instance {:?}", found.len(), self.instance))
-                .hint(format!("name its node, for example -node {}", first.node))),
+            [first, ..] => Err(Failure::usage(format!(
+                "{} nodes had an instance {:?}",
+                found.len(),
+                self.instance
+            ))
+            .hint(format!("name its node, for example -node {}", first.node))),
         }
     }
 
@@ -146,13 +195,17 @@ impl Which {
         let mut nodes = Node::all(&api).await?;
         let (place, definition) = self.select(&nodes)?;
         if definition["Service"] == CONSUL_SERVICE {
-            let failure = Failure::usage("the service consul stands for the servers, and cannot be changed");
+            let failure =
+                Failure::usage("the service consul stands for the servers, and cannot be changed");
             return Err(failure.hint("`callboard leave` takes a server out of the cluster"));
         }
         let is_alternative = |(at, other): (usize, &Value)| {
             other["Service"] == definition["Service"]
                 && (at != place || other["ID"] != id)
-                && matches!(status(&nodes[at].checks_of(&text(other, "ID"))), "passing" | "warning")
+                && matches!(
+                    status(&nodes[at].checks_of(&text(other, "ID"))),
+                    "passing" | "warning"
+                )
         };
         let is_last = !instances(&nodes).any(is_alternative);
         let node = nodes.swap_remove(place);
@@ -162,55 +215,99 @@ impl Which {
             Some(_) if node.is_contacted(&api).await? => Owner::ContactedAgent,
             Some(_) => Owner::OtherAgent,
         };
-        Ok(Instance { api, id, node, definition, owner, is_last })
+        Ok(Instance {
+            api,
+            id,
+            node,
+            definition,
+            owner,
+            is_last,
+        })
     }
 
     /// Returns the index of the node, and the instance.
     fn select(&self, nodes: &[Node]) -> Result<(usize, Value), Failure> {
         let id = &self.instance;
-        let mut found: Vec<_> = instances(nodes).filter(|(_, instance)| instance["ID"] == *id).collect();
+        let mut found: Vec<_> = instances(nodes)
+            .filter(|(_, instance)| instance["ID"] == *id)
+            .collect();
         if found.is_empty() {
             let ids = instances(nodes).map(|(_, instance)| text(instance, "ID"));
             let failure = unknown("instance", id, ids, "callboard services get SERVICE");
-            return Err(match instances(nodes).any(|(_, instance)| instance["Service"] == *id) {
-                true => failure.hint(format!("{id} is a service; `callboard services get {id}` lists its instances")),
-                false => failure,
-            });
+            return Err(
+                match instances(nodes).any(|(_, instance)| instance["Service"] == *id) {
+                    true => failure.hint(format!(
+                        "{id} is a service; `callboard services get {id}` lists its instances"
+                    )),
+                    false => failure,
+                },
+            );
         }
-        let hint = format!("name its node, for example -node {}", nodes[found[0].0].name);
-        found.retain(|(at, _)| self.node.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&nodes[*at].name)));
+        let hint = format!(
+            "name its node, for example -node {}",
+            nodes[found[0].0].name
+        );
+        found.retain(|(at, _)| {
+            self.node
+                .as_ref()
+                .is_none_or(|name| name.eq_ignore_ascii_case(&nodes[*at].name))
+        });
         match found[..] {
             [(place, instance)] => Ok((place, instance.clone())),
-            [] => Err(Failure::new(Kind::NotFound, format!("there is no instance {id:?} on that node")).hint(hint)),
-            _ => Err(Failure::usage(format!("{} nodes have an instance {id:?}", found.len())).hint(hint)),
+            [] => Err(Failure::new(
+                Kind::NotFound,
+                format!("there is no instance {id:?} on that node"),
+            )
+            .hint(hint)),
+            _ => Err(
+                Failure::usage(format!("{} nodes have an instance {id:?}", found.len())).hint(hint),
+            ),
         }
     }
 }
 
 /// All instances, each with the index of its node.
 fn instances(nodes: &[Node]) -> impl Iterator<Item = (usize, &Value)> {
-    nodes.iter().enumerate().flat_map(|(at, node)| node.services.iter().map(move |instance| (at, instance)))
+    nodes
+        .iter()
+        .enumerate()
+        .flat_map(|(at, node)| node.services.iter().map(move |instance| (at, instance)))
 }
 
 impl Instance {
     /// Sets the instance's passing weight, and optionally its warning weight.
-    pub(super) async fn set_weight(&self, passing: u16, warning: Option<u16>, expiry: &Expiry) -> Result<(), Failure> {
+    pub(super) async fn set_weight(
+        &self,
+        passing: u16,
+        warning: Option<u16>,
+        expiry: &Expiry,
+    ) -> Result<(), Failure> {
         let doing = format!("setting the weight of {}", self.id);
-        let target = About::Weight.target(&self.node.name, &self.id).parameter("passing", passing);
-        let target = target.maybe("warning", warning.map(|weight| weight.to_string()).as_deref());
+        let target = About::Weight
+            .target(&self.node.name, &self.id)
+            .parameter("passing", passing);
+        let target = target.maybe(
+            "warning",
+            warning.map(|weight| weight.to_string()).as_deref(),
+        );
         if !decisions::make(&self.api, &doing, target, expiry).await? {
             self.register_with_weight(&doing, passing, warning).await?;
         }
-        print_line(format!("The weight of {} is {passing}; it was {}", self.id, self.definition["Weights"]["Passing"]))
+        print_line(format!(
+            "The weight of {} is {passing}; it was {}",
+            self.id, self.definition["Weights"]["Passing"]
+        ))
     }
 
     /// Whether its owner is alive, and would undo a deregistration.
     fn would_return(&self) -> bool {
         let is_alive = |check: &HealthCheck| check.status != CheckStatus::Critical;
         match self.owner {
-            Owner::Application => {
-                self.node.checks.iter().any(|check| *check.instance.as_str() == self.id && is_alive(check))
-            }
+            Owner::Application => self
+                .node
+                .checks
+                .iter()
+                .any(|check| *check.instance.as_str() == self.id && is_alive(check)),
             // Even an agent that is down keeps the instance in its data directory.
             Owner::OtherAgent => true,
             Owner::ContactedAgent | Owner::Catalog => false,
@@ -221,27 +318,56 @@ impl Instance {
         let doing = format!("deregistering {}, which stays drained", self.id);
         if self.owner == Owner::Catalog || self.api.remote_datacenter().await?.is_some() {
             let body = json!({"Node": self.node.name, "ServiceID": self.id});
-            self.api.put_json(&doing, Target::new("/v1/catalog/deregister"), &body).await?;
+            self.api
+                .put_json(&doing, Target::new("/v1/catalog/deregister"), &body)
+                .await?;
         } else {
-            self.api.put(&doing, self.scoped(Target::of("/v1/agent/service/deregister/", &self.id)), "").await?;
+            self.api
+                .put(
+                    &doing,
+                    self.scoped(Target::of("/v1/agent/service/deregister/", &self.id)),
+                    "",
+                )
+                .await?;
         }
         Ok(())
     }
 
-    /// Changes the weight in the registration itself, for a cluster that cannot store decisions yet.
-    async fn register_with_weight(&self, doing: &str, passing: u16, warning: Option<u16>) -> Result<(), Failure> {
+    /// Changes the weight in the registration itself, for a cluster that cannot store decisions
+    /// yet.
+    async fn register_with_weight(
+        &self,
+        doing: &str,
+        passing: u16,
+        warning: Option<u16>,
+    ) -> Result<(), Failure> {
         self.refuse_at_other_agent()?;
         self.api.require_own_datacenter(doing).await?;
         let mut definition = self.definition.as_object().cloned().unwrap_or_default();
         if self.owner != Owner::Catalog {
-            definition = self.api.json(doing, self.scoped(Target::of("/v1/agent/service/", &self.id))).await?;
+            definition = self
+                .api
+                .json(
+                    doing,
+                    self.scoped(Target::of("/v1/agent/service/", &self.id)),
+                )
+                .await?;
         }
-        for computed in ["ContentHash", "Datacenter", "PeerName", "CreateIndex", "ModifyIndex"] {
+        for computed in [
+            "ContentHash",
+            "Datacenter",
+            "PeerName",
+            "CreateIndex",
+            "ModifyIndex",
+        ] {
             definition.remove(computed);
         }
         let before = &self.definition["Weights"];
         let warning = warning.map_or_else(|| before["Warning"].clone(), Value::from);
-        definition.insert("Weights".to_owned(), json!({"Passing": passing, "Warning": warning}));
+        definition.insert(
+            "Weights".to_owned(),
+            json!({"Passing": passing, "Warning": warning}),
+        );
         let (target, body) = if self.owner == Owner::Catalog {
             let Node { name, address, .. } = &self.node;
             let body = json!({"Node": name, "Address": address, "SkipNodeUpdate": true, "Service": definition});
@@ -249,18 +375,29 @@ impl Instance {
         } else {
             let name = definition.remove("Service").unwrap_or_default();
             definition.insert("Name".to_owned(), name);
-            (self.scoped(Target::new("/v1/agent/service/register")), definition.into())
+            (
+                self.scoped(Target::new("/v1/agent/service/register")),
+                definition.into(),
+            )
         };
         self.api.put_json(doing, target, &body).await.map(drop)
     }
 
     fn subject(&self) -> Subject<'_> {
-        Subject { api: &self.api, node: &self.node, instance: &self.id, is_local: self.owner == Owner::ContactedAgent }
+        Subject {
+            api: &self.api,
+            node: &self.node,
+            instance: &self.id,
+            is_local: self.owner == Owner::ContactedAgent,
+        }
     }
 
     fn warn_if_last(&self) {
         if self.is_last {
-            print_note(format!("warning: {} has no other usable instance", text(&self.definition, "Service")));
+            print_note(format!(
+                "warning: {} has no other usable instance",
+                text(&self.definition, "Service")
+            ));
         }
     }
 
@@ -274,7 +411,10 @@ impl Instance {
             return Ok(());
         }
         let Node { name, address, .. } = &self.node;
-        let text = format!("the agent on {name} keeps {} registered, and would undo the change", self.id);
+        let text = format!(
+            "the agent on {name} keeps {} registered, and would undo the change",
+            self.id
+        );
         let hint = format!("run the command on {name} ({address}), or upgrade all servers first");
         Err(Failure::new(Kind::Conflict, text).hint(hint))
     }

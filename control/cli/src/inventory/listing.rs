@@ -22,7 +22,9 @@ pub(crate) struct Listing {
 impl Listing {
     /// The rows that the flags select.
     pub(super) fn select(&self, rows: impl IntoIterator<Item = Value>) -> Vec<Value> {
-        let fits = |row: &Value| self.status.is_empty() || self.status.iter().any(|status| row["Status"] == *status);
+        let fits = |row: &Value| {
+            self.status.is_empty() || self.status.iter().any(|status| row["Status"] == *status)
+        };
         rows.into_iter().filter(fits).collect()
     }
 }

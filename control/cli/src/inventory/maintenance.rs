@@ -1,7 +1,7 @@
 //! Starts and ends the maintenance of a node or an instance anywhere in the cluster.
 //!
-//! It is stored as an operator's decision. Consul's routes end a maintenance that was started with them, and start one in a
-//! cluster that cannot store decisions yet.
+//! It is stored as an operator's decision. Consul's routes end a maintenance that was started with
+//! them, and start one in a cluster that cannot store decisions yet.
 
 use clap::Args;
 
@@ -31,7 +31,8 @@ pub(super) struct Subject<'a> {
     pub(super) node: &'a Node,
     /// Empty for the node itself.
     pub(super) instance: &'a str,
-    /// Whether the contacted agent owns the registration, and thus any maintenance started through Consul's routes.
+    /// Whether the contacted agent owns the registration, and thus any maintenance started through
+    /// Consul's routes.
     pub(super) is_local: bool,
 }
 
@@ -41,15 +42,29 @@ impl Maintenance {
         if self.disable {
             return subject.end().await;
         }
-        subject.start(self.reason.as_deref().unwrap_or("no reason given"), &self.expiry).await
+        subject
+            .start(
+                self.reason.as_deref().unwrap_or("no reason given"),
+                &self.expiry,
+            )
+            .await
     }
 }
 
-/// Ends the maintenance of an instance that is not registered, or of such a node if `instance` is empty.
-pub(super) async fn end_for_deregistered(api: &Api, node: &str, instance: &str) -> Result<(), Failure> {
+/// Ends the maintenance of an instance that is not registered, or of such a node if `instance` is
+/// empty.
+pub(super) async fn end_for_deregistered(
+    api: &Api,
+    node: &str,
+    instance: &str,
+) -> Result<(), Failure> {
     let name = if instance.is_empty() { node } else { instance };
-    decisions::end(api, &format!("ending the maintenance of {name}"), About::Maintenance.target(node, instance))
-        .await?;
+    decisions::end(
+        api,
+        &format!("ending the maintenance of {name}"),
+        About::Maintenance.target(node, instance),
+    )
+    .await?;
     print_line(format!("The maintenance of {name} has ended"))
 }
 
@@ -58,10 +73,22 @@ impl Subject<'_> {
     pub(super) async fn start(&self, reason: &str, expiry: &Expiry) -> Result<(), Failure> {
         let (api, name) = (self.api, self.name());
         let doing = format!("starting the maintenance of {name}");
-        if !decisions::make(api, &doing, self.decision().parameter("reason", reason), expiry).await? {
+        if !decisions::make(
+            api,
+            &doing,
+            self.decision().parameter("reason", reason),
+            expiry,
+        )
+        .await?
+        {
             api.require_own_datacenter(&doing).await?;
             let target = self.consul_route(true).parameter("reason", reason);
-            api.put(&doing, target.parameter_if("node", &self.node.name, !self.is_local), "").await?;
+            api.put(
+                &doing,
+                target.parameter_if("node", &self.node.name, !self.is_local),
+                "",
+            )
+            .await?;
         }
         print_line(format!("{name} is in maintenance and gets no new calls"))
     }
@@ -70,10 +97,14 @@ impl Subject<'_> {
         let (api, name, node) = (self.api, self.name(), &self.node.name);
         let doing = format!("ending the maintenance of {name}");
         if !decisions::end(api, &doing, self.decision()).await? {
-            api.require_own_datacenter("ending a maintenance that is no decision").await?;
-            api.put(&doing, self.consul_route(false).parameter("node", node), "").await?;
+            api.require_own_datacenter("ending a maintenance that is no decision")
+                .await?;
+            api.put(&doing, self.consul_route(false).parameter("node", node), "")
+                .await?;
             if !self.is_local && self.node.agent_check().is_some() {
-                print_note(format!("Maintenance that `callboard maint` started on {node} must be ended there"));
+                print_note(format!(
+                    "Maintenance that `callboard maint` started on {node} must be ended there"
+                ));
             }
         }
         if self.is_local {
@@ -83,7 +114,11 @@ impl Subject<'_> {
     }
 
     fn name(&self) -> &str {
-        if self.instance.is_empty() { &self.node.name } else { self.instance }
+        if self.instance.is_empty() {
+            &self.node.name
+        } else {
+            self.instance
+        }
     }
 
     fn decision(&self) -> Target {

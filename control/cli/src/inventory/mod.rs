@@ -1,8 +1,9 @@
-//! `nodes`, `checks`, `events`, and the commands of `services` that Consul does not have: what is registered, how healthy it
-//! is, and what changed.
+//! `nodes`, `checks`, `events`, and the commands of `services` that Consul does not have: what is
+//! registered, how healthy it is, and what changed.
 //!
-//! `model` reads the catalog, `rows` makes rows of it, `view` prints them once or after each change, and `history` prints the
-//! change log. `instance` and `maintenance` change instances and nodes, by `decisions`.
+//! `model` reads the catalog, `rows` makes rows of it, `view` prints them once or after each
+//! change, and `history` prints the change log. `instance` and `maintenance` change instances and
+//! nodes, by `decisions`.
 
 pub(crate) mod checks;
 mod decisions;

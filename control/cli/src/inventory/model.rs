@@ -33,21 +33,39 @@ impl Node {
 
     /// Reads one node.
     pub(super) async fn named(api: &Api, name: &str) -> Result<Node, Failure> {
-        if let Some(node) = api.json_if("reading the node", Target::of("/v1/internal/ui/node/", name)).await? {
+        if let Some(node) = api
+            .json_if(
+                "reading the node",
+                Target::of("/v1/internal/ui/node/", name),
+            )
+            .await?
+        {
             return Ok(node);
         }
-        let all: Vec<NodeShown> = api.json("listing nodes", Target::new("/v1/catalog/nodes")).await?;
-        Err(unknown("node", name, all.iter().map(|node| node.node.to_string()), "callboard nodes list"))
+        let all: Vec<NodeShown> = api
+            .json("listing nodes", Target::new("/v1/catalog/nodes"))
+            .await?;
+        Err(unknown(
+            "node",
+            name,
+            all.iter().map(|node| node.node.to_string()),
+            "callboard nodes list",
+        ))
     }
 
     /// The checks of the node itself, and those of the instance with this id.
     pub(super) fn checks_of(&self, id: &str) -> Vec<&HealthCheck> {
-        self.checks.iter().filter(|check| check.instance.is_none() || check.instance.as_str() == id).collect()
+        self.checks
+            .iter()
+            .filter(|check| check.instance.is_none() || check.instance.as_str() == id)
+            .collect()
     }
 
     /// The check that tells whether the node's agent is alive; none if it has no agent.
     pub(super) fn agent_check(&self) -> Option<&HealthCheck> {
-        self.checks.iter().find(|check| check.id.as_str() == SERF_HEALTH)
+        self.checks
+            .iter()
+            .find(|check| check.id.as_str() == SERF_HEALTH)
     }
 
     /// Whether this is the node of the contacted agent.
@@ -55,7 +73,11 @@ impl Node {
         if self.agent_check().is_none() || api.remote_datacenter().await?.is_some() {
             return Ok(false);
         }
-        Ok(api.agent("reading the name of the agent").await?.node_name.eq_ignore_ascii_case(&self.name))
+        Ok(api
+            .agent("reading the name of the agent")
+            .await?
+            .node_name
+            .eq_ignore_ascii_case(&self.name))
     }
 }
 
@@ -64,9 +86,17 @@ pub(super) fn status(checks: &[&HealthCheck]) -> &'static str {
     AggregatedStatus::of(checks.iter().map(|check| (check.id.as_str(), check.status))).as_str()
 }
 
-/// The error for an unknown name. It suggests the most similar name, or else the command that lists all names.
-pub(super) fn unknown(what: &str, name: &str, known: impl Iterator<Item = String>, list: &str) -> Failure {
-    let nearest = known.map(|known| (strsim::damerau_levenshtein(&known, name), known)).min();
+/// The error for an unknown name. It suggests the most similar name, or else the command that lists
+/// all names.
+pub(super) fn unknown(
+    what: &str,
+    name: &str,
+    known: impl Iterator<Item = String>,
+    list: &str,
+) -> Failure {
+    let nearest = known
+        .map(|known| (strsim::damerau_levenshtein(&known, name), known))
+        .min();
     Failure::new(Kind::NotFound, format!("there is no {what} {name:?}")).hint(match nearest {
         Some((1..=2, near)) => format!("did you mean {near}?"),
         _ => format!("`{list}` shows those that the token may read"),

@@ -62,16 +62,34 @@ pub(crate) async fn run(nodes: Nodes) -> CommandResult {
     match nodes {
         Nodes::List(listing) => {
             let nodes = Node::all(&listing.client.api()?).await?;
-            NODES.print(&listing.select(nodes.iter().map(rows::node)), &listing.shape)
+            NODES.print(
+                &listing.select(nodes.iter().map(rows::node)),
+                &listing.shape,
+            )
         }
         Nodes::Get { node, listing } => get(&node, &listing).await,
         Nodes::Watch(listing) => {
             let rows = |nodes: Vec<Node>| listing.select(nodes.iter().map(rows::node));
-            NODES.watch(&listing.client.api()?, Target::new(model::NODES), &listing.shape, rows).await
+            NODES
+                .watch(
+                    &listing.client.api()?,
+                    Target::new(model::NODES),
+                    &listing.shape,
+                    rows,
+                )
+                .await
         }
         Nodes::History { node, history } => history.print(changes().parameter("node", node)).await,
-        Nodes::Maintenance { node, flags, client } => maintain(&client.api()?, &node, &flags).await.map(|()| 0),
-        Nodes::Remove { node, consent, client } => remove(&client.api()?, &node, &consent).await,
+        Nodes::Maintenance {
+            node,
+            flags,
+            client,
+        } => maintain(&client.api()?, &node, &flags).await.map(|()| 0),
+        Nodes::Remove {
+            node,
+            consent,
+            client,
+        } => remove(&client.api()?, &node, &consent).await,
     }
 }
 
@@ -79,12 +97,21 @@ async fn get(name: &str, listing: &Listing) -> CommandResult {
     let (api, shape) = (listing.client.api()?, &listing.shape);
     let mut node = Node::named(&api, name).await?;
     fill_outputs(&api, node.checks.iter_mut()).await?;
-    let row = |of: &Value| rows::instance(&node.name, &node.address, of, &node.checks_of(&text(of, "ID")));
+    let row = |of: &Value| {
+        rows::instance(
+            &node.name,
+            &node.address,
+            of,
+            &node.checks_of(&text(of, "ID")),
+        )
+    };
     let instances = listing.select(node.services.iter().map(row));
     let checks = listing.select(node.checks.iter().map(rows::check));
     if shape.is_data() {
         let all = json!({"Node": rows::node(&node), "Instances": instances, "Checks": checks});
-        return shape.print(&all, instances.iter().map(|row| text(row, "ID"))).map(|()| 0);
+        return shape
+            .print(&all, instances.iter().map(|row| text(row, "ID")))
+            .map(|()| 0);
     }
     NODES.print(&[rows::node(&node)], shape)?;
     for (layout, rows) in [(INSTANCES, instances), (CHECKS, checks)] {
@@ -98,27 +125,48 @@ async fn maintain(api: &Api, name: &str, maintenance: &Maintenance) -> Result<()
     let node = match Node::named(api, name).await {
         Err(failure) if maintenance.disable && failure.kind == Kind::NotFound => {
             let decided = decisions::of_deregistered(api, "").await?;
-            let decision = decided.iter().find(|row| row.node.eq_ignore_ascii_case(name)).ok_or(failure)?;
+            let decision = decided
+                .iter()
+                .find(|row| row.node.eq_ignore_ascii_case(name))
+                .ok_or(failure)?;
             return end_for_deregistered(api, &decision.node, "").await;
         }
         found => found?,
     };
     let is_local = node.is_contacted(api).await?;
-    maintenance.set(&Subject { api, node: &node, instance: "", is_local }).await
+    maintenance
+        .set(&Subject {
+            api,
+            node: &node,
+            instance: "",
+            is_local,
+        })
+        .await
 }
 
 async fn remove(api: &Api, name: &str, consent: &Consent) -> CommandResult {
     let node = Node::named(api, name).await?;
     let name = &node.name;
     if let Some(check) = node.agent_check() {
-        let failure = Failure::new(Kind::Conflict, format!("{name} is a member of the cluster, and would come back"));
+        let failure = Failure::new(
+            Kind::Conflict,
+            format!("{name} is a member of the cluster, and would come back"),
+        );
         return Err(failure.hint(match check.status {
             CheckStatus::Passing => format!("run `callboard leave` on {name}"),
             _ => format!("`callboard force-leave -prune {name}` removes a failed member"),
         }));
     }
-    consent.require(&format!("Remove {name} with all its instances ({})?", node.services.len()))?;
-    api.put_json("removing the node", Target::new("/v1/catalog/deregister"), &json!({"Node": name})).await?;
+    consent.require(&format!(
+        "Remove {name} with all its instances ({})?",
+        node.services.len()
+    ))?;
+    api.put_json(
+        "removing the node",
+        Target::new("/v1/catalog/deregister"),
+        &json!({"Node": name}),
+    )
+    .await?;
     print_line(format!("{name} is removed"))?;
     Ok(0)
 }

@@ -16,7 +16,14 @@ pub(super) const STATUSES: [&str; 4] = ["passing", "warning", "critical", "maint
 pub(super) const SERVICES: Layout = Layout {
     what: "services",
     key: &["Service"],
-    columns: &["Service", "Status", "Passing", "Warning", "Critical", "Maintenance"],
+    columns: &[
+        "Service",
+        "Status",
+        "Passing",
+        "Warning",
+        "Critical",
+        "Maintenance",
+    ],
     wide: &["Tags", "Nodes"],
 };
 
@@ -53,14 +60,29 @@ pub(super) fn services(nodes: &[Node]) -> Vec<Value> {
     for node in nodes {
         for instance in &node.services {
             let service = all.entry(text(instance, "Service")).or_default();
-            service.statuses.push(status(&node.checks_of(&text(instance, "ID"))));
-            service.tags.extend(instance["Tags"].as_array().into_iter().flatten().filter_map(Value::as_str));
+            service
+                .statuses
+                .push(status(&node.checks_of(&text(instance, "ID"))));
+            service.tags.extend(
+                instance["Tags"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter_map(Value::as_str),
+            );
             service.nodes.insert(&node.name);
         }
     }
     let row = |(name, service): (String, Service<'_>)| {
-        let counts = STATUSES.map(|wanted| service.statuses.iter().filter(|status| **status == wanted).count());
-        // As in `status`: maintenance is deliberate, so it does not hide the status of the other instances.
+        let counts = STATUSES.map(|wanted| {
+            service
+                .statuses
+                .iter()
+                .filter(|status| **status == wanted)
+                .count()
+        });
+        // As in `status`: maintenance is deliberate, so it does not hide the status of the other
+        // instances.
         let status = match counts {
             [_, 0, 0, 0] => "passing",
             [_, 0, 0, _] => "maintenance",
@@ -77,16 +99,31 @@ pub(super) fn services(nodes: &[Node]) -> Vec<Value> {
 }
 
 /// The row of an instance, given the checks that it depends on.
-pub(super) fn instance(node: &str, node_address: &str, instance: &Value, checks: &[&HealthCheck]) -> Value {
-    let host = instance["Address"].as_str().filter(|host| !host.is_empty()).unwrap_or(node_address);
-    let address = match (text(instance, "SocketPath"), instance["Port"].as_u64().unwrap_or_default()) {
+pub(super) fn instance(
+    node: &str,
+    node_address: &str,
+    instance: &Value,
+    checks: &[&HealthCheck],
+) -> Value {
+    let host = instance["Address"]
+        .as_str()
+        .filter(|host| !host.is_empty())
+        .unwrap_or(node_address);
+    let address = match (
+        text(instance, "SocketPath"),
+        instance["Port"].as_u64().unwrap_or_default(),
+    ) {
         (path, _) if !path.is_empty() => format!("unix://{path}"),
         (_, 0) => host.to_owned(),
         (_, port) if host.contains(':') => format!("[{host}]:{port}"),
         (_, port) => format!("{host}:{port}"),
     };
     let status = status(checks);
-    let weight = &instance["Weights"][if status == "warning" { "Warning" } else { "Passing" }];
+    let weight = &instance["Weights"][if status == "warning" {
+        "Warning"
+    } else {
+        "Passing"
+    }];
     json!({
         "ID": instance["ID"], "Service": instance["Service"], "Node": node, "Address": address, "Status": status,
         "Weight": weight, "Reason": reason(checks), "Tags": instance["Tags"], "Meta": instance["Meta"],
@@ -115,7 +152,10 @@ pub(super) fn check(check: &HealthCheck) -> Value {
 /// The output of the check that determines the status; empty if all checks pass.
 fn reason(checks: &[&HealthCheck]) -> String {
     let combined = status(checks);
-    match (combined, checks.iter().find(|check| status(&[check]) == combined)) {
+    match (
+        combined,
+        checks.iter().find(|check| status(&[check]) == combined),
+    ) {
         ("passing", _) | (_, None) => String::new(),
         ("maintenance", Some(check)) => check.notes.to_string(),
         (_, Some(check)) if check.output.is_empty() => check.id.to_string(),

@@ -56,7 +56,8 @@ pub(crate) enum Operation {
         #[command(flatten)]
         which: Which,
     },
-    /// Take an instance out of use, wait, and deregister it unless its owner would register it again
+    /// Take an instance out of use, wait, and deregister it unless its owner would register it
+    /// again
     Drain {
         /// Time to wait for calls in flight
         #[arg(long, value_name = "TIME", default_value = "30s")]
@@ -95,7 +96,10 @@ pub(crate) enum Operation {
 
 fn weight(text: &str) -> Result<u16, &'static str> {
     match text.parse() {
-        Ok(0) => Err("a weight is at least 1\nhint: `callboard services maintenance` takes an instance out of use"),
+        Ok(0) => Err(
+            "a weight is at least 1\nhint: `callboard services maintenance` takes an instance out \
+             of use",
+        ),
         Ok(weight) => Ok(weight),
         Err(_) => Err("accepted: a whole number from 1 to 65535"),
     }
@@ -113,7 +117,12 @@ struct Entry {
 impl Entry {
     fn row(&self) -> Value {
         let checks: Vec<&HealthCheck> = self.checks.iter().collect();
-        rows::instance(&text(&self.node, "Node"), &text(&self.node, "Address"), &self.service, &checks)
+        rows::instance(
+            &text(&self.node, "Node"),
+            &text(&self.node, "Address"),
+            &self.service,
+            &checks,
+        )
     }
 }
 
@@ -125,35 +134,87 @@ pub(crate) async fn run(operation: Operation) -> CommandResult {
             SERVICES.print(&listing.select(rows::services(&nodes)), &listing.shape)
         }
         Operation::Get { service, listing } => get(&service, &listing).await,
-        Operation::Watch { service: None, listing } => {
+        Operation::Watch {
+            service: None,
+            listing,
+        } => {
             let rows = |nodes: Vec<Node>| listing.select(rows::services(&nodes));
-            SERVICES.watch(&listing.client.api()?, Target::new(model::NODES), &listing.shape, rows).await
+            SERVICES
+                .watch(
+                    &listing.client.api()?,
+                    Target::new(model::NODES),
+                    &listing.shape,
+                    rows,
+                )
+                .await
         }
-        Operation::Watch { service: Some(service), listing } => {
+        Operation::Watch {
+            service: Some(service),
+            listing,
+        } => {
             let rows = |entries: Vec<Entry>| listing.select(entries.iter().map(Entry::row));
-            INSTANCES.watch(&listing.client.api()?, Target::of(HEALTH, &service), &listing.shape, rows).await
+            INSTANCES
+                .watch(
+                    &listing.client.api()?,
+                    Target::of(HEALTH, &service),
+                    &listing.shape,
+                    rows,
+                )
+                .await
         }
-        Operation::History { service, history } => history.print(changes().parameter("service", service)).await,
+        Operation::History { service, history } => {
+            history.print(changes().parameter("service", service)).await
+        }
         Operation::Maintenance { flags, which } => which.maintain(&flags).await.map(|()| 0),
-        Operation::Drain { wait, consent, expiry, which } => {
+        Operation::Drain {
+            wait,
+            consent,
+            expiry,
+            which,
+        } => {
             let wait = time("-wait", &wait)?;
             which.drain(wait, &consent, &expiry).await.map(|()| 0)
         }
-        Operation::Weight { weight: Some(weight), warning, expiry, which, .. } => {
-            which.find().await?.set_weight(weight, warning, &expiry).await.map(|()| 0)
-        }
-        Operation::Weight { weight: None, which, .. } => which.reset_weight().await.map(|()| 0),
+        Operation::Weight {
+            weight: Some(weight),
+            warning,
+            expiry,
+            which,
+            ..
+        } => which
+            .find()
+            .await?
+            .set_weight(weight, warning, &expiry)
+            .await
+            .map(|()| 0),
+        Operation::Weight {
+            weight: None,
+            which,
+            ..
+        } => which.reset_weight().await.map(|()| 0),
         Operation::Decisions { shape, client } => decisions::list(&client.api()?, &shape).await,
     }
 }
 
 async fn get(service: &str, listing: &Listing) -> CommandResult {
     let api = listing.client.api()?;
-    let mut entries: Vec<Entry> = api.json("reading the service", Target::of(HEALTH, service)).await?;
+    let mut entries: Vec<Entry> = api
+        .json("reading the service", Target::of(HEALTH, service))
+        .await?;
     if entries.is_empty() {
-        let all: BTreeMap<String, Value> = api.json("listing services", Target::new("/v1/catalog/services")).await?;
-        return Err(unknown("service", service, all.into_keys(), "callboard services list"));
+        let all: BTreeMap<String, Value> = api
+            .json("listing services", Target::new("/v1/catalog/services"))
+            .await?;
+        return Err(unknown(
+            "service",
+            service,
+            all.into_keys(),
+            "callboard services list",
+        ));
     }
     fill_outputs(&api, entries.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
-    INSTANCES.print(&listing.select(entries.iter().map(Entry::row)), &listing.shape)
+    INSTANCES.print(
+        &listing.select(entries.iter().map(Entry::row)),
+        &listing.shape,
+    )
 }

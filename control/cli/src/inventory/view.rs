@@ -45,15 +45,19 @@ impl Layout {
     fn append(&self, rows: &[Value], shape: &ListFlag, is_first: bool) -> Result<(), Failure> {
         let mut each = rows.iter();
         match shape.shape {
-            ListShape::Table | ListShape::Wide => write(self.table(rows, shape, is_first).as_bytes()),
+            ListShape::Table | ListShape::Wide => {
+                write(self.table(rows, shape, is_first).as_bytes())
+            }
             ListShape::Json => each.try_for_each(|row| print_line(row.to_string())),
             ListShape::Yaml => each.try_for_each(|row| print_line(format!("---\n{}", yaml(row)?))),
-            ListShape::Name => each.try_for_each(|row| print_line(printable_cell(&text(row, self.key[0])))),
+            ListShape::Name => {
+                each.try_for_each(|row| print_line(printable_cell(&text(row, self.key[0]))))
+            }
         }
     }
 
-    /// Keeps a table on a terminal up to date. Elsewhere, prints all rows and then those that change; one that leaves the list
-    /// has the status `removed`.
+    /// Keeps a table on a terminal up to date. Elsewhere, prints all rows and then those that
+    /// change; one that leaves the list has the status `removed`.
     pub(super) async fn watch<T: DeserializeOwned>(
         &self,
         api: &Api,
@@ -68,7 +72,11 @@ impl Layout {
             if redraws {
                 write(format!("{CLEAR}{}", self.table(&rows, shape, true)).as_bytes())?;
             } else {
-                self.append(&self.changed(known.as_deref().unwrap_or_default(), &rows), shape, known.is_none())?;
+                self.append(
+                    &self.changed(known.as_deref().unwrap_or_default(), &rows),
+                    shape,
+                    known.is_none(),
+                )?;
             }
             known = Some(rows);
             Ok(())
@@ -77,9 +85,18 @@ impl Layout {
     }
 
     fn changed(&self, before: &[Value], after: &[Value]) -> Vec<Value> {
-        let key = |row: &Value| self.key.iter().map(|field| text(row, field)).collect::<Vec<_>>();
+        let key = |row: &Value| {
+            self.key
+                .iter()
+                .map(|field| text(row, field))
+                .collect::<Vec<_>>()
+        };
         let mut left: BTreeMap<_, _> = before.iter().map(|row| (key(row), row)).collect();
-        let mut changed: Vec<Value> = after.iter().filter(|row| left.remove(&key(row)) != Some(row)).cloned().collect();
+        let mut changed: Vec<Value> = after
+            .iter()
+            .filter(|row| left.remove(&key(row)) != Some(row))
+            .cloned()
+            .collect();
         for mut row in left.into_values().cloned() {
             row["Status"] = "removed".into();
             changed.push(row);
@@ -89,23 +106,35 @@ impl Layout {
 
     fn table(&self, rows: &[Value], shape: &ListFlag, with_head: bool) -> String {
         let columns = [self.columns, if shape.is_wide() { self.wide } else { &[] }].concat();
-        let head = columns.iter().map(|name| Cell::new(Tone::Strong, name.to_uppercase())).collect();
-        let body = rows.iter().map(|row| columns.iter().map(|name| cell(row, name)).collect());
+        let head = columns
+            .iter()
+            .map(|name| Cell::new(Tone::Strong, name.to_uppercase()))
+            .collect();
+        let body = rows
+            .iter()
+            .map(|row| columns.iter().map(|name| cell(row, name)).collect());
         let lines: Vec<Vec<Cell>> = with_head.then_some(head).into_iter().chain(body).collect();
-        Terminal::of_stdout().unlimited_if(shape.is_wide()).table(0, &lines)
+        Terminal::of_stdout()
+            .unlimited_if(shape.is_wide())
+            .table(0, &lines)
     }
 }
 
 /// Formats a field as a cell, keeping only the first line of a string.
 pub(super) fn cell(row: &Value, field: &str) -> Cell {
     let shown = match &row[field] {
-        Value::Array(items) => items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(","),
+        Value::Array(items) => items
+            .iter()
+            .filter_map(Value::as_str)
+            .collect::<Vec<_>>()
+            .join(","),
         map @ Value::Object(_) => pairs(map),
         _ => {
             let text = text(row, field);
-            text.trim()
-                .split_once('\n')
-                .map_or_else(|| text.trim().to_owned(), |(first, _)| format!("{} …", first.trim()))
+            text.trim().split_once('\n').map_or_else(
+                || text.trim().to_owned(),
+                |(first, _)| format!("{} …", first.trim()),
+            )
         }
     };
     let tone = match (field, shown.as_str()) {

@@ -48,10 +48,18 @@ pub(crate) struct Exported {
 /// Runs `kv export`.
 pub(crate) async fn export(export: Export) -> CommandResult {
     let api = export.client.api()?;
-    let found = tree(&api, without_leading_slash(export.prefix.as_deref().unwrap_or_default())).await?;
+    let found = tree(
+        &api,
+        without_leading_slash(export.prefix.as_deref().unwrap_or_default()),
+    )
+    .await?;
     let mut rows = Vec::with_capacity(found.len());
     for row in &found {
-        rows.push(Exported { key: row.key.to_string(), flags: row.flags, value: Some(STANDARD.encode(value(row)?)) });
+        rows.push(Exported {
+            key: row.key.to_string(),
+            flags: row.flags,
+            value: Some(STANDARD.encode(value(row)?)),
+        });
     }
     print_line(tabbed(&pretty(&rows)?))?;
     Ok(0)
@@ -82,7 +90,9 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         if let Err(mut failure) = api.put(&doing, target, value).await {
             if done > 0 {
                 failure.kind = Kind::Partial;
-                failure.hint = Some(format!("{done} of {count} keys were written; run the import again to write all"));
+                failure.hint = Some(format!(
+                    "{done} of {count} keys were written; run the import again to write all"
+                ));
             }
             return Err(failure);
         }
@@ -96,15 +106,24 @@ pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Fail
     let text = document(word)?;
     check_rows(&text, 1)?;
     let rows: Vec<Exported> = serde_json::from_str(&text).map_err(|error| {
-        let wanted = r#"Cannot unmarshal data; expected [{"key": …, "flags": …, "value": base64}, …]"#;
+        let wanted =
+            r#"Cannot unmarshal data; expected [{"key": …, "flags": …, "value": base64}, …]"#;
         Failure::caused_by(Kind::Usage, format!("Error! {wanted}"), &error)
     })?;
     drop(text);
     let mut values = Vec::with_capacity(rows.len());
     for row in &rows {
-        let wrong =
-            |error| Failure::caused_by(Kind::Usage, format!("Error! The value of {} is not base64", row.key), &error);
-        values.push(callboard_proto::api::kv::decode_base64(row.value.as_deref().unwrap_or_default()).map_err(wrong)?);
+        let wrong = |error| {
+            Failure::caused_by(
+                Kind::Usage,
+                format!("Error! The value of {} is not base64", row.key),
+                &error,
+            )
+        };
+        values.push(
+            callboard_proto::api::kv::decode_base64(row.value.as_deref().unwrap_or_default())
+                .map_err(wrong)?,
+        );
     }
     Ok(rows.into_iter().zip(values).collect())
 }
@@ -112,7 +131,11 @@ pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Fail
 /// Reads the document from an argument, a file or standard input.
 fn document(word: &str) -> Result<String, Failure> {
     let is_text = word.trim_start().starts_with(['[', '{']);
-    let word = if is_text || word == "-" || word.starts_with('@') { word } else { &format!("@{word}") };
+    let word = if is_text || word == "-" || word.starts_with('@') {
+        word
+    } else {
+        &format!("@{word}")
+    };
     argument_text(word)
 }
 
@@ -122,13 +145,19 @@ mod tests {
 
     #[test]
     fn an_export_has_consuls_format() {
-        let rows = [Exported { key: "a".into(), flags: 7, value: Some("Yg==".into()) }];
+        let rows = [Exported {
+            key: "a".into(),
+            flags: 7,
+            value: Some("Yg==".into()),
+        }];
         let text = tabbed(&pretty(&rows).unwrap());
-        assert_eq!(text, "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 7,\n\t\t\"value\": \"Yg==\"\n\t}\n]");
+        assert_eq!(
+            text,
+            "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 7,\n\t\t\"value\": \"Yg==\"\n\t}\n]"
+        );
         assert_eq!(serde_json::from_str::<Vec<Exported>>(&text).unwrap(), rows);
         assert_eq!(document("[1]").unwrap(), "[1]");
-        let response =
-            r#"[{"LockIndex":0,"Key":"a","Flags":7,"Value":"Yg==","CreateIndex":1},{"Key":"b","Value":null}]"#;
+        let response = r#"[{"LockIndex":0,"Key":"a","Flags":7,"Value":"Yg==","CreateIndex":1},{"Key":"b","Value":null}]"#;
         let read: Vec<Exported> = serde_json::from_str(response).unwrap();
         assert_eq!((&read[0], &read[1].value), (&rows[0], &None));
     }

@@ -100,8 +100,9 @@ async fn read(get: Get) -> CommandResult {
         return Err(Failure::usage("Error! Missing KEY argument"));
     }
     if get.keys {
-        let target =
-            Target::of("/v1/kv/", key).flag("keys", true).maybe("separator", (!get.recurse).then_some(&*get.separator));
+        let target = Target::of("/v1/kv/", key)
+            .flag("keys", true)
+            .maybe("separator", (!get.recurse).then_some(&*get.separator));
         let found: Option<Vec<String>> = api.json_if("Error querying Consul agent", target).await?;
         for key in found.unwrap_or_default() {
             print_line(key)?;
@@ -111,7 +112,9 @@ async fn read(get: Get) -> CommandResult {
     if get.recurse {
         for (place, row) in keys::tree(&api, key).await?.iter().enumerate() {
             match get.detailed {
-                true if place > 0 => write_value(format!("\n{}", details(row, get.base64)?).as_bytes())?,
+                true if place > 0 => {
+                    write_value(format!("\n{}", details(row, get.base64)?).as_bytes())?
+                }
                 true => write_value(details(row, get.base64)?.as_bytes())?,
                 false => {
                     let mut line = format!("{}:", row.key).into_bytes();
@@ -124,7 +127,10 @@ async fn read(get: Get) -> CommandResult {
         return Ok(0);
     }
     let Some(row) = keys::one(&api, key).await? else {
-        return Err(Failure::new(Kind::NotFound, format!("Error! No key exists at: {key}")));
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!("Error! No key exists at: {key}"),
+        ));
     };
     if get.detailed {
         write_value(details(&row, get.base64)?.as_bytes())?;
@@ -145,7 +151,11 @@ fn format_row(row: &KvShown, base64: bool) -> Result<Vec<u8>, Failure> {
 
 /// The value and metadata of a key, one line each.
 fn details(row: &KvShown, base64: bool) -> Result<String, Failure> {
-    let session = if row.session.is_empty() { "-" } else { &*row.session };
+    let session = if row.session.is_empty() {
+        "-"
+    } else {
+        &*row.session
+    };
     let rows = [
         ("CreateIndex", row.create_index.to_string()),
         ("Flags", row.flags.to_string()),
@@ -153,10 +163,16 @@ fn details(row: &KvShown, base64: bool) -> Result<String, Failure> {
         ("LockIndex", row.lock_index.to_string()),
         ("ModifyIndex", row.modify_index.to_string()),
         ("Session", session.to_owned()),
-        ("Value", String::from_utf8_lossy(&format_row(row, base64)?).into_owned()),
+        (
+            "Value",
+            String::from_utf8_lossy(&format_row(row, base64)?).into_owned(),
+        ),
     ];
     // The values are aligned.
-    Ok(rows.iter().map(|(name, value)| format!("{name:<17}{value}\n")).collect())
+    Ok(rows
+        .iter()
+        .map(|(name, value)| format!("{name:<17}{value}\n"))
+        .collect())
 }
 
 async fn remove(delete: Delete) -> CommandResult {
@@ -164,13 +180,19 @@ async fn remove(delete: Delete) -> CommandResult {
     match (delete.recurse, delete.cas, delete.modify_index) {
         (true, true, _) => return Err(Failure::usage("Cannot specify both -recurse and -cas!")),
         (_, true, 0) => return Err(Failure::usage("Must specify -modify-index with -cas!")),
-        (_, false, 1..) => return Err(Failure::usage("Cannot specify -modify-index without -cas!")),
+        (_, false, 1..) => {
+            return Err(Failure::usage("Cannot specify -modify-index without -cas!"));
+        }
         (false, ..) if key.is_empty() => return Err(Failure::usage("Error! Missing KEY argument")),
         _ => {}
     }
     let api = delete.client.api()?;
     let target = Target::of("/v1/kv/", key).flag("recurse", delete.recurse);
-    let target = if delete.cas { target.parameter("cas", delete.modify_index) } else { target };
+    let target = if delete.cas {
+        target.parameter("cas", delete.modify_index)
+    } else {
+        target
+    };
     let doing = if delete.cas {
         format!("Error! Did not delete key {key}")
     } else {
@@ -178,7 +200,10 @@ async fn remove(delete: Delete) -> CommandResult {
     };
     let done: Value = decode(&doing, &api.delete(&doing, target).await?)?;
     if done != Value::Bool(true) {
-        return Err(Failure::new(Kind::Conflict, format!("Error! Did not delete key {key}: CAS failed")));
+        return Err(Failure::new(
+            Kind::Conflict,
+            format!("Error! Did not delete key {key}: CAS failed"),
+        ));
     }
     match delete.recurse {
         true => print_line(format!("Success! Deleted keys with prefix: {key}"))?,

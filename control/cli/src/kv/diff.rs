@@ -36,16 +36,25 @@ type Side = BTreeMap<String, Compared>;
 pub(super) async fn run(diff: Diff) -> CommandResult {
     let api = diff.client.api()?;
     let key = without_leading_slash(&diff.key);
-    let Some(given) = &diff.other else { return History::of_key(api, key).diff(&diff.span).await };
+    let Some(given) = &diff.other else {
+        return History::of_key(api, key).diff(&diff.span).await;
+    };
     let other = without_leading_slash(given);
     let old = stored(&api, key, diff.recurse).await?;
     let (new, other) = match (given.starts_with('@') || given == "-", diff.recurse) {
         (false, recurse) => (stored(&api, other, recurse).await?, other.to_owned()),
-        (true, false) => (Side::from([(String::new(), (data(other)?, None))]), other.to_owned()),
+        (true, false) => (
+            Side::from([(String::new(), (data(other)?, None))]),
+            other.to_owned(),
+        ),
         (true, true) => {
             let rows = read_document(other)?.into_iter();
-            let below =
-                rows.filter_map(|(row, value)| Some((row.key.strip_prefix(key)?.to_owned(), (value, Some(row.flags)))));
+            let below = rows.filter_map(|(row, value)| {
+                Some((
+                    row.key.strip_prefix(key)?.to_owned(),
+                    (value, Some(row.flags)),
+                ))
+            });
             (below.collect(), format!("{other}:{key}"))
         }
     };
@@ -54,7 +63,10 @@ pub(super) async fn run(diff: Diff) -> CommandResult {
     }
     let mut code = 0;
     for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
-        if unified_diff::print((&format!("{key}{name}"), old.get(name)), (&format!("{other}{name}"), new.get(name)))? {
+        if unified_diff::print(
+            (&format!("{key}{name}"), old.get(name)),
+            (&format!("{other}{name}"), new.get(name)),
+        )? {
             code = PROBLEMS_FOUND;
         }
     }
@@ -67,5 +79,7 @@ async fn stored(api: &Api, key: &str, recurse: bool) -> Result<Side, Failure> {
         false => vec![one(api, key).await?.ok_or_else(|| missing(key, false))?],
     };
     let name = |whole: &str| whole.strip_prefix(key).unwrap_or(whole).to_owned();
-    rows.iter().map(|row| Ok((name(&row.key), (value(row)?, Some(row.flags))))).collect()
+    rows.iter()
+        .map(|row| Ok((name(&row.key), (value(row)?, Some(row.flags)))))
+        .collect()
 }

@@ -27,10 +27,15 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
     let before = row.as_ref().map(value).transpose()?.unwrap_or_default();
     // Editors choose the syntax by the extension.
     let extension = Path::new(key).extension().and_then(|text| text.to_str());
-    let extension = extension.filter(|text| text.len() <= 16 && text.chars().all(char::is_alphanumeric));
+    let extension =
+        extension.filter(|text| text.len() <= 16 && text.chars().all(char::is_alphanumeric));
     let suffix = format!(".{}", extension.unwrap_or("txt"));
     let failed = |error| Failure::caused_by(Kind::Failed, "writing a temporary file", &error);
-    let mut file = tempfile::Builder::new().prefix("callboard-").suffix(&suffix).tempfile().map_err(failed)?;
+    let mut file = tempfile::Builder::new()
+        .prefix("callboard-")
+        .suffix(&suffix)
+        .tempfile()
+        .map_err(failed)?;
     file.write_all(&before).map_err(failed)?;
     open_editor(file.path()).await?;
     let mut after = data(&format!("@{}", file.path().display()))?;
@@ -46,22 +51,40 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
     if let Err(failure) = put_if_unchanged(&api, key, index, flags, after).await {
         file.disable_cleanup(true);
         let path = file.path().display();
-        return Err(failure.hint(format!("your text is kept; compare it: callboard kv diff {key} @{path}")));
+        return Err(failure.hint(format!(
+            "your text is kept; compare it: callboard kv diff {key} @{path}"
+        )));
     }
     print_line(format!("Success! Data written to: {key}"))?;
     Ok(0)
 }
 
 async fn open_editor(path: &Path) -> Result<(), Failure> {
-    let set = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
-    let editor = set("VISUAL").or_else(|| set("EDITOR")).unwrap_or_else(|| "vi".to_owned());
+    let set = |name| {
+        std::env::var(name)
+            .ok()
+            .filter(|text| !text.trim().is_empty())
+    };
+    let editor = set("VISUAL")
+        .or_else(|| set("EDITOR"))
+        .unwrap_or_else(|| "vi".to_owned());
     // The variable may contain arguments.
     let mut shell = tokio::process::Command::new("sh");
-    let status = shell.arg("-c").arg(format!("{editor} \"$1\"")).arg("sh").arg(path).status().await;
-    let status = status.map_err(|error| Failure::caused_by(Kind::Failed, "starting the editor", &error))?;
+    let status = shell
+        .arg("-c")
+        .arg(format!("{editor} \"$1\""))
+        .arg("sh")
+        .arg(path)
+        .status()
+        .await;
+    let status =
+        status.map_err(|error| Failure::caused_by(Kind::Failed, "starting the editor", &error))?;
     if status.success() {
         return Ok(());
     }
-    let failure = Failure::new(Kind::Failed, format!("the editor {editor:?} ended with {status}; nothing was written"));
+    let failure = Failure::new(
+        Kind::Failed,
+        format!("the editor {editor:?} ended with {status}; nothing was written"),
+    );
     Err(failure.hint("VISUAL or EDITOR names the editor"))
 }

@@ -53,8 +53,12 @@ impl Put {
             (true, true, _) => Some("Error! Cannot specify both -acquire and -release"),
             (true, _, None) => Some("Error! Missing -session (required with -acquire)"),
             (_, true, None) => Some("Error! Missing -session (required with -release)"),
-            _ if self.cas && (self.acquire || self.release) => Some("Error! Cannot specify -cas with a lock"),
-            _ if self.modify_index > 0 && !self.cas => Some("Error! Cannot specify -modify-index without -cas"),
+            _ if self.cas && (self.acquire || self.release) => {
+                Some("Error! Cannot specify -cas with a lock")
+            }
+            _ if self.modify_index > 0 && !self.cas => {
+                Some("Error! Cannot specify -modify-index without -cas")
+            }
             _ if without_leading_slash(&self.key).is_empty() => Some("Error! Missing KEY argument"),
             _ => None,
         };
@@ -79,7 +83,9 @@ pub(crate) async fn run(put: Put) -> CommandResult {
     if put.base64 {
         let text = String::from_utf8_lossy(&value).trim().to_owned();
         let decoded = decode_base64(&text);
-        value = decoded.map_err(|error| Failure::caused_by(Kind::Usage, "Error! Cannot base64 decode data", &error))?;
+        value = decoded.map_err(|error| {
+            Failure::caused_by(Kind::Usage, "Error! Cannot base64 decode data", &error)
+        })?;
     }
     let target = Target::of("/v1/kv/", key)
         .parameter_if("flags", &how.flags.to_string(), how.flags > 0)
@@ -89,10 +95,22 @@ pub(crate) async fn run(put: Put) -> CommandResult {
     let doing = format!("Error! Could not write data to {key}");
     let done: Value = decode(&doing, &api.put(&doing, target, value).await?)?;
     let (good, bad) = match (&how.cas, &how.acquire, &how.release) {
-        (_, Some(_), _) => ("Success! Lock acquired on:", "Error! Did not acquire lock".to_owned()),
-        (_, _, Some(_)) => ("Success! Lock released on:", "Error! Did not release lock".to_owned()),
-        (Some(_), ..) => ("Success! Data written to:", format!("Error! Did not write to {key}: CAS failed")),
-        _ => ("Success! Data written to:", format!("Error! Did not write to {key}")),
+        (_, Some(_), _) => (
+            "Success! Lock acquired on:",
+            "Error! Did not acquire lock".to_owned(),
+        ),
+        (_, _, Some(_)) => (
+            "Success! Lock released on:",
+            "Error! Did not release lock".to_owned(),
+        ),
+        (Some(_), ..) => (
+            "Success! Data written to:",
+            format!("Error! Did not write to {key}: CAS failed"),
+        ),
+        _ => (
+            "Success! Data written to:",
+            format!("Error! Did not write to {key}"),
+        ),
     };
     if done != Value::Bool(true) {
         return Err(Failure::new(Kind::Conflict, bad));

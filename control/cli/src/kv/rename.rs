@@ -1,4 +1,5 @@
-//! `kv move`: gives keys another name. No key is overwritten, and no write of another client is lost.
+//! `kv move`: gives keys another name. No key is overwritten, and no write of another client is
+//! lost.
 
 use std::collections::BTreeSet;
 
@@ -58,20 +59,32 @@ pub(super) async fn run(flags: Move) -> CommandResult {
             Ok(count) => done += count,
             Err(failure) if done == 0 => return Err(failure),
             Err(failure) => {
-                let hint = format!("{done} of {} keys were moved; run the command again for the rest", steps.len());
-                return Err(Failure { kind: Kind::Partial, ..failure }.hint(hint));
+                let hint = format!(
+                    "{done} of {} keys were moved; run the command again for the rest",
+                    steps.len()
+                );
+                return Err(Failure {
+                    kind: Kind::Partial,
+                    ..failure
+                }
+                .hint(hint));
             }
         }
     }
     // Print only after moving, because a closed pipe ends the command.
     let verb = if flags.dry_run { "Would move" } else { "Moved" };
-    steps.iter().try_for_each(|step| print_line(format!("{verb}: {} -> {}", step.row.key, step.to)))?;
+    steps
+        .iter()
+        .try_for_each(|step| print_line(format!("{verb}: {} -> {}", step.row.key, step.to)))?;
     Ok(0)
 }
 
 /// Reads the keys, and rejects a move that is certain to fail before anything changes.
 async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
-    let (from, to) = (without_leading_slash(&flags.key), without_leading_slash(&flags.other));
+    let (from, to) = (
+        without_leading_slash(&flags.key),
+        without_leading_slash(&flags.other),
+    );
     if from.ends_with('/') != to.ends_with('/') {
         let failure = Failure::usage(format!("only one of {from:?} and {to:?} ends with a slash"));
         return Err(failure.hint("name two keys, or two directories such as old/ and new/"));
@@ -88,16 +101,29 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
     if rows.is_empty() {
         return Err(missing(from, flags.recurse));
     }
-    let taken: BTreeSet<String> = read(to).await?.iter().map(|row| row.key.to_string()).collect();
+    let taken: BTreeSet<String> = read(to)
+        .await?
+        .iter()
+        .map(|row| row.key.to_string())
+        .collect();
     let step = |row: KvShown| {
         let to = row.key.replacen(from, to, 1);
         if !row.session.is_empty() {
-            let text = format!("{} is locked by the session {}; nothing was moved", row.key, row.session);
-            return Err(Failure::new(Kind::Conflict, text).hint("`callboard session list` shows its holder"));
+            let text = format!(
+                "{} is locked by the session {}; nothing was moved",
+                row.key, row.session
+            );
+            return Err(Failure::new(Kind::Conflict, text)
+                .hint("`callboard session list` shows its holder"));
         }
         if taken.contains(&to) {
-            let hint = format!("compare them with `callboard kv diff {} {to}`, and delete one", row.key);
-            return Err(Failure::new(Kind::Conflict, format!("{to} exists; nothing was moved")).hint(hint));
+            let hint = format!(
+                "compare them with `callboard kv diff {} {to}`, and delete one",
+                row.key
+            );
+            return Err(
+                Failure::new(Kind::Conflict, format!("{to} exists; nothing was moved")).hint(hint),
+            );
         }
         Ok(Step { row, to })
     };
@@ -111,8 +137,13 @@ async fn move_some(api: &Api, steps: &[Step]) -> Result<usize, Failure> {
         bytes += json!(pair).to_string().len();
         bytes <= VALUE_MAX
     };
-    let mut operations: Vec<Value> =
-        steps.iter().take(OPS_MAX / 2).map(Step::operations).take_while(fits).flatten().collect();
+    let mut operations: Vec<Value> = steps
+        .iter()
+        .take(OPS_MAX / 2)
+        .map(Step::operations)
+        .take_while(fits)
+        .flatten()
+        .collect();
     let mut doing = "moving keys".to_owned();
     if operations.is_empty() {
         // As base64, this value is too large for a transaction.
@@ -123,6 +154,7 @@ async fn move_some(api: &Api, steps: &[Step]) -> Result<usize, Failure> {
         doing = format!("deleting {} after it was copied to {to}", row.key);
     }
     let count = operations.len().div_ceil(2);
-    api.put_json(&doing, Target::new("/v1/txn"), &operations.into()).await?;
+    api.put_json(&doing, Target::new("/v1/txn"), &operations.into())
+        .await?;
     Ok(count)
 }

@@ -56,7 +56,12 @@ impl Folder {
             }
         }
         // A key that ends with a slash has an empty name: it is the directory itself.
-        lines.extend(self.keys.iter().filter(|name| !name.is_empty()).map(|name| format!("{indent}{name}")));
+        lines.extend(
+            self.keys
+                .iter()
+                .filter(|name| !name.is_empty())
+                .map(|name| format!("{indent}{name}")),
+        );
     }
 }
 
@@ -67,14 +72,23 @@ pub(super) async fn run(tree: Tree) -> CommandResult {
     }
     let prefix = without_leading_slash(tree.prefix.as_deref().unwrap_or_default());
     let target = Target::of("/v1/kv/", prefix).flag("keys", true);
-    let found: Option<Vec<String>> = tree.client.api()?.json_if("Error querying Consul agent", target).await?;
+    let found: Option<Vec<String>> = tree
+        .client
+        .api()?
+        .json_if("Error querying Consul agent", target)
+        .await?;
     let Some(keys) = found else {
-        return Err(Failure::new(Kind::NotFound, format!("there is no key that begins with {prefix:?}")));
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!("there is no key that begins with {prefix:?}"),
+        ));
     };
     // The names begin after the last slash of the prefix.
     let start = prefix.rfind('/').map_or(0, |slash| slash + 1);
     let mut root = Folder::default();
-    keys.iter().filter_map(|key| key.get(start..)).for_each(|key| root.add(key));
+    keys.iter()
+        .filter_map(|key| key.get(start..))
+        .for_each(|key| root.add(key));
     let mut lines = Vec::new();
     root.lines(0, tree.depth, &mut lines);
     lines.iter().try_for_each(print_line)?;
@@ -88,7 +102,9 @@ mod tests {
     #[test]
     fn keys_are_shown_below_their_folders() {
         let mut root = Folder::default();
-        ["a/b/c", "a/b/d", "a/", "a/e", "f", "a"].into_iter().for_each(|key| root.add(key));
+        ["a/b/c", "a/b/d", "a/", "a/e", "f", "a"]
+            .into_iter()
+            .for_each(|key| root.add(key));
         let lines = |depth| {
             let mut lines = Vec::new();
             root.lines(0, depth, &mut lines);

@@ -21,7 +21,8 @@ pub(super) enum VersionCommand {
     },
     /// Restore an earlier value of a key, a deleted key or a deleted tree
     Rollback {
-        /// The version to restore; with -recurse, the deletion to undo [default: undo the last change]
+        /// The version to restore; with -recurse, the deletion to undo [default: undo the last
+        /// change]
         #[arg(long, value_name = "VERSION")]
         version: Option<u64>,
         /// Restore the deleted keys with this prefix; existing keys stay as they are
@@ -52,16 +53,37 @@ pub(super) struct Key {
 
 impl Key {
     fn history(&self) -> Result<History, Failure> {
-        Ok(History::of_key(self.client.api()?, without_leading_slash(&self.key)))
+        Ok(History::of_key(
+            self.client.api()?,
+            without_leading_slash(&self.key),
+        ))
     }
 }
 
 pub(super) async fn run(command: VersionCommand) -> CommandResult {
     match command {
-        VersionCommand::History { listing, client, key } => {
-            Key { client, key: key.unwrap_or_default() }.history()?.show(&listing).await
+        VersionCommand::History {
+            listing,
+            client,
+            key,
+        } => {
+            Key {
+                client,
+                key: key.unwrap_or_default(),
+            }
+            .history()?
+            .show(&listing)
+            .await
         }
-        VersionCommand::Rollback { version, recurse, key } => key.history()?.roll_back(version, recurse).await,
-        VersionCommand::Purge { recurse, which, key } => key.history()?.purge(recurse, &which).await,
+        VersionCommand::Rollback {
+            version,
+            recurse,
+            key,
+        } => key.history()?.roll_back(version, recurse).await,
+        VersionCommand::Purge {
+            recurse,
+            which,
+            key,
+        } => key.history()?.purge(recurse, &which).await,
     }
 }

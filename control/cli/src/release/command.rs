@@ -22,7 +22,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(crate) enum Release {
     /// Keep calls away from new instances, before they are started
     Prepare(Prepare),
-    /// Start a release and follow it; exit with 0 when it is promoted, and with 8 when it has failed
+    /// Start a release and follow it; exit with 0 when it is promoted, and with 8 when it has
+    /// failed
     Start(Box<Start>),
     /// Show the release of a service with its decisions, or list all releases
     Status(Status),
@@ -78,7 +79,8 @@ pub(crate) struct Start {
     /// Minimum time of a step
     #[arg(long, value_name = "TIME", value_parser = GoDuration::parse, default_value_t = ReleasePlan::default().step_time)]
     step_time: GoDuration,
-    /// Calls to the service in a step; the new version must serve its share of them, and at least 10
+    /// Calls to the service in a step; the new version must serve its share of them, and at least
+    /// 10
     #[arg(long, value_name = "NUMBER", default_value_t = ReleasePlan::default().step_calls)]
     step_calls: u32,
     /// Percentage of its calls that the new version may fail, beyond what the old one explains
@@ -112,8 +114,14 @@ pub(crate) struct Status {
 
 impl NewInstances {
     fn plan(self) -> ReleasePlan {
-        let [version, tag, filter] = [self.version, self.tag, self.filter].map(Option::unwrap_or_default);
-        ReleasePlan { version, tag, filter, ..ReleasePlan::default() }
+        let [version, tag, filter] =
+            [self.version, self.tag, self.filter].map(Option::unwrap_or_default);
+        ReleasePlan {
+            version,
+            tag,
+            filter,
+            ..ReleasePlan::default()
+        }
     }
 }
 
@@ -123,7 +131,10 @@ pub(crate) async fn run(release: Release) -> CommandResult {
         Release::Start(flags) => return start(*flags).await,
         Release::Status(flags) => return status(flags).await,
         Release::Clear(OfService { service, client }) => {
-            client.api()?.delete("clearing the release", Target::of(ROUTE, &service)).await?;
+            client
+                .api()?
+                .delete("clearing the release", Target::of(ROUTE, &service))
+                .await?;
             return print_line(format!("The rules of {service} have no release")).map(|()| 0);
         }
         Release::Prepare(Prepare { new, of }) => (of, "prepare", json!(new.plan()).to_string()),
@@ -133,16 +144,49 @@ pub(crate) async fn run(release: Release) -> CommandResult {
         Release::Abort(of) => (of, "abort", String::new()),
     };
     let doing = "changing the release";
-    let response = of.client.api()?.put(doing, Target::of(ROUTE, &of.service).flag(action, true), body).await?;
-    Progress::default().show(&decode(doing, &response)?).map(|()| 0)
+    let response = of
+        .client
+        .api()?
+        .put(
+            doing,
+            Target::of(ROUTE, &of.service).flag(action, true),
+            body,
+        )
+        .await?;
+    Progress::default()
+        .show(&decode(doing, &response)?)
+        .map(|()| 0)
 }
 
 async fn start(flags: Start) -> CommandResult {
-    let Start { new, steps, step_time, step_calls, max_errors, max_slowdown, hold, detach, timeout, of } = flags;
-    let plan = ReleasePlan { steps, step_time, step_calls, max_errors, max_slowdown, hold, ..new.plan() };
+    let Start {
+        new,
+        steps,
+        step_time,
+        step_calls,
+        max_errors,
+        max_slowdown,
+        hold,
+        detach,
+        timeout,
+        of,
+    } = flags;
+    let plan = ReleasePlan {
+        steps,
+        step_time,
+        step_calls,
+        max_errors,
+        max_slowdown,
+        hold,
+        ..new.plan()
+    };
     let timeout = timeout.map(|text| time("-timeout", &text)).transpose()?;
     let (api, doing) = (of.client.api()?, "starting the release");
-    let report = decode(doing, &api.put_json(doing, Target::of(ROUTE, &of.service), &json!(plan)).await?)?;
+    let report = decode(
+        doing,
+        &api.put_json(doing, Target::of(ROUTE, &of.service), &json!(plan))
+            .await?,
+    )?;
     if detach {
         return Progress::default().show(&report).map(|()| 0);
     }
@@ -162,18 +206,37 @@ async fn follow(api: &Api, mut report: ReleaseReport, timeout: Option<Duration>)
             ReleaseState::Promoted => return Ok(0),
             state if !state.is_guarded() => return Ok(PROBLEMS_FOUND),
             _ if timeout.is_some_and(|timeout| began.elapsed() >= timeout) => {
-                let failure = Failure::new(Kind::TimedOut, "the release has not ended in time, and goes on");
-                return Err(failure.hint(format!("`callboard release abort {}` ends it", report.service)));
+                let failure = Failure::new(
+                    Kind::TimedOut,
+                    "the release has not ended in time, and goes on",
+                );
+                return Err(failure.hint(format!(
+                    "`callboard release abort {}` ends it",
+                    report.service
+                )));
             }
             _ => tokio::time::sleep(PAUSE).await,
         }
-        match api.json::<Vec<ReleaseReport>>(READING, Target::of(ROUTE, &report.service)).await {
+        match api
+            .json::<Vec<ReleaseReport>>(READING, Target::of(ROUTE, &report.service))
+            .await
+        {
             Ok(mut reports) => {
-                let replaced = || Failure::new(Kind::Conflict, "the release was removed, or replaced by another");
-                report = reports.pop().filter(|report| report.current.release == id).ok_or_else(replaced)?;
+                let replaced = || {
+                    Failure::new(
+                        Kind::Conflict,
+                        "the release was removed, or replaced by another",
+                    )
+                };
+                report = reports
+                    .pop()
+                    .filter(|report| report.current.release == id)
+                    .ok_or_else(replaced)?;
                 is_away = false;
             }
-            Err(failure) if matches!(failure.kind, Kind::Denied | Kind::NotFound) => return Err(failure),
+            Err(failure) if matches!(failure.kind, Kind::Denied | Kind::NotFound) => {
+                return Err(failure);
+            }
             Err(failure) => {
                 if !std::mem::replace(&mut is_away, true) {
                     print_note(format!("{}; retrying", failure.line()));
@@ -183,11 +246,22 @@ async fn follow(api: &Api, mut report: ReleaseReport, timeout: Option<Duration>)
     }
 }
 
-async fn status(Status { service, shape, client }: Status) -> CommandResult {
+async fn status(
+    Status {
+        service,
+        shape,
+        client,
+    }: Status,
+) -> CommandResult {
     let target = Target::of(ROUTE, service.as_deref().unwrap_or_default());
     let reports: Vec<ReleaseReport> = client.api()?.json(READING, target).await?;
     match (service, reports.first()) {
-        (Some(service), None) => return Err(Failure::new(Kind::NotFound, format!("{service} has no release"))),
+        (Some(service), None) => {
+            return Err(Failure::new(
+                Kind::NotFound,
+                format!("{service} has no release"),
+            ));
+        }
         (Some(_), Some(report)) if shape.is_data() => shape.print(report)?,
         (Some(_), Some(report)) => screen::details(report)?,
         (None, _) if shape.is_data() => shape.print(&reports)?,

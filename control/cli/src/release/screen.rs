@@ -24,11 +24,18 @@ impl Progress {
             print_line(format!("{}: {}", headline(report), report.current.reason))?;
             self.reminded = None;
         }
-        for note in report.notes.iter().filter(|note| !self.notes.contains(note)) {
+        for note in report
+            .notes
+            .iter()
+            .filter(|note| !self.notes.contains(note))
+        {
             print_note(format!("  note: {note}"));
         }
         self.notes.clone_from(&report.notes);
-        if let Some(what) = report.waiting.as_ref().filter(|_| self.reminded.is_none_or(|at| at.elapsed() >= REMINDER))
+        if let Some(what) = report
+            .waiting
+            .as_ref()
+            .filter(|_| self.reminded.is_none_or(|at| at.elapsed() >= REMINDER))
         {
             print_line(format!("  waiting for {what}"))?;
             self.reminded = Some(Instant::now());
@@ -37,8 +44,16 @@ impl Progress {
     }
 }
 
-fn headline(ReleaseReport { service, current, .. }: &ReleaseReport) -> String {
-    let share = if (1..100).contains(&current.percent) { format!(" at {} %", current.percent) } else { String::new() };
+fn headline(
+    ReleaseReport {
+        service, current, ..
+    }: &ReleaseReport,
+) -> String {
+    let share = if (1..100).contains(&current.percent) {
+        format!(" at {} %", current.percent)
+    } else {
+        String::new()
+    };
     format!("{service} {} is {}{share}", current.label, current.state)
 }
 
@@ -47,9 +62,22 @@ pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
     if let Some(what) = &report.waiting {
         print_line(format!("  waiting for {what}"))?;
     }
-    let version = |name: &str, VersionFigures { instances, usable, calls, failed, latency_ms }: &VersionFigures| {
+    let version = |name: &str,
+                   VersionFigures {
+                       instances,
+                       usable,
+                       calls,
+                       failed,
+                       latency_ms,
+                   }: &VersionFigures| {
         let latency = latency_ms.map_or_else(|| "-".to_owned(), |time| format!("{time:.1} ms"));
-        vec![name.to_owned(), format!("{usable} of {instances}"), calls.to_string(), failed.to_string(), latency]
+        vec![
+            name.to_owned(),
+            format!("{usable} of {instances}"),
+            calls.to_string(),
+            failed.to_string(),
+            latency,
+        ]
     };
     let mut versions = [
         cells(["VERSION", "USABLE", "CALLS IN STEP", "FAILED", "LATENCY"]),
@@ -60,7 +88,12 @@ pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
         versions.iter_mut().for_each(|line| line.truncate(2));
     }
     let mut decisions = vec![cells(["TIME", "STATE", "SHARE", "REASON"])];
-    for one in report.earlier.iter().chain([&report.current]).filter(|one| one.release == report.current.release) {
+    for one in report
+        .earlier
+        .iter()
+        .chain([&report.current])
+        .filter(|one| one.release == report.current.release)
+    {
         decisions.push(cells([
             one.time.as_deref().unwrap_or("-"),
             &one.state.to_string(),
@@ -74,7 +107,13 @@ pub(super) fn details(report: &ReleaseReport) -> Result<(), Failure> {
 
 pub(super) fn list(reports: &[ReleaseReport]) -> Result<(), Failure> {
     let mut lines = vec![cells(["SERVICE", "NEW", "STATE", "SHARE", "WAITING FOR"])];
-    for ReleaseReport { service, current, waiting, .. } in reports {
+    for ReleaseReport {
+        service,
+        current,
+        waiting,
+        ..
+    } in reports
+    {
         let share = format!("{} %", current.percent);
         lines.push(cells([
             service,

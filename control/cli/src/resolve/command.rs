@@ -16,9 +16,10 @@ use crate::output::{print_note, write};
 
 /// Show which instances a client would call, and why
 ///
-/// Follows the rules of the registry (router, splitter, resolver with subsets, redirect and failover) as the clients do,
-/// for one call, and divides the calls by zone and weight. The calls themselves are not made. What a client learns from its
-/// own calls, such as latency and ejected instances, is not known here.
+/// Follows the rules of the registry (router, splitter, resolver with subsets, redirect and
+/// failover) as the clients do, for one call, and divides the calls by zone and weight. The calls
+/// themselves are not made. What a client learns from its own calls, such as latency and ejected
+/// instances, is not known here.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exit codes:
@@ -79,28 +80,61 @@ async fn ignored(api: &Api, service: &str) -> Result<Vec<String>, Failure> {
 /// Prints the instances.
 pub(crate) async fn run(resolve: Resolve) -> CommandResult {
     let uri: Uri = match resolve.path.starts_with('/') {
-        true => resolve.path.parse().map_err(|error| invalid("-path", &resolve.path, &error))?,
-        false => return Err(Failure::usage(format!("-path {:?} is invalid; it begins with /", resolve.path))),
+        true => resolve
+            .path
+            .parse()
+            .map_err(|error| invalid("-path", &resolve.path, &error))?,
+        false => {
+            return Err(Failure::usage(format!(
+                "-path {:?} is invalid; it begins with /",
+                resolve.path
+            )));
+        }
     };
     let method = Method::from_bytes(resolve.method.as_bytes());
     let method = method.map_err(|error| invalid("-method", &resolve.method, &error))?;
     let headers = headers(&resolve.header)?;
-    let call = CallView { method: &method, uri: &uri, headers: &headers, source: None };
+    let call = CallView {
+        method: &method,
+        uri: &uri,
+        headers: &headers,
+        source: None,
+    };
     let (facts, is_filtered) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
-    let caller = Caller { call, zone: resolve.zone.as_deref(), key: resolve.key.as_deref() };
+    let caller = Caller {
+        call,
+        zone: resolve.zone.as_deref(),
+        key: resolve.key.as_deref(),
+    };
     let mut explanation = explain(facts, &resolve.service, &caller)?;
     if resolve.kind == ClientKind::Grpc {
         let ignored = ignored(&resolve.client.api()?, &resolve.service).await?;
-        explanation.steps.extend(ignored.into_iter().map(|rule| format!("gRPC clients ignore {rule}")));
+        explanation.steps.extend(
+            ignored
+                .into_iter()
+                .map(|rule| format!("gRPC clients ignore {rule}")),
+        );
     }
     match resolve.shape.is_data() {
         true => resolve.shape.print(&explanation)?,
-        false => write(screen(&explanation, resolve.explain, &resolve.shape.terminal()).as_bytes())?,
+        false => {
+            write(screen(&explanation, resolve.explain, &resolve.shape.terminal()).as_bytes())?
+        }
     }
     if is_filtered {
         print_note("The result is incomplete: the token may not read all rules and instances");
     }
-    Ok(if explanation.instances.iter().any(|instance| instance.share > 0.0) { 0 } else { PROBLEMS_FOUND })
+    Ok(
+        if explanation
+            .instances
+            .iter()
+            .any(|instance| instance.share > 0.0)
+        {
+            0
+        } else {
+            PROBLEMS_FOUND
+        },
+    )
 }
 
 fn invalid(flag: &str, text: &str, error: &dyn std::fmt::Display) -> Failure {
@@ -110,10 +144,17 @@ fn invalid(flag: &str, text: &str, error: &dyn std::fmt::Display) -> Failure {
 fn headers(lines: &[String]) -> Result<HeaderMap, Failure> {
     let mut headers = HeaderMap::new();
     for line in lines {
-        let wrong = || Failure::usage(format!("-header {line:?} is invalid; accepted: NAME: VALUE"));
+        let wrong = || {
+            Failure::usage(format!(
+                "-header {line:?} is invalid; accepted: NAME: VALUE"
+            ))
+        };
         let (name, value) = line.split_once(':').ok_or_else(wrong)?;
         let name = HeaderName::from_bytes(name.trim().as_bytes()).map_err(|_| wrong())?;
-        headers.append(name, HeaderValue::from_str(value.trim()).map_err(|_| wrong())?);
+        headers.append(
+            name,
+            HeaderValue::from_str(value.trim()).map_err(|_| wrong())?,
+        );
     }
     Ok(headers)
 }

@@ -23,7 +23,8 @@ use crate::sight::{Sight, Source as _};
 pub(crate) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), Failure> {
     let (mut entries, mut is_incomplete) = (Vec::new(), false);
     for kind in RULE_KINDS {
-        let shown: Sight<Vec<ConfigShown>> = api.look(Target::new(format!("/v1/config/{kind}"))).await?;
+        let shown: Sight<Vec<ConfigShown>> =
+            api.look(Target::new(format!("/v1/config/{kind}"))).await?;
         match shown {
             Sight::Seen { value, is_filtered } => {
                 is_incomplete |= is_filtered;
@@ -31,36 +32,57 @@ pub(crate) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), 
             }
             Sight::Denied(_) => is_incomplete = true,
             Sight::Failed(reason) => {
-                return Err(Failure::new(Kind::Failed, format!("reading the entries of {kind}: {reason}")));
+                return Err(Failure::new(
+                    Kind::Failed,
+                    format!("reading the entries of {kind}: {reason}"),
+                ));
             }
         }
     }
     Ok((entries, is_incomplete))
 }
 
-/// Reads the facts. Also returns whether instances or rules are missing that the token may not read.
+/// Reads the facts. Also returns whether instances or rules are missing that the token may not
+/// read.
 ///
 /// # Errors
 /// If the service is unknown, or its rules cannot be followed.
 pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Failure> {
     let (entries, mut is_filtered) = rule_entries(api).await?;
-    let routes = entries.iter().flat_map(|entry| routes(entry, service)).collect();
+    let routes = entries
+        .iter()
+        .flat_map(|entry| routes(entry, service))
+        .collect();
     let datacenter = api.asked_datacenter().await?;
     let rules = compile(&entries.into_iter().collect(), service, &datacenter).map_err(|error| {
         let text = format!("the rules of {service:?} cannot be followed");
         Failure::caused_by(Kind::Failed, text, &error)
             .hint("clients keep the last valid rules; correct the config entry")
     })?;
-    let targets = rules.iter().flat_map(Rules::targets).map(|target| target.service.to_string());
+    let targets = rules
+        .iter()
+        .flat_map(Rules::targets)
+        .map(|target| target.service.to_string());
     let names: BTreeSet<String> = targets.chain([service.to_owned()]).collect();
     let mut instances = BTreeMap::new();
     let mut cut_off = Vec::new();
     for name in names {
         if let (service, Some(datacenter)) = spill::split(&name) {
-            let (doing, target) = (format!("reading {name:?}"), Target::of("/v1/health/service/", service));
-            // Clients go on without a datacenter that they cannot read, and the explanation says so.
-            let answer = api.for_datacenter(datacenter).get(&doing, target.flag("stale", true)).await.ok();
-            if answer.as_ref().is_none_or(|answer| answer.header(KNOWN_LEADER) == Some("false")) {
+            let (doing, target) = (
+                format!("reading {name:?}"),
+                Target::of("/v1/health/service/", service),
+            );
+            // Clients go on without a datacenter that they cannot read, and the explanation says
+            // so.
+            let answer = api
+                .for_datacenter(datacenter)
+                .get(&doing, target.flag("stale", true))
+                .await
+                .ok();
+            if answer
+                .as_ref()
+                .is_none_or(|answer| answer.header(KNOWN_LEADER) == Some("false"))
+            {
                 cut_off.push(name.clone());
             }
             if let Some(answer) = answer {
@@ -69,14 +91,30 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
             }
             continue;
         }
-        match api.look::<Vec<ServiceEntry>>(Target::of("/v1/health/service/", &name)).await? {
-            Sight::Seen { mut value, is_filtered: some } => {
+        match api
+            .look::<Vec<ServiceEntry>>(Target::of("/v1/health/service/", &name))
+            .await?
+        {
+            Sight::Seen {
+                mut value,
+                is_filtered: some,
+            } => {
                 fill_outputs(api, value.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
                 is_filtered |= some;
                 instances.insert(name, value);
             }
-            Sight::Denied(reason) => return Err(Failure::new(Kind::Denied, format!("reading {name:?}: {reason}"))),
-            Sight::Failed(reason) => return Err(Failure::new(Kind::Failed, format!("reading {name:?}: {reason}"))),
+            Sight::Denied(reason) => {
+                return Err(Failure::new(
+                    Kind::Denied,
+                    format!("reading {name:?}: {reason}"),
+                ));
+            }
+            Sight::Failed(reason) => {
+                return Err(Failure::new(
+                    Kind::Failed,
+                    format!("reading {name:?}: {reason}"),
+                ));
+            }
         }
     }
     if rules.is_none() && !is_filtered && instances.values().all(Vec::is_empty) {
@@ -86,13 +124,29 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
             None => failure.hint("callboard catalog services lists all"),
         });
     }
-    Ok((Facts { rules, routes, instances, cut_off }, is_filtered))
+    Ok((
+        Facts {
+            rules,
+            routes,
+            instances,
+            cut_off,
+        },
+        is_filtered,
+    ))
 }
 
 /// The service with the most similar name.
 pub(crate) async fn nearest_service(api: &Api, name: &str) -> Result<Option<String>, Failure> {
-    let services: Sight<BTreeMap<String, Value>> = api.look(Target::new("/v1/catalog/services")).await?;
-    let names = services.value().into_iter().flat_map(|services| services.keys());
-    let near = names.map(|known| (strsim::damerau_levenshtein(known, name), known)).min();
-    Ok(near.filter(|(distance, _)| *distance <= 2).map(|(_, known)| known.clone()))
+    let services: Sight<BTreeMap<String, Value>> =
+        api.look(Target::new("/v1/catalog/services")).await?;
+    let names = services
+        .value()
+        .into_iter()
+        .flat_map(|services| services.keys());
+    let near = names
+        .map(|known| (strsim::damerau_levenshtein(known, name), known))
+        .min();
+    Ok(near
+        .filter(|(distance, _)| *distance <= 2)
+        .map(|(_, known)| known.clone()))
 }

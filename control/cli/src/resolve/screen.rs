@@ -9,18 +9,26 @@ pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Termi
     let mut out = String::new();
     if explains {
         for step in &explanation.steps {
-            out.push_str(&format!("{} {}\n", terminal.paint(Tone::Faint, "-"), terminal.wrap(2, step)));
+            out.push_str(&format!(
+                "{} {}\n",
+                terminal.paint(Tone::Faint, "-"),
+                terminal.wrap(2, step)
+            ));
         }
         out.push('\n');
     }
-    let (called, others): (Vec<&Instance>, Vec<&Instance>) =
-        explanation.instances.iter().partition(|instance| instance.share > 0.0);
+    let (called, others): (Vec<&Instance>, Vec<&Instance>) = explanation
+        .instances
+        .iter()
+        .partition(|instance| instance.share > 0.0);
     if called.is_empty() {
         let text = format!("no instance of {} can be called", explanation.service);
         out.push_str(&format!("{}\n", terminal.paint(Tone::Bad, &text)));
     } else {
         let notes = explains && called.iter().any(|instance| !instance.reason.is_empty());
-        let names = ["SHARE", "INSTANCE", "ADDRESS", "NODE", "ZONE", "WEIGHT", "STATUS", "WHY"];
+        let names = [
+            "SHARE", "INSTANCE", "ADDRESS", "NODE", "ZONE", "WEIGHT", "STATUS", "WHY",
+        ];
         let mut rows = vec![head(&names[..names.len() - usize::from(!notes)])];
         rows.extend(called.iter().map(|instance| {
             let mut row = vec![
@@ -61,7 +69,10 @@ pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Termi
 }
 
 fn head(names: &[&str]) -> Vec<Cell> {
-    names.iter().map(|name| Cell::new(Tone::Faint, *name)).collect()
+    names
+        .iter()
+        .map(|name| Cell::new(Tone::Faint, *name))
+        .collect()
 }
 
 /// The instance's id, with its service if that is not the requested one.
@@ -73,7 +84,11 @@ fn name(explanation: &Explanation, instance: &Instance) -> String {
 }
 
 fn or_dash(text: &str) -> Cell {
-    if text.is_empty() { "-".into() } else { text.into() }
+    if text.is_empty() {
+        "-".into()
+    } else {
+        text.into()
+    }
 }
 
 fn status(instance: &Instance) -> Cell {

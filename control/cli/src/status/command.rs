@@ -13,14 +13,16 @@ use crate::output::write;
 
 /// Show the health of the cluster on one screen
 ///
-/// Shows the leader, the servers and how far each is behind, the services that are not healthy or whose calls fail, and
-/// everything that needs attention. Any node can be asked, also while there is no leader.
+/// Shows the leader, the servers and how far each is behind, the services that are not healthy or
+/// whose calls fail, and everything that needs attention. Any node can be asked, also while there
+/// is no leader.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exit codes:
   0  nothing is critical; there may be warnings
   6  no agent responds
-  8  something is critical, such as a failed member or check, failing calls, an expired certificate, a full registry
+  8  something is critical, such as a failed member or check, failing calls, an expired \
+                        certificate, a full registry
   9  nothing critical was seen, but the token may not see everything
 
 Examples:
@@ -43,9 +45,25 @@ pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
     let api = flags.api()?;
     api.require_own_datacenter("examining a cluster").await?;
     let mut facts = Box::pin(gather(&api)).await?;
-    fill_outputs(&api, facts.checks.iter_mut().filter_map(Sight::value_mut).flatten()).await?;
-    for server in api.client.servers().iter().filter(|server| server.is_https()) {
-        facts.certificates.push((server.authority().to_owned(), presented(&flags.settings_or_env(), server).await));
+    fill_outputs(
+        &api,
+        facts
+            .checks
+            .iter_mut()
+            .filter_map(Sight::value_mut)
+            .flatten(),
+    )
+    .await?;
+    for server in api
+        .client
+        .servers()
+        .iter()
+        .filter(|server| server.is_https())
+    {
+        facts.certificates.push((
+            server.authority().to_owned(),
+            presented(&flags.settings_or_env(), server).await,
+        ));
     }
     Ok(judge(&facts))
 }

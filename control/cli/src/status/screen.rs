@@ -18,43 +18,117 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
             Severity::Critical => (Tone::Bad, "critical"),
             Severity::Warning => (Tone::Warning, "warning"),
         };
-        vec![Cell::new(tone, word), problem.subject.clone().into(), problem.text.clone().into()]
+        vec![
+            Cell::new(tone, word),
+            problem.subject.clone().into(),
+            problem.text.clone().into(),
+        ]
     });
-    section(&mut out, terminal, "Needs attention", &[], problems.collect());
+    section(
+        &mut out,
+        terminal,
+        "Needs attention",
+        &[],
+        problems.collect(),
+    );
     if let Some(first) = report.problems.first() {
-        out.push_str(&terminal.table(2, &[vec![Cell::new(Tone::Faint, "next step"), first.remedy.clone().into()]]));
+        out.push_str(&terminal.table(
+            2,
+            &[vec![
+                Cell::new(Tone::Faint, "next step"),
+                first.remedy.clone().into(),
+            ]],
+        ));
     }
     let servers = report.servers.iter().map(|server| {
-        let tone = if server.status == "alive" { Tone::Plain } else { Tone::Bad };
-        let behind = server.behind.map_or_else(|| "?".to_owned(), |entries| format!("{entries} entries"));
-        let or_unknown = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
+        let tone = if server.status == "alive" {
+            Tone::Plain
+        } else {
+            Tone::Bad
+        };
+        let behind = server
+            .behind
+            .map_or_else(|| "?".to_owned(), |entries| format!("{entries} entries"));
+        let or_unknown = |text: &str| {
+            if text.is_empty() {
+                "-".to_owned()
+            } else {
+                text.to_owned()
+            }
+        };
         vec![
             server.name.clone().into(),
             Cell::new(tone, server.status),
-            if server.role.is_empty() { "?".into() } else { server.role.into() },
-            if server.role == "leader" { "-".into() } else { behind.into() },
+            if server.role.is_empty() {
+                "?".into()
+            } else {
+                server.role.into()
+            },
+            if server.role == "leader" {
+                "-".into()
+            } else {
+                behind.into()
+            },
             or_unknown(&server.last_contact).into(),
             server.address.clone().into(),
             or_unknown(&server.release).into(),
         ]
     });
-    let head = ["SERVER", "STATUS", "ROLE", "BEHIND", "CONTACT", "ADDRESS", "RELEASE"];
+    let head = [
+        "SERVER", "STATUS", "ROLE", "BEHIND", "CONTACT", "ADDRESS", "RELEASE",
+    ];
     section(&mut out, terminal, "Servers", &head, servers.collect());
-    let datacenters = report.datacenters.iter().map(|row| Vec::from(datacenter::columns(row).map(Cell::from)));
-    section(&mut out, terminal, "Datacenters", &datacenter::HEAD, datacenters.collect());
+    let datacenters = report
+        .datacenters
+        .iter()
+        .map(|row| Vec::from(datacenter::columns(row).map(Cell::from)));
+    section(
+        &mut out,
+        terminal,
+        "Datacenters",
+        &datacenter::HEAD,
+        datacenters.collect(),
+    );
     let services = report.services.unhealthy.iter().map(|service| {
-        let tone = if service.status == "critical" { Tone::Bad } else { Tone::Warning };
+        let tone = if service.status == "critical" {
+            Tone::Bad
+        } else {
+            Tone::Warning
+        };
         let usable = format!("{} of {}", service.usable, service.instances);
-        vec![service.name.clone().into(), Cell::new(tone, service.status), usable.into()]
+        vec![
+            service.name.clone().into(),
+            Cell::new(tone, service.status),
+            usable.into(),
+        ]
     });
-    section(&mut out, terminal, "Unhealthy services", &["SERVICE", "STATUS", "USABLE"], services.collect());
-    let hidden = report.hidden.iter().map(|hidden| vec![hidden.what.into(), hidden.reason.clone().into()]);
-    section(&mut out, terminal, "Not visible with this token", &[], hidden.collect());
+    section(
+        &mut out,
+        terminal,
+        "Unhealthy services",
+        &["SERVICE", "STATUS", "USABLE"],
+        services.collect(),
+    );
+    let hidden = report
+        .hidden
+        .iter()
+        .map(|hidden| vec![hidden.what.into(), hidden.reason.clone().into()]);
+    section(
+        &mut out,
+        terminal,
+        "Not visible with this token",
+        &[],
+        hidden.collect(),
+    );
     out
 }
 
 fn headline(report: &Report, terminal: &Terminal) -> String {
-    let critical = report.problems.iter().filter(|problem| problem.severity == Severity::Critical).count();
+    let critical = report
+        .problems
+        .iter()
+        .filter(|problem| problem.severity == Severity::Critical)
+        .count();
     let warnings = report.problems.len() - critical;
     let warned = match warnings {
         0 => String::new(),
@@ -62,26 +136,59 @@ fn headline(report: &Report, terminal: &Terminal) -> String {
         several => format!(", {several} warnings"),
     };
     let (tone, verdict) = match critical {
-        0 if report.hidden.is_empty() => (if warnings == 0 { Tone::Good } else { Tone::Warning }, "healthy".to_owned()),
+        0 if report.hidden.is_empty() => (
+            if warnings == 0 {
+                Tone::Good
+            } else {
+                Tone::Warning
+            },
+            "healthy".to_owned(),
+        ),
         0 => (Tone::Warning, "healthy as far as visible".to_owned()),
         1 => (Tone::Bad, "1 critical problem".to_owned()),
         several => (Tone::Bad, format!("{several} critical problems")),
     };
-    let place = if report.datacenter.is_empty() { "cluster" } else { &report.datacenter };
-    let from = if report.node.is_empty() { String::new() } else { format!(" (seen from {})", report.node) };
-    let text = format!("{}{}", terminal.paint(tone, &format!("{verdict}{warned}")), terminal.paint(Tone::Faint, &from));
+    let place = if report.datacenter.is_empty() {
+        "cluster"
+    } else {
+        &report.datacenter
+    };
+    let from = if report.node.is_empty() {
+        String::new()
+    } else {
+        format!(" (seen from {})", report.node)
+    };
+    let text = format!(
+        "{}{}",
+        terminal.paint(tone, &format!("{verdict}{warned}")),
+        terminal.paint(Tone::Faint, &from)
+    );
     format!("{}: {text}\n", terminal.paint(Tone::Strong, place))
 }
 
 fn summary(report: &Report, terminal: &Terminal) -> String {
-    let leader = report.leader.clone().map_or_else(|| Cell::new(Tone::Bad, "none"), Cell::from);
+    let leader = report
+        .leader
+        .clone()
+        .map_or_else(|| Cell::new(Tone::Bad, "none"), Cell::from);
     let voters = &report.voters;
-    let alive = voters.alive.map_or_else(|| "?".to_owned(), |alive| alive.to_string());
-    let quorum = format!("{alive} of {} voters alive, {} needed", voters.known, voters.quorum);
+    let alive = voters
+        .alive
+        .map_or_else(|| "?".to_owned(), |alive| alive.to_string());
+    let quorum = format!(
+        "{alive} of {} voters alive, {} needed",
+        voters.known, voters.quorum
+    );
     let (clients, services) = (&report.clients, &report.services);
     let counted = |counts: &[(usize, &str)]| {
-        let shown = counts.iter().enumerate().filter(|(place, (count, _))| *place == 0 || *count > 0);
-        shown.map(|(_, (count, word))| format!("{count} {word}")).collect::<Vec<_>>().join(", ")
+        let shown = counts
+            .iter()
+            .enumerate()
+            .filter(|(place, (count, _))| *place == 0 || *count > 0);
+        shown
+            .map(|(_, (count, word))| format!("{count} {word}"))
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     let clients = counted(&[(clients.alive, "alive"), (clients.failed, "failed")]);
     let services = counted(&[
@@ -91,10 +198,11 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         (services.maintenance, "in maintenance"),
     ]);
     // A count is a lower bound if the token may not read every row.
-    let seen = |what: &str, text: String| match report.hidden.iter().any(|hidden| hidden.what == what) {
-        true => format!("{text}, as far as visible"),
-        false => text,
-    };
+    let seen =
+        |what: &str, text: String| match report.hidden.iter().any(|hidden| hidden.what == what) {
+            true => format!("{text}, as far as visible"),
+            false => text,
+        };
     let (clients, services) = (seen("members", clients), seen("services", services));
     let mut rows = vec![
         vec!["Leader".into(), leader],
@@ -109,16 +217,31 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
 }
 
 /// Adds a table with a title, unless it has no rows.
-fn section(out: &mut String, terminal: &Terminal, title: &str, head: &[&str], mut rows: Vec<Vec<Cell>>) {
+fn section(
+    out: &mut String,
+    terminal: &Terminal,
+    title: &str,
+    head: &[&str],
+    mut rows: Vec<Vec<Cell>>,
+) {
     if rows.is_empty() {
         return;
     }
     let more = rows.len().saturating_sub(ROWS_MAX);
     rows.truncate(ROWS_MAX);
     if !head.is_empty() {
-        rows.insert(0, head.iter().map(|name| Cell::new(Tone::Faint, *name)).collect());
+        rows.insert(
+            0,
+            head.iter()
+                .map(|name| Cell::new(Tone::Faint, *name))
+                .collect(),
+        );
     }
-    out.push_str(&format!("\n{}\n{}", terminal.paint(Tone::Strong, title), terminal.table(2, &rows)));
+    out.push_str(&format!(
+        "\n{}\n{}",
+        terminal.paint(Tone::Strong, title),
+        terminal.table(2, &rows)
+    ));
     if more > 0 {
         out.push_str(&format!("  and {more} more; -o json shows all\n"));
     }

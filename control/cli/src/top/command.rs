@@ -27,8 +27,8 @@ const CTRL_C: u8 = 3;
 
 /// Show the live success rate, volume and latency of calls between services
 ///
-/// The metrics are those that SDKs and sidecars report every five seconds. On a terminal the screen follows them until
-/// q is pressed; otherwise they are printed once.
+/// The metrics are those that SDKs and sidecars report every five seconds. On a terminal the screen
+/// follows them until q is pressed; otherwise they are printed once.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -61,7 +61,11 @@ pub(crate) struct Top {
 pub(crate) async fn run(top: Top) -> CommandResult {
     let api = top.client.api()?;
     let reading = read(&api, &top, Duration::ZERO).await?;
-    let view = View { order: top.sort, by_caller: top.by_caller || top.service.is_some(), lines: usize::MAX };
+    let view = View {
+        order: top.sort,
+        by_caller: top.by_caller || top.service.is_some(),
+        lines: usize::MAX,
+    };
     if top.shape.is_data() {
         top.shape.print(&reading.report)?;
     } else if top.once || !Display::is_available() {
@@ -76,26 +80,50 @@ async fn read(api: &Api, top: &Top, after: Duration) -> Result<Reading, Failure>
     const DOING: &str = "reading the traffic";
     tokio::time::sleep(after).await;
     let target = Target::new("/v1/traffic").maybe("service", top.service.as_deref());
-    let answer = api.ask(Method::GET, target.maybe("caller", top.caller.as_deref()), "", ANSWER_MAX).await?;
+    let answer = api
+        .ask(
+            Method::GET,
+            target.maybe("caller", top.caller.as_deref()),
+            "",
+            ANSWER_MAX,
+        )
+        .await?;
     if answer.status == StatusCode::NOT_FOUND {
-        let failure = Failure::new(Kind::Failed, "the agent or its leader does not collect traffic summaries");
-        return Err(failure.hint("Consul and earlier releases of Callboard do not; upgrade the servers"));
+        let failure = Failure::new(
+            Kind::Failed,
+            "the agent or its leader does not collect traffic summaries",
+        );
+        return Err(
+            failure.hint("Consul and earlier releases of Callboard do not; upgrade the servers")
+        );
     }
     let answer = success(DOING, answer)?;
-    Ok(Reading { report: decode(DOING, &answer)?, filtered: answer.header(FILTERED_BY_ACLS) == Some("true") })
+    Ok(Reading {
+        report: decode(DOING, &answer)?,
+        filtered: answer.header(FILTERED_BY_ACLS) == Some("true"),
+    })
 }
 
 /// Draws until the user ends it. While reads fail, the last metrics stay with their age.
 async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> Result<(), Failure> {
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let (mut interrupt, mut terminate) = (
+        listen(SignalKind::interrupt())?,
+        listen(SignalKind::terminate())?,
+    );
     let mut resized = listen(SignalKind::window_change())?;
     let mut display = Display::open()?;
     let (mut read_at, mut problem) = (Instant::now(), None::<String>);
     let mut next = Box::pin(read(api, top, PAUSE));
     loop {
         let (terminal, age) = (Terminal::of_stdout(), read_at.elapsed());
-        let footer = match problem.as_deref().or((age > FRESH).then_some("waiting for the agent")) {
-            Some(problem) => terminal.paint(Tone::Bad, &format!("metrics from {} s ago; {problem}", age.as_secs())),
+        let footer = match problem
+            .as_deref()
+            .or((age > FRESH).then_some("waiting for the agent"))
+        {
+            Some(problem) => terminal.paint(
+                Tone::Bad,
+                &format!("metrics from {} s ago; {problem}", age.as_secs()),
+            ),
             None => terminal.paint(Tone::Faint, KEYS),
         };
         view.lines = Display::height() - 1;

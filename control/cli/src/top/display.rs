@@ -24,16 +24,27 @@ impl Display {
 
     /// Switches to the alternate screen, without cursor, echo and line wrapping.
     pub(super) fn open() -> Result<Self, Failure> {
-        let failed = |error| Failure::caused_by(Kind::Failed, "setting up the terminal", &io::Error::from(error));
+        let failed = |error| {
+            Failure::caused_by(
+                Kind::Failed,
+                "setting up the terminal",
+                &io::Error::from(error),
+            )
+        };
         let before = termios::tcgetattr(io::stdin()).map_err(failed)?;
         let mut modes = before.clone();
         modes.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
         modes.special_codes[SpecialCodeIndex::VMIN] = 1;
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &modes).map_err(failed)?;
         let (typed, keys) = mpsc::channel(16);
-        // A thread, not a blocking task: the runtime would wait for the next key before the process ends.
+        // A thread, not a blocking task: the runtime would wait for the next key before the process
+        // ends.
         std::thread::spawn(move || {
-            io::stdin().lock().bytes().map_while(Result::ok).try_for_each(|key| typed.blocking_send(key))
+            io::stdin()
+                .lock()
+                .bytes()
+                .map_while(Result::ok)
+                .try_for_each(|key| typed.blocking_send(key))
         });
         let display = Self { before, keys };
         write_if_read(b"\x1b[?1049h\x1b[?25l\x1b[?7l")?;
@@ -48,7 +59,11 @@ impl Display {
 
     /// Draws a text over the last one, as far as it fits above a footer in the last line.
     pub(super) fn draw(text: &str, footer: &str) -> Result<(), Failure> {
-        let lines = text.lines().chain(std::iter::repeat("")).take(Self::height() - 1).chain([footer]);
+        let lines = text
+            .lines()
+            .chain(std::iter::repeat(""))
+            .take(Self::height() - 1)
+            .chain([footer]);
         let frame = lines.collect::<Vec<_>>().join("\n\x1b[K");
         write_if_read(format!("\x1b[H\x1b[K{frame}").as_bytes()).map(drop)
     }

@@ -10,8 +10,9 @@ use crate::terminal::{Cell, Terminal, Tone};
 const ERRORS_BAD: f64 = 0.05;
 /// The maximum number of problems above the tables.
 const PROBLEMS_MAX: usize = 3;
-const NO_CALLS: &str = "No calls were reported in the last five minutes. SDKs and sidecars report theirs every five \
-    seconds; with access control, their token needs service:write on their own service.";
+const NO_CALLS: &str = "No calls were reported in the last five minutes. SDKs and sidecars report \
+                        theirs every five seconds; with access control, their token needs \
+                        service:write on their own service.";
 
 /// The order of the rows.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -43,16 +44,27 @@ pub(super) struct View {
     pub(super) lines: usize,
 }
 
-/// Formats the totals, the problems, the services or their callers, and the endpoints if there are any.
-pub(super) fn screen(Reading { report, filtered }: &Reading, view: View, terminal: &Terminal) -> String {
+/// Formats the totals, the problems, the services or their callers, and the endpoints if there are
+/// any.
+pub(super) fn screen(
+    Reading { report, filtered }: &Reading,
+    view: View,
+    terminal: &Terminal,
+) -> String {
     let mut out = match report.services.is_empty() {
         true => terminal.wrap(0, NO_CALLS),
         false => terminal.paint(Tone::Strong, &totals(report)),
     } + "\n";
     out += &problems(report, terminal);
     for (applies, note) in [
-        (*filtered, "Some calls are left out: the token may not read them."),
-        (report.incomplete, "Some calls are missing: a summary or the leader's table is full."),
+        (
+            *filtered,
+            "Some calls are left out: the token may not read them.",
+        ),
+        (
+            report.incomplete,
+            "Some calls are missing: a summary or the leader's table is full.",
+        ),
     ] {
         if applies {
             out += &(terminal.paint(Tone::Warning, note) + "\n");
@@ -61,8 +73,14 @@ pub(super) fn screen(Reading { report, filtered }: &Reading, view: View, termina
     let tables = [services(report, view), endpoints(report)];
     let mut left = tables.iter().filter(|rows| rows.len() > 1).count();
     for mut rows in tables.into_iter().filter(|rows| rows.len() > 1) {
-        let room = (view.lines.saturating_sub(out.lines().count()) / left).saturating_sub(1).max(3);
-        let more = if rows.len() > room { rows.drain(room - 1..).count() } else { 0 };
+        let room = (view.lines.saturating_sub(out.lines().count()) / left)
+            .saturating_sub(1)
+            .max(3);
+        let more = if rows.len() > room {
+            rows.drain(room - 1..).count()
+        } else {
+            0
+        };
         out += &format!("\n{}", terminal.table(0, &rows));
         if more > 0 {
             out += &(terminal.paint(Tone::Faint, &format!("{more} more; -once prints all")) + "\n");
@@ -75,24 +93,48 @@ pub(super) fn screen(Reading { report, filtered }: &Reading, view: View, termina
 fn totals(report: &TrafficReport) -> String {
     let (rate, error_share) = report.total();
     let success = success_rate(rate, error_share).map(|success| format!("{success} success, "));
-    format!("{}{} calls/s, {} errors/s", success.unwrap_or_default(), number(rate), number(rate * error_share))
+    format!(
+        "{}{} calls/s, {} errors/s",
+        success.unwrap_or_default(),
+        number(rate),
+        number(rate * error_share)
+    )
 }
 
 fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
-    let (problems, mut out) = (report.problems.as_deref().unwrap_or_default(), String::new());
+    let (problems, mut out) = (
+        report.problems.as_deref().unwrap_or_default(),
+        String::new(),
+    );
     for problem in problems.iter().take(PROBLEMS_MAX) {
         let text = terminal.wrap(2, &format!("{}: {}", problem.service, problem.sentence()));
-        out += &(terminal.paint(if problem.critical { Tone::Bad } else { Tone::Warning }, &text) + "\n");
+        out += &(terminal.paint(
+            if problem.critical {
+                Tone::Bad
+            } else {
+                Tone::Warning
+            },
+            &text,
+        ) + "\n");
     }
     if problems.len() > PROBLEMS_MAX {
-        let text = format!("{} more with problems; callboard status lists them", problems.len() - PROBLEMS_MAX);
+        let text = format!(
+            "{} more with problems; callboard status lists them",
+            problems.len() - PROBLEMS_MAX
+        );
         out += &(terminal.paint(Tone::Faint, &text) + "\n");
     }
     out
 }
 
 fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
-    let mut sorted: Vec<&Figures> = if view.by_caller { &report.edges } else { &report.services }.iter().collect();
+    let mut sorted: Vec<&Figures> = if view.by_caller {
+        &report.edges
+    } else {
+        &report.services
+    }
+    .iter()
+    .collect();
     let key = |row: &Figures| match view.order {
         Order::Rate => row.rate,
         Order::Errors => row.error_share,
@@ -101,7 +143,16 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         Order::Name => 0.0,
     };
     sorted.sort_by(|a, b| key(b).total_cmp(&key(a)));
-    let labels = ["CALLER", "SERVICE", "SUCCESS", "CALLS/S", "UNANSWERED", "    P50", "    P99", "EJECTED"];
+    let labels = [
+        "CALLER",
+        "SERVICE",
+        "SUCCESS",
+        "CALLS/S",
+        "UNANSWERED",
+        "    P50",
+        "    P99",
+        "EJECTED",
+    ];
     let mut rows = vec![heading(&labels)];
     for row in sorted {
         rows.push(vec![
@@ -112,22 +163,44 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
             unanswered(row.unanswered_share),
             latency(row.p50_ms),
             latency(row.p99_ms),
-            Cell::new(if row.ejected > 0 { Tone::Warning } else { Tone::Faint }, row.ejected.to_string()),
+            Cell::new(
+                if row.ejected > 0 {
+                    Tone::Warning
+                } else {
+                    Tone::Faint
+                },
+                row.ejected.to_string(),
+            ),
         ]);
     }
-    rows.into_iter().map(|mut row| row.split_off(usize::from(!view.by_caller))).collect()
+    rows.into_iter()
+        .map(|mut row| row.split_off(usize::from(!view.by_caller)))
+        .collect()
 }
 
 /// The ejected endpoints first, then by success rate.
 fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
     let mut sorted: Vec<_> = report.endpoints.iter().collect();
     sorted.sort_by(|a, b| {
-        a.ejections.is_empty().cmp(&b.ejections.is_empty()).then(b.error_share.total_cmp(&a.error_share))
+        a.ejections
+            .is_empty()
+            .cmp(&b.ejections.is_empty())
+            .then(b.error_share.total_cmp(&a.error_share))
     });
-    let mut rows = vec![heading(&["INSTANCE", "NODE", "SUCCESS", "CALLS/S", "UNANSWERED", "EJECTED BY"])];
+    let mut rows = vec![heading(&[
+        "INSTANCE",
+        "NODE",
+        "SUCCESS",
+        "CALLS/S",
+        "UNANSWERED",
+        "EJECTED BY",
+    ])];
     for row in sorted {
-        let by: Vec<String> =
-            row.ejections.iter().map(|by| format!("{} ({})", by.caller, cause_words(by.cause))).collect();
+        let by: Vec<String> = row
+            .ejections
+            .iter()
+            .map(|by| format!("{} ({})", by.caller, cause_words(by.cause)))
+            .collect();
         rows.push(vec![
             row.id.as_str().into(),
             row.node.as_str().into(),
@@ -141,7 +214,10 @@ fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
 }
 
 fn heading(labels: &[&str]) -> Vec<Cell> {
-    labels.iter().map(|label| Cell::new(Tone::Strong, *label)).collect()
+    labels
+        .iter()
+        .map(|label| Cell::new(Tone::Strong, *label))
+        .collect()
 }
 
 fn right(tone: Tone, text: &str) -> Cell {
@@ -149,7 +225,9 @@ fn right(tone: Tone, text: &str) -> Cell {
 }
 
 fn success(rate: f64, error_share: f64) -> Cell {
-    let Some(text) = success_rate(rate, error_share) else { return right(Tone::Faint, "-") };
+    let Some(text) = success_rate(rate, error_share) else {
+        return right(Tone::Faint, "-");
+    };
     match error_share {
         ..=0.0 => right(Tone::Good, &text),
         ..ERRORS_BAD => right(Tone::Warning, &text),
@@ -158,7 +236,14 @@ fn success(rate: f64, error_share: f64) -> Cell {
 }
 
 fn unanswered(share: f64) -> Cell {
-    Cell::new(if share > 0.0 { Tone::Warning } else { Tone::Faint }, format!("{:>9}%", number(share * 100.0)))
+    Cell::new(
+        if share > 0.0 {
+            Tone::Warning
+        } else {
+            Tone::Faint
+        },
+        format!("{:>9}%", number(share * 100.0)),
+    )
 }
 
 fn latency(ms: Option<f64>) -> Cell {

@@ -55,14 +55,19 @@ impl fmt::Display for Denial {
         let anonymous = &*self.accessor == ANONYMOUS;
         match anonymous {
             true => f.write_str("Permission denied: anonymous token")?,
-            false => write!(f, "Permission denied: token with AccessorID '{}'", self.accessor)?,
+            false => write!(
+                f,
+                "Permission denied: token with AccessorID '{}'",
+                self.accessor
+            )?,
         }
         write!(f, " lacks permission '{}:{}'", self.resource, self.level)?;
         if !self.name.is_empty() {
             write!(f, " on {:?}", self.name)?;
         }
         if anonymous {
-            let why = "The anonymous token is used implicitly when a request does not specify a token.";
+            let why =
+                "The anonymous token is used implicitly when a request does not specify a token.";
             write!(f, ". {why}")?;
         }
         Ok(())
@@ -77,11 +82,14 @@ impl Access {
     }
 
     pub(super) fn of(rights: Arc<Rights>) -> Access {
-        Access { rights: Some(rights), left_out: AtomicBool::new(false) }
+        Access {
+            rights: Some(rights),
+            left_out: AtomicBool::new(false),
+        }
     }
 
-    /// Whether a row may be shown. A denial is remembered, see [`Self::left_out`]. Resources without names use an empty
-    /// `name`.
+    /// Whether a row may be shown. A denial is remembered, see [`Self::left_out`]. Resources
+    /// without names use an empty `name`.
     #[must_use]
     pub fn allows(&self, resource: Resource, name: &str, level: Level) -> bool {
         let allowed = self.may(resource, name, level);
@@ -94,19 +102,25 @@ impl Access {
     /// Whether an action on a named resource is allowed.
     #[must_use]
     pub fn may(&self, resource: Resource, name: &str, level: Level) -> bool {
-        self.rights.as_ref().is_none_or(|rights| rights.authority.allows(resource, name, level))
+        self.rights
+            .as_ref()
+            .is_none_or(|rights| rights.authority.allows(resource, name, level))
             && self.passes_guard(bridge::PRIVATE, resource, name)
     }
 
     /// The bridge's keys under `guarded` also need `acl:write`.
     fn passes_guard(&self, guarded: &str, resource: Resource, name: &str) -> bool {
-        resource != Resource::Key || !name.starts_with(guarded) || self.may(Resource::Acl, "", Level::Write)
+        resource != Resource::Key
+            || !name.starts_with(guarded)
+            || self.may(Resource::Acl, "", Level::Write)
     }
 
     /// Whether an action is allowed on every resource whose name begins with `prefix`.
     #[must_use]
     pub fn may_all_under(&self, resource: Resource, prefix: &str, level: Level) -> bool {
-        self.rights.as_ref().is_none_or(|rights| rights.authority.allows_all_under(resource, prefix, level))
+        self.rights
+            .as_ref()
+            .is_none_or(|rights| rights.authority.allows_all_under(resource, prefix, level))
             && self.passes_guard(bridge::KEYS, resource, prefix)
     }
 
@@ -125,7 +139,12 @@ impl Access {
     ///
     /// # Errors
     /// Names the caller and the missing permission.
-    pub fn permit_all_under(&self, resource: Resource, prefix: &str, level: Level) -> Result<(), Denial> {
+    pub fn permit_all_under(
+        &self,
+        resource: Resource,
+        prefix: &str,
+        level: Level,
+    ) -> Result<(), Denial> {
         match self.may_all_under(resource, prefix, level) {
             true => Ok(()),
             false => Err(self.denial(resource, prefix, level)),
@@ -137,13 +156,29 @@ impl Access {
     /// # Errors
     /// Names the caller and the first kind.
     pub fn permit_any(&self, kinds: &[Resource], level: Level) -> Result<(), Denial> {
-        let may = |kind: &Resource| self.rights.as_ref().is_none_or(|rights| rights.authority.allows_any(*kind, level));
-        if kinds.iter().any(may) { Ok(()) } else { Err(self.denial(kinds[0], "", level)) }
+        let may = |kind: &Resource| {
+            self.rights
+                .as_ref()
+                .is_none_or(|rights| rights.authority.allows_any(*kind, level))
+        };
+        if kinds.iter().any(may) {
+            Ok(())
+        } else {
+            Err(self.denial(kinds[0], "", level))
+        }
     }
 
     fn denial(&self, resource: Resource, name: &str, level: Level) -> Denial {
-        let accessor = self.rights.as_ref().map_or_else(|| ANONYMOUS.into(), |rights| rights.accessor.clone());
-        Denial { accessor, resource, name: name.into(), level }
+        let accessor = self
+            .rights
+            .as_ref()
+            .map_or_else(|| ANONYMOUS.into(), |rights| rights.accessor.clone());
+        Denial {
+            accessor,
+            resource,
+            name: name.into(),
+            level,
+        }
     }
 
     /// Whether [`Self::allows`] has denied anything, so that the response is incomplete.
@@ -152,10 +187,13 @@ impl Access {
         self.left_out.load(Ordering::Relaxed)
     }
 
-    /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable keys.
+    /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable
+    /// keys.
     #[must_use]
     pub fn needs_key_list(&self) -> bool {
-        self.rights.as_ref().is_some_and(|rights| rights.key_list_policy)
+        self.rights
+            .as_ref()
+            .is_some_and(|rights| rights.key_list_policy)
     }
 
     /// A text that is equal for equal rights, and only for those; `None` if access control is off.
@@ -170,11 +208,17 @@ impl Access {
         self.rights.as_ref()?.token.as_ref()
     }
 
-    /// The accessor id by which [`super::Acl::access_of`] finds these permissions again; `None` if access control is off.
+    /// The accessor id by which [`super::Acl::access_of`] finds these permissions again; `None` if
+    /// access control is off.
     #[must_use]
     pub fn accessor(&self) -> Option<Text> {
         let rights = self.rights.as_ref()?;
-        Some(rights.token.as_ref().map_or_else(|| ANONYMOUS.into(), |token| token.accessor.clone()))
+        Some(
+            rights
+                .token
+                .as_ref()
+                .map_or_else(|| ANONYMOUS.into(), |token| token.accessor.clone()),
+        )
     }
 
     /// Whether both hold the same cached rights.
@@ -190,6 +234,9 @@ impl Access {
 
 impl Rights {
     pub(super) fn is_expired(&self, now: Duration) -> bool {
-        self.token.as_ref().and_then(|token| token.expires).is_some_and(|expires| expires <= now)
+        self.token
+            .as_ref()
+            .and_then(|token| token.expires)
+            .is_some_and(|expires| expires <= now)
     }
 }

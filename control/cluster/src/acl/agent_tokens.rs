@@ -1,7 +1,8 @@
 //! The tokens that this node uses for its own requests, and for callers without a token.
 //!
-//! They come from the settings and can be replaced over HTTP. With token persistence they are stored in the data
-//! directory, readable by the owner only; stored tokens take precedence over the settings.
+//! They come from the settings and can be replaced over HTTP. With token persistence they are
+//! stored in the data directory, readable by the owner only; stored tokens take precedence over the
+//! settings.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -78,7 +79,8 @@ pub struct AgentTokens {
     tokens: BTreeMap<TokenUse, Secret>,
 }
 
-/// The current tokens of this node. Clones share them: access control replaces tokens, and the cluster sends them.
+/// The current tokens of this node. Clones share them: access control replaces tokens, and the
+/// cluster sends them.
 #[derive(Debug, Clone, Default)]
 pub struct SharedTokens(pub(super) Arc<RwLock<AgentTokens>>);
 
@@ -86,12 +88,22 @@ impl SharedTokens {
     /// The token for a use; if none is set, the default token or the anonymous token.
     pub(crate) fn effective(&self, token_use: TokenUse) -> Secret {
         let tokens = self.0.read();
-        tokens.get(token_use).or_else(|| tokens.get(TokenUse::Default)).unwrap_or(&ANONYMOUS).clone()
+        tokens
+            .get(token_use)
+            .or_else(|| tokens.get(TokenUse::Default))
+            .unwrap_or(&ANONYMOUS)
+            .clone()
     }
 
     /// The hashes of all tokens, including the anonymous token.
     pub(crate) fn hashes(&self) -> Vec<SecretHash> {
-        self.0.read().tokens.values().chain([&*ANONYMOUS]).map(Secret::hash).collect()
+        self.0
+            .read()
+            .tokens
+            .values()
+            .chain([&*ANONYMOUS])
+            .map(Secret::hash)
+            .collect()
     }
 }
 
@@ -124,14 +136,19 @@ impl AgentTokens {
     /// # Errors
     /// If the file cannot be read or is invalid.
     pub fn read(&mut self, path: &Path) -> Result<(), UnwritableTokens> {
-        let failed = |source| UnwritableTokens { path: path.to_owned(), source };
+        let failed = |source| UnwritableTokens {
+            path: path.to_owned(),
+            source,
+        };
         let text = match std::fs::read_to_string(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             text => text.map_err(failed)?,
         };
-        let map: Map<String, Value> = serde_json::from_str(&text).map_err(|error| failed(error.into()))?;
+        let map: Map<String, Value> =
+            serde_json::from_str(&text).map_err(|error| failed(error.into()))?;
         for (name, token) in map {
-            let (Some(token_use), Some(token)) = (TokenUse::from_name(&name), token.as_str()) else {
+            let (Some(token_use), Some(token)) = (TokenUse::from_name(&name), token.as_str())
+            else {
                 let text = format!("{name:?} is not a known token name with a text value");
                 return Err(failed(io::Error::new(io::ErrorKind::InvalidData, text)));
             };
@@ -148,10 +165,18 @@ impl AgentTokens {
         let map: Map<String, Value> = self
             .tokens
             .iter()
-            .map(|(token_use, token)| (token_use.as_str().to_owned(), Value::from(&**token.reveal())))
+            .map(|(token_use, token)| {
+                (
+                    token_use.as_str().to_owned(),
+                    Value::from(&**token.reveal()),
+                )
+            })
             .collect();
         let written = private_files::replace(path, Value::Object(map).to_string().as_bytes());
-        written.map_err(|source| UnwritableTokens { path: path.to_owned(), source })
+        written.map_err(|source| UnwritableTokens {
+            path: path.to_owned(),
+            source,
+        })
     }
 }
 
@@ -170,7 +195,10 @@ mod tests {
         tokens.set(TokenUse::Dns, "one");
         tokens.set(TokenUse::Agent, "two");
         tokens.write(&path).unwrap();
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
         let mut read = AgentTokens::default();
         read.set(TokenUse::Dns, "from the settings");
         read.read(&path).unwrap();
@@ -183,7 +211,10 @@ mod tests {
 
     #[test]
     fn older_names_are_accepted() {
-        assert_eq!(TokenUse::from_name("agent_master"), Some(TokenUse::AgentRecovery));
+        assert_eq!(
+            TokenUse::from_name("agent_master"),
+            Some(TokenUse::AgentRecovery)
+        );
         assert_eq!(TokenUse::from_name("acl_token"), Some(TokenUse::Default));
         assert_eq!(TokenUse::from_name("wings"), None);
         for token_use in TokenUse::ALL {

@@ -1,4 +1,5 @@
-//! The access control settings that apply on a node: its own and the leader's, whichever allow less.
+//! The access control settings that apply on a node: its own and the leader's, whichever allow
+//! less.
 //!
 //! A node without an `acl` section therefore opens nothing that the servers protect.
 
@@ -12,7 +13,8 @@ pub struct AccessRules {
     pub enabled: bool,
     /// Whether requests are denied that no rule matches.
     pub denies_by_default: bool,
-    /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable keys.
+    /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable
+    /// keys.
     pub key_list_policy: bool,
 }
 
@@ -22,7 +24,8 @@ pub enum LeaderRules {
     /// No leader has responded yet.
     #[default]
     Unknown,
-    /// This node's own settings apply: it leads, or the leader runs release 0.3.0, which does not tell its settings.
+    /// This node's own settings apply: it leads, or the leader runs release 0.3.0, which does not
+    /// tell its settings.
     Own,
     /// The leader's settings.
     Are(AccessRules),
@@ -30,8 +33,11 @@ pub enum LeaderRules {
 
 impl AccessRules {
     /// Access control that denies by default.
-    pub(super) const CLOSED: AccessRules =
-        AccessRules { enabled: true, denies_by_default: true, key_list_policy: false };
+    pub(super) const CLOSED: AccessRules = AccessRules {
+        enabled: true,
+        denies_by_default: true,
+        key_list_policy: false,
+    };
 
     /// The rules that allow only what both allow.
     #[must_use]
@@ -50,7 +56,11 @@ impl AccessRules {
     /// The default policy, for requests that no rule matches.
     #[must_use]
     pub(super) fn fallback(self) -> Fallback {
-        if self.enabled && self.denies_by_default { Fallback::Deny } else { Fallback::Allow }
+        if self.enabled && self.denies_by_default {
+            Fallback::Deny
+        } else {
+            Fallback::Allow
+        }
     }
 }
 
@@ -60,18 +70,28 @@ mod tests {
 
     #[test]
     fn no_setting_opens_what_the_other_closes() {
-        let rules =
-            |enabled, denies_by_default, key_list_policy| AccessRules { enabled, denies_by_default, key_list_policy };
-        let all = [false, true]
-            .map(|enabled| [false, true].map(|denies| [false, true].map(|list| rules(enabled, denies, list))));
+        let rules = |enabled, denies_by_default, key_list_policy| AccessRules {
+            enabled,
+            denies_by_default,
+            key_list_policy,
+        };
+        let all = [false, true].map(|enabled| {
+            [false, true].map(|denies| [false, true].map(|list| rules(enabled, denies, list)))
+        });
         let all: Vec<AccessRules> = all.into_iter().flatten().flatten().collect();
         for one in &all {
             for other in &all {
                 let both = one.and(*other);
                 for part in [one, other].into_iter().filter(|part| part.enabled) {
                     assert!(both.enabled, "{one:?} {other:?}");
-                    assert!(both.denies_by_default || !part.denies_by_default, "{one:?} {other:?}");
-                    assert!(both.key_list_policy || !part.key_list_policy, "{one:?} {other:?}");
+                    assert!(
+                        both.denies_by_default || !part.denies_by_default,
+                        "{one:?} {other:?}"
+                    );
+                    assert!(
+                        both.key_list_policy || !part.key_list_policy,
+                        "{one:?} {other:?}"
+                    );
                 }
             }
         }

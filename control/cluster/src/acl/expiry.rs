@@ -1,6 +1,7 @@
 //! Deletes expired tokens.
 //!
-//! The registry has no clock, so the leader proposes the deletion. Until then the resolver rejects an expired token.
+//! The registry has no clock, so the leader proposes the deletion. Until then the resolver rejects
+//! an expired token.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,12 +19,16 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// The time since 1970.
 #[must_use]
 pub fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
 }
 
 /// The expired tokens, and the time until the next one expires.
 fn due(registry: &Registry, now: Duration) -> (Vec<Text>, Option<Duration>) {
-    let ends = registry.acl_tokens().filter_map(|token| Some((token.expires?, &token.accessor)));
+    let ends = registry
+        .acl_tokens()
+        .filter_map(|token| Some((token.expires?, &token.accessor)));
     let (mut over, mut next) = (Vec::new(), None::<Duration>);
     for (expires, accessor) in ends {
         match expires.checked_sub(now).filter(|left| !left.is_zero()) {
@@ -34,8 +39,13 @@ fn due(registry: &Registry, now: Duration) -> (Vec<Text>, Option<Duration>) {
     (over, next)
 }
 
-/// Deletes expired tokens while this node leads, until `stop` is cancelled. `clock` returns the time since 1970.
-pub async fn delete_expired_tokens(cluster: Cluster, clock: impl Fn() -> Duration, stop: CancellationToken) {
+/// Deletes expired tokens while this node leads, until `stop` is cancelled. `clock` returns the
+/// time since 1970.
+pub async fn delete_expired_tokens(
+    cluster: Cluster,
+    clock: impl Fn() -> Duration,
+    stop: CancellationToken,
+) {
     let mut status = cluster.subscribe();
     loop {
         tokio::select! {
@@ -51,7 +61,10 @@ pub async fn delete_expired_tokens(cluster: Cluster, clock: impl Fn() -> Duratio
             match cluster.propose(command).await {
                 Ok(_) => continue,
                 Err(error) => {
-                    warn!(error = &error as &dyn std::error::Error, "could not delete expired tokens; retrying");
+                    warn!(
+                        error = &error as &dyn std::error::Error,
+                        "could not delete expired tokens; retrying"
+                    );
                 }
             }
         }
@@ -78,17 +91,34 @@ mod tests {
     #[tokio::test]
     async fn the_leader_deletes_expired_tokens() {
         let (cluster, _rpc) = Cluster::start(ClusterOptions::alone().await).await.unwrap();
-        cluster.subscribe().wait_for(|status| status.ready).await.unwrap();
+        cluster
+            .subscribe()
+            .wait_for(|status| status.ready)
+            .await
+            .unwrap();
         let put = async |secret: &str, expires: Option<u64>| {
             let token = seed::token(&Secret::new(secret), "", Sources::default(), Duration::ZERO);
-            let token = Box::new(TokenRow { expires: expires.map(Duration::from_secs), ..token });
+            let token = Box::new(TokenRow {
+                expires: expires.map(Duration::from_secs),
+                ..token
+            });
             let accessor = token.accessor.clone();
-            let command = AclCommand::TokenPut { token, write: Write::Create };
+            let command = AclCommand::TokenPut {
+                token,
+                write: Write::Create,
+            };
             cluster.propose(Command::Acl(command)).await.unwrap();
             accessor
         };
-        let (ends, later, stays) = (put("a", Some(10)).await, put("b", Some(1000)).await, put("c", None).await);
-        assert_eq!(due(&cluster.registry(), Duration::from_secs(9)), (vec![], Some(Duration::from_secs(1))));
+        let (ends, later, stays) = (
+            put("a", Some(10)).await,
+            put("b", Some(1000)).await,
+            put("c", None).await,
+        );
+        assert_eq!(
+            due(&cluster.registry(), Duration::from_secs(9)),
+            (vec![], Some(Duration::from_secs(1)))
+        );
         let time = Arc::new(AtomicU64::new(9));
         let clock = time.clone();
         let stop = CancellationToken::new();

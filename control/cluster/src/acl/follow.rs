@@ -32,7 +32,10 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
                 Ok(rules) => Some(rules.map_or(LeaderRules::Own, LeaderRules::Are)),
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
-                    debug!(error, "reading the leader's access control settings failed; retrying");
+                    debug!(
+                        error,
+                        "reading the leader's access control settings failed; retrying"
+                    );
                     None
                 }
             },
@@ -53,5 +56,9 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
 }
 
 async fn has_caught_up(cluster: &Cluster, stop: &CancellationToken) -> bool {
-    matches!(stop.run_until_cancelled(cluster.query(Consistency::Leader)).await, Some(Ok(_)))
+    matches!(
+        stop.run_until_cancelled(cluster.query(Consistency::Leader))
+            .await,
+        Some(Ok(_))
+    )
 }

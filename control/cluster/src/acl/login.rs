@@ -1,14 +1,16 @@
-//! Logins: verifies a JSON Web Token (RFC 7519) and creates a Callboard token with the rights that binding rules grant.
+//! Logins: verifies a JSON Web Token (RFC 7519) and creates a Callboard token with the rights that
+//! binding rules grant.
 //!
-//! Public keys are part of the auth method's settings; nothing is fetched. Auth methods that would need to fetch keys
-//! can be stored, but a login with them is refused with that reason.
+//! Public keys are part of the auth method's settings; nothing is fetched. Auth methods that would
+//! need to fetch keys can be stored, but a login with them is refused with that reason.
 //! The token of a [`ServiceAccount`] is verified by Kubernetes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use callboard_proto::acl::rows::{
-    AuthMethodRow, BindingRuleRow, NodeIdentityRow, ServiceIdentityRow, Sources, TemplatedRow, TokenRow,
+    AuthMethodRow, BindingRuleRow, NodeIdentityRow, ServiceIdentityRow, Sources, TemplatedRow,
+    TokenRow,
 };
 use callboard_proto::acl::templates::Template;
 use callboard_proto::api::acl::LoginRequest;
@@ -34,8 +36,8 @@ const SKEW: Duration = Duration::from_secs(60);
 /// The longest description built from a login's metadata.
 const META_MAX: usize = 2048;
 
-/// Algorithms with public keys (RFC 7518, RFC 8037). With an HMAC algorithm, anyone who knows the public key could
-/// sign.
+/// Algorithms with public keys (RFC 7518, RFC 8037). With an HMAC algorithm, anyone who knows the
+/// public key could sign.
 const ALGORITHMS: [(&str, Algorithm); 9] = [
     ("RS256", Algorithm::RS256),
     ("RS384", Algorithm::RS384),
@@ -96,15 +98,23 @@ struct JwtSettings {
 /// Names the setting and what is accepted.
 pub fn check(config: &Map<String, Json>) -> Result<(), String> {
     let settings = read(config)?;
-    if settings.keys.is_empty() && settings.jwks_url.is_empty() && settings.discovery_url.is_empty() {
-        return Err("one of JWTValidationPubKeys, JWKSURL, OIDCDiscoveryURL must be set".to_owned());
+    if settings.keys.is_empty() && settings.jwks_url.is_empty() && settings.discovery_url.is_empty()
+    {
+        return Err(
+            "one of JWTValidationPubKeys, JWKSURL, OIDCDiscoveryURL must be set".to_owned(),
+        );
     }
     if settings.keys.len() > KEYS_MAX {
-        return Err(format!("JWTValidationPubKeys: at most {KEYS_MAX} are accepted"));
+        return Err(format!(
+            "JWTValidationPubKeys: at most {KEYS_MAX} are accepted"
+        ));
     }
     for (place, key) in settings.keys.iter().enumerate() {
         if keys(key).is_empty() {
-            return Err(format!("JWTValidationPubKeys: number {place} is not an RSA, EC or Ed25519 public key in PEM"));
+            return Err(format!(
+                "JWTValidationPubKeys: number {place} is not an RSA, EC or Ed25519 public key in \
+                 PEM"
+            ));
         }
     }
     algorithms(&settings).map(|_| ())
@@ -117,13 +127,20 @@ pub fn check(config: &Map<String, Json>) -> Result<(), String> {
 pub fn check_rule(rule: &BindingRuleRow) -> Result<(), String> {
     const KINDS: [&str; 5] = ["service", "node", "role", "policy", "templated-policy"];
     if !KINDS.contains(&&*rule.bind_type) {
-        return Err(format!("BindType {:?} is invalid; accepted: {}", rule.bind_type, KINDS.join(", ")));
+        return Err(format!(
+            "BindType {:?} is invalid; accepted: {}",
+            rule.bind_type,
+            KINDS.join(", ")
+        ));
     }
     if rule.bind_name.is_empty() {
         return Err("BindName is missing".to_owned());
     }
     if &*rule.bind_type == "templated-policy" && Template::from_name(&rule.bind_name).is_none() {
-        return Err(format!("BindName {:?} is not a templated policy", rule.bind_name));
+        return Err(format!(
+            "BindName {:?} is not a templated policy",
+            rule.bind_name
+        ));
     }
     Filter::<Claims>::parse(&rule.selector).map_err(|error| format!("Selector: {error}"))?;
     for text in [&rule.bind_name, &rule.bind_variable] {
@@ -134,14 +151,21 @@ pub fn check_rule(rule: &BindingRuleRow) -> Result<(), String> {
 
 /// Names are matched without regard to case, as in every request.
 fn read(config: &Map<String, Json>) -> Result<JwtSettings, String> {
-    from_value(Json::Object(config.clone()), Unknown::Refuse).map_err(|error| format!("Config: {}", error.detail()))
+    from_value(Json::Object(config.clone()), Unknown::Refuse)
+        .map_err(|error| format!("Config: {}", error.detail()))
 }
 
 fn algorithms(settings: &JwtSettings) -> Result<Vec<Algorithm>, String> {
     let known = |name: &String| {
-        let found = ALGORITHMS.iter().find(|(known, _)| known == name).map(|(_, algorithm)| *algorithm);
+        let found = ALGORITHMS
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, algorithm)| *algorithm);
         found.ok_or_else(|| {
-            format!("JWTSupportedAlgs: {name:?} is invalid; accepted: {}", ALGORITHMS.map(|(name, _)| name).join(", "))
+            format!(
+                "JWTSupportedAlgs: {name:?} is invalid; accepted: {}",
+                ALGORITHMS.map(|(name, _)| name).join(", ")
+            )
         })
     };
     match settings.algorithms.is_empty() {
@@ -153,23 +177,34 @@ fn algorithms(settings: &JwtSettings) -> Result<Vec<Algorithm>, String> {
 /// The verification keys for a PEM text, one per key type that accepts it.
 fn keys(pem: &str) -> Vec<DecodingKey> {
     let pem = pem.as_bytes();
-    [DecodingKey::from_rsa_pem(pem), DecodingKey::from_ec_pem(pem), DecodingKey::from_ed_pem(pem)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        DecodingKey::from_rsa_pem(pem),
+        DecodingKey::from_ec_pem(pem),
+        DecodingKey::from_ed_pem(pem),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// Verifies a bearer token with the keys of an auth method.
 ///
 /// # Errors
 /// See [`LoginError`].
-pub fn verify(method: &AuthMethodRow, bearer_token: &str, now: Duration) -> Result<Claims, LoginError> {
+pub fn verify(
+    method: &AuthMethodRow,
+    bearer_token: &str,
+    now: Duration,
+) -> Result<Claims, LoginError> {
     if &*method.kind != "jwt" {
-        let text = format!("auth method type {} is not supported for logins; accepted: jwt, kubernetes", method.kind);
+        let text = format!(
+            "auth method type {} is not supported for logins; accepted: jwt, kubernetes",
+            method.kind
+        );
         return Err(LoginError::Unsupported(text));
     }
-    let config: Map<String, Json> =
-        serde_json::from_str(&method.config).map_err(|error| LoginError::Settings(error.to_string()))?;
+    let config: Map<String, Json> = serde_json::from_str(&method.config)
+        .map_err(|error| LoginError::Settings(error.to_string()))?;
     let jwt = read(&config).map_err(LoginError::Settings)?;
     if jwt.keys.is_empty() {
         let text = "the auth method has no JWTValidationPubKeys; keys are never fetched from a URL";
@@ -197,28 +232,47 @@ pub fn token(
     }
     let meta = match request.meta.is_empty() {
         true => String::new(),
-        false => format!(": {}", serde_json::to_string(&request.meta).unwrap_or_default()),
+        false => format!(
+            ": {}",
+            serde_json::to_string(&request.meta).unwrap_or_default()
+        ),
     };
     if meta.len() > META_MAX {
-        return Err(LoginError::Refused(format!("Meta has more than {META_MAX} bytes")));
+        return Err(LoginError::Refused(format!(
+            "Meta has more than {META_MAX} bytes"
+        )));
     }
-    let token = seed::token(secret, &format!("token created via login{meta}"), sources, now);
+    let token = seed::token(
+        secret,
+        &format!("token created via login{meta}"),
+        sources,
+        now,
+    );
     Ok(seed::digested(TokenRow {
         roles,
         auth_method: method.name.clone(),
         local: &*method.locality != "global",
-        expires: (!method.token_ttl_max.is_zero()).then(|| now.saturating_add(method.token_ttl_max)),
+        expires: (!method.token_ttl_max.is_zero())
+            .then(|| now.saturating_add(method.token_ttl_max)),
         ..token
     }))
 }
 
-/// The claims of a JWT that one of the keys signed and that is valid for this audience at this time.
-fn verified(settings: &JwtSettings, proof: &str, now: Duration) -> Result<Map<String, Json>, LoginError> {
+/// The claims of a JWT that one of the keys signed and that is valid for this audience at this
+/// time.
+fn verified(
+    settings: &JwtSettings,
+    proof: &str,
+    now: Duration,
+) -> Result<Map<String, Json>, LoginError> {
     let refused = |text: &str| LoginError::Refused(text.to_owned());
     if proof.len() > PROOF_MAX {
-        return Err(LoginError::Refused(format!("BearerToken has more than {PROOF_MAX} bytes")));
+        return Err(LoginError::Refused(format!(
+            "BearerToken has more than {PROOF_MAX} bytes"
+        )));
     }
-    let header = decode_header(proof).map_err(|_| refused("BearerToken is not a JSON Web Token"))?;
+    let header =
+        decode_header(proof).map_err(|_| refused("BearerToken is not a JSON Web Token"))?;
     let allowed = algorithms(settings).map_err(LoginError::Settings)?;
     if !allowed.contains(&header.alg) {
         return Err(refused("the algorithm of BearerToken is not accepted"));
@@ -237,21 +291,31 @@ fn verified(settings: &JwtSettings, proof: &str, now: Duration) -> Result<Map<St
         validation.required_spec_claims.insert("iss".to_owned());
     }
     let signed = settings.keys.iter().flat_map(|pem| keys(pem));
-    let mut signed = signed.filter_map(|key| decode::<Map<String, Json>>(proof, &key, &validation).ok());
+    let mut signed =
+        signed.filter_map(|key| decode::<Map<String, Json>>(proof, &key, &validation).ok());
     let claims = signed.next().map(|data| data.claims);
     let claims = claims.ok_or_else(|| {
-        refused("BearerToken is not signed by a key of the auth method, or has another issuer or audience")
+        refused(
+            "BearerToken is not signed by a key of the auth method, or has another issuer or \
+             audience",
+        )
     })?;
     check_times(settings, &claims, now).map_err(refused)?;
     Ok(claims)
 }
 
-/// Checks that a JWT is valid now, with an allowance for clock differences. A missing expiry or start is derived from the
-/// times that it has.
-fn check_times(settings: &JwtSettings, claims: &Map<String, Json>, now: Duration) -> Result<(), &'static str> {
+/// Checks that a JWT is valid now, with an allowance for clock differences. A missing expiry or
+/// start is derived from the times that it has.
+fn check_times(
+    settings: &JwtSettings,
+    claims: &Map<String, Json>,
+    now: Duration,
+) -> Result<(), &'static str> {
     let time = |name: &str| match claims.get(name).and_then(Json::as_f64) {
         None => Ok(None),
-        Some(seconds) => Duration::try_from_secs_f64(seconds).map(Some).map_err(|_| "BearerToken has an invalid time"),
+        Some(seconds) => Duration::try_from_secs_f64(seconds)
+            .map(Some)
+            .map_err(|_| "BearerToken has an invalid time"),
     };
     // Zero stands for the default, a negative value for none.
     let leeway = |given: GoDuration, default: Duration| match given.0 {
@@ -260,9 +324,12 @@ fn check_times(settings: &JwtSettings, claims: &Map<String, Json>, now: Duration
     };
     let (issued, start, end) = (time("iat")?, time("nbf")?, time("exp")?);
     let latest = issued.max(start);
-    let end = end.or_else(|| Some(latest?.saturating_add(leeway(settings.expiration_leeway, LEEWAY))));
+    let end =
+        end.or_else(|| Some(latest?.saturating_add(leeway(settings.expiration_leeway, LEEWAY))));
     let end = end.ok_or("BearerToken has no expiry (claim exp)")?;
-    let start = start.or(issued).unwrap_or_else(|| end.saturating_sub(leeway(settings.not_before_leeway, LEEWAY)));
+    let start = start
+        .or(issued)
+        .unwrap_or_else(|| end.saturating_sub(leeway(settings.not_before_leeway, LEEWAY)));
     let skew = leeway(settings.clock_skew_leeway, SKEW);
     if now >= end.saturating_add(skew) {
         return Err("BearerToken has expired");
@@ -296,11 +363,26 @@ pub struct ServiceAccount {
 }
 
 impl From<ServiceAccount> for Claims {
-    fn from(ServiceAccount { namespace, name, uid, pod }: ServiceAccount) -> Claims {
+    fn from(
+        ServiceAccount {
+            namespace,
+            name,
+            uid,
+            pod,
+        }: ServiceAccount,
+    ) -> Claims {
         let fields = [("namespace", namespace), ("name", name), ("uid", uid)];
         Claims {
-            service_account: Named(fields.map(|(field, value)| (field.to_owned(), value)).into()),
-            pod: Named(pod.map(|name| ("name".to_owned(), name)).into_iter().collect()),
+            service_account: Named(
+                fields
+                    .map(|(field, value)| (field.to_owned(), value))
+                    .into(),
+            ),
+            pod: Named(
+                pod.map(|name| ("name".to_owned(), name))
+                    .into_iter()
+                    .collect(),
+            ),
             ..Claims::default()
         }
     }
@@ -326,10 +408,22 @@ impl Fields for Claims {
     fn schema() -> &'static Schema {
         static SCHEMA: Schema = Schema {
             fields: &[
-                Field { name: "value", kind: Kind::Map },
-                Field { name: "list", kind: Kind::Map },
-                Field { name: "serviceaccount", kind: Kind::Map },
-                Field { name: "pod", kind: Kind::Map },
+                Field {
+                    name: "value",
+                    kind: Kind::Map,
+                },
+                Field {
+                    name: "list",
+                    kind: Kind::Map,
+                },
+                Field {
+                    name: "serviceaccount",
+                    kind: Kind::Map,
+                },
+                Field {
+                    name: "pod",
+                    kind: Kind::Map,
+                },
             ],
         };
         &SCHEMA
@@ -351,7 +445,9 @@ impl Keyed for Named<String> {
     }
 
     fn at(&self, key: &str) -> Value<'_> {
-        self.0.get(key).map_or(Value::Missing, |text| Value::Text(text))
+        self.0
+            .get(key)
+            .map_or(Value::Missing, |text| Value::Text(text))
     }
 }
 
@@ -361,13 +457,21 @@ impl Keyed for Named<Vec<Text>> {
     }
 
     fn at(&self, key: &str) -> Value<'_> {
-        self.0.get(key).map_or(Value::Missing, |list| Value::Many(list))
+        self.0
+            .get(key)
+            .map_or(Value::Missing, |list| Value::Many(list))
     }
 }
 
 fn claims(settings: &JwtSettings, claims_map: &Map<String, Json>) -> Claims {
     let claims_map = Json::Object(claims_map.clone());
-    let find = |claim: &str| if claim.starts_with('/') { claims_map.pointer(claim) } else { claims_map.get(claim) };
+    let find = |claim: &str| {
+        if claim.starts_with('/') {
+            claims_map.pointer(claim)
+        } else {
+            claims_map.get(claim)
+        }
+    };
     let word = |value: &Json| match value {
         Json::String(text) => Some(text.clone()),
         Json::Number(number) => Some(number.to_string()),
@@ -381,8 +485,16 @@ fn claims(settings: &JwtSettings, claims_map: &Map<String, Json>) -> Claims {
     let values = settings.claim_mappings.iter();
     let lists = settings.list_claim_mappings.iter();
     Claims {
-        value: Named(values.filter_map(|(claim, name)| Some((name.clone(), word(find(claim)?)?))).collect()),
-        list: Named(lists.filter_map(|(claim, name)| Some((name.clone(), words(find(claim)?)))).collect()),
+        value: Named(
+            values
+                .filter_map(|(claim, name)| Some((name.clone(), word(find(claim)?)?)))
+                .collect(),
+        ),
+        list: Named(
+            lists
+                .filter_map(|(claim, name)| Some((name.clone(), words(find(claim)?))))
+                .collect(),
+        ),
         ..Claims::default()
     }
 }
@@ -395,10 +507,15 @@ fn bound(
     claims: &Claims,
 ) -> Result<(Sources, Vec<Text>), LoginError> {
     let (mut sources, mut roles) = (Sources::default(), Vec::new());
-    let rules = registry.acl_binding_rules().filter(|rule| rule.auth_method.eq_ignore_ascii_case(&method.name));
+    let rules = registry
+        .acl_binding_rules()
+        .filter(|rule| rule.auth_method.eq_ignore_ascii_case(&method.name));
     for rule in rules {
         let filter = Filter::<Claims>::parse(&rule.selector);
-        if !filter.map_err(|error| LoginError::Settings(error.to_string()))?.matches(claims) {
+        if !filter
+            .map_err(|error| LoginError::Settings(error.to_string()))?
+            .matches(claims)
+        {
             continue;
         }
         let value = |name: &str| claims.variable(name);
@@ -407,20 +524,38 @@ fn bound(
         match &*rule.bind_type {
             "service" => {
                 let service = identity(&name)?;
-                sources.services.push(ServiceIdentityRow { service, datacenters: Vec::new() });
+                sources.services.push(ServiceIdentityRow {
+                    service,
+                    datacenters: Vec::new(),
+                });
             }
             "node" => {
                 let node = identity(&name)?;
-                sources.nodes.push(NodeIdentityRow { node, datacenter: settings.datacenter.clone() });
+                sources.nodes.push(NodeIdentityRow {
+                    node,
+                    datacenter: settings.datacenter.clone(),
+                });
             }
             // A missing role or policy grants nothing; it may be created later.
             "role" => roles.extend(registry.acl_role_named(&name).map(|role| role.id.clone())),
-            "policy" => sources.policies.extend(registry.acl_policy_named(&name).map(|policy| policy.id.clone())),
+            "policy" => sources.policies.extend(
+                registry
+                    .acl_policy_named(&name)
+                    .map(|policy| policy.id.clone()),
+            ),
             _ => {
                 let variable = fill(&rule.bind_variable)?;
                 let takes_name = Template::from_name(&name).is_some_and(Template::takes_name);
-                let name_of = if takes_name { identity(&variable)? } else { Text::default() };
-                sources.templated.push(TemplatedRow { template: name.into(), name: name_of, datacenters: Vec::new() });
+                let name_of = if takes_name {
+                    identity(&variable)?
+                } else {
+                    Text::default()
+                };
+                sources.templated.push(TemplatedRow {
+                    template: name.into(),
+                    name: name_of,
+                    datacenters: Vec::new(),
+                });
             }
         }
     }
@@ -430,10 +565,14 @@ fn bound(
 /// Checks that a name built from claims is valid for a service or a node.
 fn identity(name: &str) -> Result<Text, LoginError> {
     let name = name.to_ascii_lowercase();
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'_';
+    let plain = |byte: u8| {
+        byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'_'
+    };
     match !name.is_empty() && name.len() <= 256 && name.bytes().all(plain) {
         true => Ok(name.into()),
-        false => Err(LoginError::Refused("a binding rule gives this login an invalid service or node name".to_owned())),
+        false => Err(LoginError::Refused(
+            "a binding rule gives this login an invalid service or node name".to_owned(),
+        )),
     }
 }
 
@@ -443,13 +582,17 @@ fn filled(text: &str, value: impl Fn(&str) -> Option<String>) -> Result<String, 
     let mut rest = text;
     while let Some(at) = rest.find("${") {
         let (before, after) = rest.split_at(at);
-        let (name, end) =
-            after[2..].split_once('}').ok_or_else(|| format!("{text:?} has a ${{ without a closing brace"))?;
+        let (name, end) = after[2..]
+            .split_once('}')
+            .ok_or_else(|| format!("{text:?} has a ${{ without a closing brace"))?;
         out.push_str(before);
         let found = value(name.trim());
-        out.push_str(
-            &found.ok_or_else(|| format!("{text:?} refers to {:?}, which this login does not have", name.trim()))?,
-        );
+        out.push_str(&found.ok_or_else(|| {
+            format!(
+                "{text:?} refers to {:?}, which this login does not have",
+                name.trim()
+            )
+        })?);
         rest = end;
     }
     out.push_str(rest);

@@ -1,12 +1,14 @@
 //! Access control: resolves a caller's token to its permissions.
 //!
-//! [`Acl`] resolves a token to an [`Access`]: what one caller may do in one state of the registry. The HTTP API and DNS
-//! use both. A handler asks for an [`Access`] for the state that it responds from, because a token can lose permissions
-//! while its read waits. With access control off, nothing is looked up and nothing is allocated.
+//! [`Acl`] resolves a token to an [`Access`]: what one caller may do in one state of the registry.
+//! The HTTP API and DNS use both. A handler asks for an [`Access`] for the state that it responds
+//! from, because a token can lose permissions while its read waits. With access control off,
+//! nothing is looked up and nothing is allocated.
 //!
-//! `secret` hashes tokens, `seed` creates the built-in rows, `login` exchanges JWTs for tokens, `expiry` deletes
-//! expired tokens, `agent_tokens` holds the tokens of this node, `readable_secrets` decides who sees secrets.
-//! `cluster_rules` combines the settings of this node with those of the leader, which `follow` reads.
+//! `secret` hashes tokens, `seed` creates the built-in rows, `login` exchanges JWTs for tokens,
+//! `expiry` deletes expired tokens, `agent_tokens` holds the tokens of this node,
+//! `readable_secrets` decides who sees secrets. `cluster_rules` combines the settings of this node
+//! with those of the leader, which `follow` reads.
 
 mod access;
 mod agent_tokens;

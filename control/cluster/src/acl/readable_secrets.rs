@@ -1,7 +1,8 @@
 //! Decides whether the secrets of tokens stay readable.
 //!
-//! With Consul, holders of `acl:write` read them, and tools such as Terraform and Ansible do. With `acl.hide_secrets = true`
-//! only hashes are stored. Without the setting, a cluster stays as it was created: releases up to 0.3.0 store only hashes.
+//! With Consul, holders of `acl:write` read them, and tools such as Terraform and Ansible do. With
+//! `acl.hide_secrets = true` only hashes are stored. Without the setting, a cluster stays as it was
+//! created: releases up to 0.3.0 store only hashes.
 
 use std::time::Duration;
 
@@ -19,17 +20,30 @@ const STATEMENTS_MAX: Duration = Duration::from_secs(3);
 impl AclSettings {
     /// Whether the secrets of new tokens are stored.
     fn keeps_secrets(&self, registry: &Registry) -> bool {
-        // The secret of the anonymous token is public. Where it is stored, the cluster began with readable secrets.
-        let hides = || registry.acl_token(ANONYMOUS).is_some() && registry.acl_secret(ANONYMOUS).is_none();
+        // The secret of the anonymous token is public. Where it is stored, the cluster began with
+        // readable secrets.
+        let hides =
+            || registry.acl_token(ANONYMOUS).is_some() && registry.acl_secret(ANONYMOUS).is_none();
         !self.hide_secrets.unwrap_or_else(hides)
     }
 
-    /// Adds the secret to a write that creates a token, if it is to stay readable and every server can read it.
-    pub async fn with_secret(&self, cluster: &Cluster, write: AclCommand, secret: Option<&Secret>) -> AclCommand {
+    /// Adds the secret to a write that creates a token, if it is to stay readable and every server
+    /// can read it.
+    pub async fn with_secret(
+        &self,
+        cluster: &Cluster,
+        write: AclCommand,
+        secret: Option<&Secret>,
+    ) -> AclCommand {
         let registry = cluster.registry();
-        // The first write decides for a new cluster, so it waits until its servers have stated what they read.
+        // The first write decides for a new cluster, so it waits until its servers have stated what
+        // they read.
         let is_first = registry.acl_token(ANONYMOUS).is_none();
-        let patience = if is_first { STATEMENTS_MAX } else { Duration::ZERO };
+        let patience = if is_first {
+            STATEMENTS_MAX
+        } else {
+            Duration::ZERO
+        };
         if self.keeps_secrets(&registry) && cluster.all_read(SECRET_COMMANDS, patience).await {
             return readable(write, secret);
         }
@@ -37,9 +51,18 @@ impl AclSettings {
     }
 
     /// The secret of a token as this caller sees it.
-    pub fn shown_secret<'r>(&self, registry: &'r Registry, access: &Access, token: &TokenRow) -> &'r str {
-        let may_read = self.hide_secrets != Some(true) && access.permit(Resource::Acl, "", Level::Write).is_ok();
-        registry.acl_secret(&token.accessor).filter(|_| may_read).unwrap_or(HIDDEN)
+    pub fn shown_secret<'r>(
+        &self,
+        registry: &'r Registry,
+        access: &Access,
+        token: &TokenRow,
+    ) -> &'r str {
+        let may_read = self.hide_secrets != Some(true)
+            && access.permit(Resource::Acl, "", Level::Write).is_ok();
+        registry
+            .acl_secret(&token.accessor)
+            .filter(|_| may_read)
+            .unwrap_or(HIDDEN)
     }
 }
 
@@ -47,7 +70,11 @@ impl AclSettings {
 fn readable(write: AclCommand, secret: Option<&Secret>) -> AclCommand {
     let anonymous = Secret::new(ANONYMOUS_SECRET);
     let secrets = secret.into_iter().chain([&anonymous]);
-    write.with_secrets(&secrets.map(|secret| (secret.hash(), &**secret.reveal())).collect::<Vec<_>>())
+    write.with_secrets(
+        &secrets
+            .map(|secret| (secret.hash(), &**secret.reveal()))
+            .collect::<Vec<_>>(),
+    )
 }
 
 #[cfg(test)]
@@ -58,18 +85,28 @@ mod tests {
 
     fn seeded(settings: &AclSettings, registry: &mut Registry) -> bool {
         let seed = seed::command(None, Duration::ZERO);
-        let seed = if settings.keeps_secrets(registry) { readable(seed, None) } else { seed };
+        let seed = if settings.keeps_secrets(registry) {
+            readable(seed, None)
+        } else {
+            seed
+        };
         registry.apply(Command::Acl(seed), &mut ChangedTopics::default());
         settings.keeps_secrets(registry)
     }
 
     #[test]
     fn a_cluster_stays_as_it_began_until_the_setting_is_changed() {
-        let with = |hide_secrets| AclSettings { hide_secrets, ..AclSettings::default() };
+        let with = |hide_secrets| AclSettings {
+            hide_secrets,
+            ..AclSettings::default()
+        };
         let (mut new, mut old) = (Registry::default(), Registry::default());
         assert!(seeded(&with(None), &mut new), "a new cluster keeps secrets");
         assert!(!seeded(&with(Some(true)), &mut old));
-        assert!(!seeded(&with(None), &mut old), "one with hashes alone stays so");
+        assert!(
+            !seeded(&with(None), &mut old),
+            "one with hashes alone stays so"
+        );
         assert!(with(Some(false)).keeps_secrets(&old) && !with(Some(true)).keeps_secrets(&new));
     }
 }

@@ -1,6 +1,7 @@
 //! Resolves a token to its permissions.
 //!
-//! Results are cached until the token, a policy or a role changes; changes to other tokens do not matter.
+//! Results are cached until the token, a policy or a role changes; changes to other tokens do not
+//! matter.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +12,9 @@ use callboard_proto::acl::rows::{
     ANONYMOUS, ANONYMOUS_SECRET, MANAGEMENT, PolicyRow, READ_ONLY, SecretHash, Sources, TokenRow,
 };
 use callboard_proto::acl::templates::{self, Template};
-use callboard_proto::acl::{Authority, Fallback, Grant, InvalidRules, Label, Resource, Rule, RuleSet};
+use callboard_proto::acl::{
+    Authority, Fallback, Grant, InvalidRules, Label, Resource, Rule, RuleSet,
+};
 use callboard_proto::text::Text;
 use callboard_registry::{AclTopic, Registry};
 use parking_lot::RwLock;
@@ -39,9 +42,11 @@ pub struct AclSettings {
     pub enabled: bool,
     /// The default policy, for requests that no rule matches.
     pub fallback: Fallback,
-    /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable keys.
+    /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable
+    /// keys.
     pub key_list_policy: bool,
-    /// Whether only the hashes of secrets are stored, and no secret is shown to others; `None` leaves the cluster as it is.
+    /// Whether only the hashes of secrets are stored, and no secret is shown to others; `None`
+    /// leaves the cluster as it is.
     pub hide_secrets: Option<bool>,
     /// The datacenter: a policy may be limited to others.
     pub datacenter: Text,
@@ -129,19 +134,27 @@ impl Acl {
     pub fn of_datacenter(datacenter: &str, rules: AccessRules) -> Acl {
         let (enabled, fallback, datacenter) = (rules.enabled, rules.fallback(), datacenter.into());
         Acl::with_tokens(
-            AclSettings { enabled, fallback, datacenter, ..AclSettings::default() },
+            AclSettings {
+                enabled,
+                fallback,
+                datacenter,
+                ..AclSettings::default()
+            },
             AgentTokens::default(),
         )
     }
 
-    /// Connects access control to the cluster. Until the leader has responded, a registry with the built-in policies
-    /// counts as one that denies by default.
+    /// Connects access control to the cluster. Until the leader has responded, a registry with the
+    /// built-in policies counts as one that denies by default.
     #[must_use]
     pub fn in_cluster(self, cluster: Cluster) -> Acl {
         if cluster.is_leader() {
             self.set_leader_rules(LeaderRules::Own);
         }
-        Acl { cluster: Some(cluster), ..self }
+        Acl {
+            cluster: Some(cluster),
+            ..self
+        }
     }
 
     /// The tokens of this node, for starting the cluster.
@@ -156,7 +169,8 @@ impl Acl {
         self.informed.cancel();
     }
 
-    /// Whether this node has caught up with a leader since its start. Until then, what it lacks may exist.
+    /// Whether this node has caught up with a leader since its start. Until then, what it lacks may
+    /// exist.
     #[must_use]
     pub fn is_informed(&self) -> bool {
         *self.leader.read() != LeaderRules::Unknown
@@ -164,7 +178,10 @@ impl Acl {
 
     /// Waits briefly for [`Self::is_informed`], and returns it.
     pub async fn until_informed(&self) -> bool {
-        self.is_informed() || Box::pin(tokio::time::timeout(LEADER_WAIT, self.informed.cancelled())).await.is_ok()
+        self.is_informed()
+            || Box::pin(tokio::time::timeout(LEADER_WAIT, self.informed.cancelled()))
+                .await
+                .is_ok()
     }
 
     /// Whether this node denies by default only because it does not know the leader's settings yet.
@@ -175,7 +192,8 @@ impl Acl {
             && !(self.settings.enabled && self.settings.fallback == Fallback::Deny)
     }
 
-    /// A token with which this process reads everything at its own API. Towards other nodes it is anonymous.
+    /// A token with which this process reads everything at its own API. Towards other nodes it is
+    /// anonymous.
     #[must_use]
     pub fn own_reader(&self) -> &Secret {
         &self.own_reader.0
@@ -194,7 +212,11 @@ impl Acl {
             LeaderRules::Own => own,
             LeaderRules::Are(rules) => own.and(rules),
             LeaderRules::Unknown => {
-                if self.cluster.as_ref().is_some_and(|cluster| cluster.is_guarded() && !cluster.is_leader()) {
+                if self
+                    .cluster
+                    .as_ref()
+                    .is_some_and(|cluster| cluster.is_guarded() && !cluster.is_leader())
+                {
                     own.and(AccessRules::CLOSED)
                 } else {
                     own
@@ -221,8 +243,8 @@ impl Acl {
         self.rules().fallback()
     }
 
-    /// The token that a caller acts with, for a request that another node handles: its own, this node's default token,
-    /// or the anonymous one.
+    /// The token that a caller acts with, for a request that another node handles: its own, this
+    /// node's default token, or the anonymous one.
     #[must_use]
     pub fn token_of(&self, given: Option<&Secret>) -> Secret {
         match given {
@@ -253,11 +275,15 @@ impl Acl {
     /// The token for services in configuration files, if one is set.
     #[must_use]
     pub fn definitions_token(&self) -> Option<Text> {
-        self.tokens.0.read().get(TokenUse::ConfigFileRegistration).map(|token| token.reveal().clone())
+        self.tokens
+            .0
+            .read()
+            .get(TokenUse::ConfigFileRegistration)
+            .map(|token| token.reveal().clone())
     }
 
-    /// Whether a request without a token may do more than the anonymous token allows: access control is off, allows by
-    /// default, or this node has a default token.
+    /// Whether a request without a token may do more than the anonymous token allows: access
+    /// control is off, allows by default, or this node has a default token.
     #[must_use]
     pub fn serves_without_token(&self) -> bool {
         self.fallback() == Fallback::Allow || self.hash_for(TokenUse::Default).is_some()
@@ -282,11 +308,16 @@ impl Acl {
         }
     }
 
-    /// The permissions of a caller. Without a token, the node's default token or the anonymous token applies.
+    /// The permissions of a caller. Without a token, the node's default token or the anonymous
+    /// token applies.
     ///
     /// # Errors
     /// If the token does not exist or has expired.
-    pub fn access(&self, registry: &Registry, given: Option<&Secret>) -> Result<Access, UnknownToken> {
+    pub fn access(
+        &self,
+        registry: &Registry,
+        given: Option<&Secret>,
+    ) -> Result<Access, UnknownToken> {
         if !self.is_enabled() {
             return Ok(Access::unrestricted());
         }
@@ -297,7 +328,8 @@ impl Acl {
     /// The permissions of a caller; none if its token does not exist or has expired.
     #[must_use]
     pub fn access_or_none(&self, registry: &Registry, token: &Secret) -> Access {
-        self.access(registry, Some(token)).unwrap_or_else(|UnknownToken| self.no_access())
+        self.access(registry, Some(token))
+            .unwrap_or_else(|UnknownToken| self.no_access())
     }
 
     /// Whether this node has a token in its copy of the registry. Cheaper than [`Self::access`].
@@ -318,12 +350,15 @@ impl Acl {
         self.recovers(hash) || same(hash, &self.anonymous) || same(hash, &self.own_reader.1)
     }
 
-    /// Whether the hash belongs to the recovery token, with which an operator may act without a leader.
+    /// Whether the hash belongs to the recovery token, with which an operator may act without a
+    /// leader.
     fn recovers(&self, hash: &SecretHash) -> bool {
-        self.hash_for(TokenUse::AgentRecovery).is_some_and(|recovery| same(&recovery, hash))
+        self.hash_for(TokenUse::AgentRecovery)
+            .is_some_and(|recovery| same(&recovery, hash))
     }
 
-    /// The permissions of this node's own requests: by its agent token, its default token or the anonymous token.
+    /// The permissions of this node's own requests: by its agent token, its default token or the
+    /// anonymous token.
     ///
     /// # Errors
     /// If the token does not exist or has expired.
@@ -331,10 +366,15 @@ impl Acl {
         if !self.is_enabled() {
             return Ok(Access::unrestricted());
         }
-        self.access_at(registry, self.token_or_default(TokenUse::Agent), expiry::now())
+        self.access_at(
+            registry,
+            self.token_or_default(TokenUse::Agent),
+            expiry::now(),
+        )
     }
 
-    /// The permissions of a stored token, by its accessor id. A token that is gone or has expired has none.
+    /// The permissions of a stored token, by its accessor id. A token that is gone or has expired
+    /// has none.
     #[must_use]
     pub fn access_of(&self, registry: &Registry, accessor: &str) -> Access {
         if !self.is_enabled() {
@@ -345,7 +385,8 @@ impl Acl {
             None if accessor == ANONYMOUS => self.anonymous,
             None => return self.no_access(),
         };
-        self.access_at(registry, hash, expiry::now()).unwrap_or_else(|UnknownToken| self.no_access())
+        self.access_at(registry, hash, expiry::now())
+            .unwrap_or_else(|UnknownToken| self.no_access())
     }
 
     /// The permissions of the services and checks in this node's configuration files.
@@ -354,7 +395,11 @@ impl Acl {
         if !self.is_enabled() {
             return Access::unrestricted();
         }
-        let access = self.access_at(registry, self.token_or_default(TokenUse::ConfigFileRegistration), expiry::now());
+        let access = self.access_at(
+            registry,
+            self.token_or_default(TokenUse::ConfigFileRegistration),
+            expiry::now(),
+        );
         access.unwrap_or_else(|UnknownToken| self.no_access())
     }
 
@@ -364,7 +409,11 @@ impl Acl {
         if !self.is_enabled() {
             return Access::unrestricted();
         }
-        let access = self.access_at(registry, self.token_or_default(TokenUse::Dns), expiry::now());
+        let access = self.access_at(
+            registry,
+            self.token_or_default(TokenUse::Dns),
+            expiry::now(),
+        );
         access.unwrap_or_else(|UnknownToken| self.no_access())
     }
 
@@ -372,24 +421,42 @@ impl Acl {
         self.tokens.0.read().get(token_use).map(Secret::hash)
     }
 
-    /// The hash of the token for a use; if none is set, of the default token or the anonymous token.
+    /// The hash of the token for a use; if none is set, of the default token or the anonymous
+    /// token.
     fn token_or_default(&self, token_use: TokenUse) -> SecretHash {
-        let hash = self.hash_for(token_use).or_else(|| self.hash_for(TokenUse::Default));
+        let hash = self
+            .hash_for(token_use)
+            .or_else(|| self.hash_for(TokenUse::Default));
         hash.unwrap_or(self.anonymous)
     }
 
     fn no_access(&self) -> Access {
-        Access::of(Arc::new(self.rights(ANONYMOUS.into(), Authority::of([], Fallback::Deny), None)))
+        Access::of(Arc::new(self.rights(
+            ANONYMOUS.into(),
+            Authority::of([], Fallback::Deny),
+            None,
+        )))
     }
 
     fn rights(&self, accessor: Text, authority: Authority, token: Option<Arc<TokenRow>>) -> Rights {
         let key_list_policy = self.rules().key_list_policy;
         let fingerprint = super::digest(&(authority.canonical(), key_list_policy));
         let fingerprint = fingerprint.as_ref().into();
-        Rights { accessor, authority, fingerprint, key_list_policy, token }
+        Rights {
+            accessor,
+            authority,
+            fingerprint,
+            key_list_policy,
+            token,
+        }
     }
 
-    fn access_at(&self, registry: &Registry, hash: SecretHash, now: Duration) -> Result<Access, UnknownToken> {
+    fn access_at(
+        &self,
+        registry: &Registry,
+        hash: SecretHash,
+        now: Duration,
+    ) -> Result<Access, UnknownToken> {
         let rules = self.rules();
         let stamp = StateVersion {
             rules,
@@ -397,7 +464,9 @@ impl Acl {
             policies: registry.acl_index(AclTopic::Policies),
             roles: registry.acl_index(AclTopic::Roles),
         };
-        let token = registry.acl_token_of(&hash).filter(|token| same(&token.secret, &hash));
+        let token = registry
+            .acl_token_of(&hash)
+            .filter(|token| same(&token.secret, &hash));
         if token.is_none() && !self.has_no_row(&hash) {
             return Err(UnknownToken);
         }
@@ -421,9 +490,18 @@ impl Acl {
                         Authority::of([&templates::reading_everything()], Fallback::Deny),
                         None,
                     ),
-                    None => self.rights(ANONYMOUS.into(), Authority::of([], rules.fallback()), None),
+                    None => {
+                        self.rights(ANONYMOUS.into(), Authority::of([], rules.fallback()), None)
+                    }
                 });
-                self.kept.insert(hash, CachedRights { stamp, token: token.cloned(), rights: rights.clone() });
+                self.kept.insert(
+                    hash,
+                    CachedRights {
+                        stamp,
+                        token: token.cloned(),
+                        rights: rights.clone(),
+                    },
+                );
                 rights
             }
         };
@@ -434,13 +512,21 @@ impl Acl {
     }
 
     fn find(&self, registry: &Registry, token: &Arc<TokenRow>) -> Rights {
-        let roles = token.roles.iter().filter_map(|id| registry.acl_role(id)).map(|role| &role.sources);
+        let roles = token
+            .roles
+            .iter()
+            .filter_map(|id| registry.acl_role(id))
+            .map(|role| &role.sources);
         let mut sets = Vec::new();
         for sources in std::iter::once(&token.sources).chain(roles) {
             if let Err(error) = self.collect(registry, sources, &mut sets) {
-                // The policy was valid when it was written. Ignoring it could drop a rule that denies, so the token
-                // loses all permissions.
-                error!(accessor = %token.accessor, error = &error as &dyn std::error::Error, "could not parse a policy; its tokens have no permissions");
+                // The policy was valid when it was written. Ignoring it could drop a rule that
+                // denies, so the token loses all permissions.
+                error!(
+                    accessor = %token.accessor,
+                    error = &error as &dyn std::error::Error,
+                    "could not parse a policy; its tokens have no permissions"
+                );
                 let nothing = Authority::of([], Fallback::Deny);
                 return self.rights(token.accessor.clone(), nothing, Some(token.clone()));
             }
@@ -456,19 +542,33 @@ impl Acl {
         sets: &mut Vec<Arc<RuleSet>>,
     ) -> Result<(), InvalidRules> {
         let here = |datacenters: &[Text]| {
-            datacenters.is_empty() || datacenters.iter().any(|one| one.eq_ignore_ascii_case(&self.settings.datacenter))
+            datacenters.is_empty()
+                || datacenters
+                    .iter()
+                    .any(|one| one.eq_ignore_ascii_case(&self.settings.datacenter))
         };
-        let policies = sources.policies.iter().filter_map(|id| registry.acl_policy(id));
+        let policies = sources
+            .policies
+            .iter()
+            .filter_map(|id| registry.acl_policy(id));
         for policy in policies.filter(|policy| here(&policy.datacenters)) {
             sets.push(self.rules_of(policy)?);
         }
         let services = sources.services.iter().filter(|row| here(&row.datacenters));
         sets.extend(services.map(|row| Arc::new(Template::Service.rules(&row.service))));
-        let nodes = sources.nodes.iter().filter(|row| here(std::slice::from_ref(&row.datacenter)));
+        let nodes = sources
+            .nodes
+            .iter()
+            .filter(|row| here(std::slice::from_ref(&row.datacenter)));
         sets.extend(nodes.map(|row| Arc::new(Template::Node.rules(&row.node))));
-        for row in sources.templated.iter().filter(|row| here(&row.datacenters)) {
+        for row in sources
+            .templated
+            .iter()
+            .filter(|row| here(&row.datacenters))
+        {
             let template = Template::from_name(&row.template);
-            let template = template.ok_or_else(|| InvalidRules(format!("unknown template {:?}", row.template)))?;
+            let template = template
+                .ok_or_else(|| InvalidRules(format!("unknown template {:?}", row.template)))?;
             sets.push(Arc::new(template.rules(&row.name)));
         }
         Ok(())
@@ -481,13 +581,19 @@ impl Acl {
             _ => {}
         }
         let place = (policy.hash.clone(), policy.modified);
-        self.read.get_or_insert_with(&place, || RuleSet::read_known(&policy.rules).map(|(rules, _)| Arc::new(rules)))
+        self.read.get_or_insert_with(&place, || {
+            RuleSet::read_known(&policy.rules).map(|(rules, _)| Arc::new(rules))
+        })
     }
 
     /// The permissions of the recovery token, for operators when no other token works.
     fn recovery(&self) -> Rights {
         let node = &*self.settings.node_name;
-        let rule = |resource, label, grant| Rule { resource, label, grant };
+        let rule = |resource, label, grant| Rule {
+            resource,
+            label,
+            grant,
+        };
         let rules = RuleSet::of(vec![
             rule(Resource::Agent, Label::Exact(node.into()), Grant::Write),
             rule(Resource::Node, Label::Prefix("".into()), Grant::Read),

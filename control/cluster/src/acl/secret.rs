@@ -1,7 +1,7 @@
 //! Secrets of tokens, and their hashes.
 //!
-//! A secret prints as `<hidden>`. It is hashed once, when it arrives; afterwards only hashes are compared, in constant
-//! time.
+//! A secret prints as `<hidden>`. It is hashed once, when it arrives; afterwards only hashes are
+//! compared, in constant time.
 
 use std::fmt;
 
@@ -35,7 +35,10 @@ impl Secret {
     /// Hashes a secret.
     #[must_use]
     pub fn new(text: &str) -> Secret {
-        Secret { text: text.into(), hash: sha256(text.as_bytes()) }
+        Secret {
+            text: text.into(),
+            hash: sha256(text.as_bytes()),
+        }
     }
 
     /// The hash, which is what the registry stores.
@@ -76,7 +79,9 @@ pub fn sha256(bytes: &[u8]) -> SecretHash {
 pub fn digest(parts: &impl serde::Serialize) -> Text {
     use base64::Engine as _;
     let bytes = serde_json::to_vec(parts).unwrap_or_default();
-    base64::engine::general_purpose::STANDARD.encode(sha256(&bytes).0).into()
+    base64::engine::general_purpose::STANDARD
+        .encode(sha256(&bytes).0)
+        .into()
 }
 
 #[cfg(test)]
@@ -86,7 +91,10 @@ mod tests {
     #[test]
     fn secrets_are_compared_by_their_hashes_alone() {
         let (one, other) = (Secret::new("swordfish"), Secret::new("mackerel"));
-        let dressed = Secret { text: other.text.clone(), hash: one.hash };
+        let dressed = Secret {
+            text: other.text.clone(),
+            hash: one.hash,
+        };
         assert!(dressed == one && dressed.is(&one.hash));
         assert!(dressed != other && !dressed.is(&other.hash));
     }
@@ -94,7 +102,10 @@ mod tests {
     #[test]
     fn a_secret_does_not_print() {
         let secret = Secret::new("swordfish");
-        assert_eq!(format!("{secret:?} {:?}", secret.hash()), "<hidden> SecretHash(<hidden>)");
+        assert_eq!(
+            format!("{secret:?} {:?}", secret.hash()),
+            "<hidden> SecretHash(<hidden>)"
+        );
         assert!(same(&secret.hash(), &Secret::new("swordfish").hash()));
         assert!(!same(&secret.hash(), &Secret::new("Swordfish").hash()));
     }

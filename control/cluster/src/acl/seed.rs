@@ -1,10 +1,12 @@
-//! The rows that always exist: built-in policies, the anonymous token and the configured management token.
+//! The rows that always exist: built-in policies, the anonymous token and the configured management
+//! token.
 
 use std::time::Duration;
 
 use callboard_proto::Index;
 use callboard_proto::acl::rows::{
-    ANONYMOUS, ANONYMOUS_SECRET, MANAGEMENT, MANAGEMENT_NAME, PolicyRow, READ_ONLY, READ_ONLY_NAME, Sources, TokenRow,
+    ANONYMOUS, ANONYMOUS_SECRET, MANAGEMENT, MANAGEMENT_NAME, PolicyRow, READ_ONLY, READ_ONLY_NAME,
+    Sources, TokenRow,
 };
 use callboard_proto::acl::templates;
 use callboard_proto::text::Text;
@@ -17,8 +19,18 @@ use super::{Secret, digest};
 #[must_use]
 pub fn command(initial_management: Option<&Secret>, now: Duration) -> AclCommand {
     let policies = [
-        (MANAGEMENT, MANAGEMENT_NAME, "Grants everything", templates::everything()),
-        (READ_ONLY, READ_ONLY_NAME, "Grants reading everything", templates::reading_everything()),
+        (
+            MANAGEMENT,
+            MANAGEMENT_NAME,
+            "Grants everything",
+            templates::everything(),
+        ),
+        (
+            READ_ONLY,
+            READ_ONLY_NAME,
+            "Grants reading everything",
+            templates::reading_everything(),
+        ),
     ];
     let policies = policies.map(|(id, name, description, rules)| {
         digested_policy(PolicyRow {
@@ -34,16 +46,29 @@ pub fn command(initial_management: Option<&Secret>, now: Duration) -> AclCommand
     });
     let anonymous = TokenRow {
         accessor: ANONYMOUS.into(),
-        ..token(&Secret::new(ANONYMOUS_SECRET), "Anonymous Token", Sources::default(), now)
+        ..token(
+            &Secret::new(ANONYMOUS_SECRET),
+            "Anonymous Token",
+            Sources::default(),
+            now,
+        )
     };
-    let management = initial_management.map(|secret| Box::new(management(secret, "Initial Management Token", now)));
-    AclCommand::Seed { policies: policies.into(), anonymous: Box::new(digested(anonymous)), management }
+    let management = initial_management
+        .map(|secret| Box::new(management(secret, "Initial Management Token", now)));
+    AclCommand::Seed {
+        policies: policies.into(),
+        anonymous: Box::new(digested(anonymous)),
+        management,
+    }
 }
 
 /// A new token with all permissions.
 #[must_use]
 pub fn management(secret: &Secret, description: &str, now: Duration) -> TokenRow {
-    let sources = Sources { policies: vec![MANAGEMENT.into()], ..Sources::default() };
+    let sources = Sources {
+        policies: vec![MANAGEMENT.into()],
+        ..Sources::default()
+    };
     digested(token(secret, description, sources, now))
 }
 
@@ -69,13 +94,23 @@ pub fn token(secret: &Secret, description: &str, sources: Sources, now: Duration
 /// Sets the digest of a token.
 #[must_use]
 pub fn digested(token: TokenRow) -> TokenRow {
-    let hash = digest(&(&token.description, &token.sources, &token.roles, token.local));
+    let hash = digest(&(
+        &token.description,
+        &token.sources,
+        &token.roles,
+        token.local,
+    ));
     TokenRow { hash, ..token }
 }
 
 /// Sets the digest of a policy.
 #[must_use]
 pub fn digested_policy(policy: PolicyRow) -> PolicyRow {
-    let hash = digest(&(&policy.name, &policy.description, &policy.rules, &policy.datacenters));
+    let hash = digest(&(
+        &policy.name,
+        &policy.description,
+        &policy.rules,
+        &policy.datacenters,
+    ));
     PolicyRow { hash, ..policy }
 }

@@ -1,4 +1,5 @@
-//! Access control as the cluster needs it: what a server checks before it responds to a client agent.
+//! Access control as the cluster needs it: what a server checks before it responds to a client
+//! agent.
 //!
 //! The HTTP API implements it, because it knows the rights that each request needs.
 
@@ -23,14 +24,20 @@ pub struct Agent {
 }
 
 /// The response to a request of an agent's client.
-pub type AgentResponse<'a> = Pin<Box<dyn Future<Output = Response<UnsyncBoxBody<Bytes, std::io::Error>>> + Send + 'a>>;
+pub type AgentResponse<'a> =
+    Pin<Box<dyn Future<Output = Response<UnsyncBoxBody<Bytes, std::io::Error>>> + Send + 'a>>;
 
-/// Responds to a lookup of a DNS name that a client sent to an agent. Fails when the lookup cannot be decoded.
-pub type NameLookup = Box<dyn Fn(Agent, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
+/// Responds to a lookup of a DNS name that a client sent to an agent. Fails when the lookup cannot
+/// be decoded.
+pub type NameLookup =
+    Box<dyn Fn(Agent, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
 /// Responds to a gRPC stream that a client opened at an agent.
-pub type StreamHandler =
-    Box<dyn Fn(Request<Incoming>) -> Pin<Box<dyn Future<Output = Response<tonic::body::Body>> + Send>> + Send + Sync>;
+pub type StreamHandler = Box<
+    dyn Fn(Request<Incoming>) -> Pin<Box<dyn Future<Output = Response<tonic::body::Body>> + Send>>
+        + Send
+        + Sync,
+>;
 
 /// Decides what callers may do.
 pub trait AccessControl: Send + Sync {

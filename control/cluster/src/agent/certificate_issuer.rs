@@ -1,4 +1,5 @@
-//! The CA of client agents (`auto_encrypt`), as the port between nodes needs it. The CA of the mesh implements it.
+//! The CA of client agents (`auto_encrypt`), as the port between nodes needs it. The CA of the mesh
+//! implements it.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -46,6 +47,7 @@ pub trait CertificateIssuer: Send + Sync {
     fn issue(&self, agent: Agent, request: CertificateRequest) -> Issuing<'_>;
     /// The roots of valid certificates. They also sign the certificates of services.
     fn roots(&self) -> RootCertStore;
-    /// The node that a verified certificate was issued to; `None` if it is not that of a client agent.
+    /// The node that a verified certificate was issued to; `None` if it is not that of a client
+    /// agent.
     fn node_of(&self, certificate: &CertificateDer<'_>) -> Option<String>;
 }

@@ -1,5 +1,5 @@
-//! Requests that a client agent sends to servers: those of its own clients, and the query for the access control
-//! settings.
+//! Requests that a client agent sends to servers: those of its own clients, and the query for the
+//! access control settings.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::error::Error;
 use crate::handle::Cluster;
 use crate::rpc::{LOG_INDEX, Lane, RpcError, decode, encode};
 
-/// How long the leader may take for a request. A request for a certificate may wait for a newer one.
+/// How long the leader may take for a request. A request for a certificate may wait for a newer
+/// one.
 const RESPONSE_MAX: Duration = Duration::from_secs(900);
 /// How long the leader may take to tell its settings.
 const RULES_MAX: Duration = Duration::from_secs(2);
@@ -28,7 +29,11 @@ impl Cluster {
         request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<Response<Bytes>, Error> {
-        let response = self.forwarder.client.request(server, Lane::General, request, timeout).await;
+        let response = self
+            .forwarder
+            .client
+            .request(server, Lane::General, request, timeout)
+            .await;
         response.map_err(|error| Error::Forwarded(error.to_string().into()))
     }
 
@@ -37,15 +42,28 @@ impl Cluster {
         (!self.is_server()).then(|| self.shared.tokens.effective(TokenUse::Agent))
     }
 
-    /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell them.
+    /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell
+    /// them.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not respond.
+    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not
+    /// respond.
     pub async fn leader_access_rules(&self) -> Result<Option<AccessRules>, Error> {
         let to = self.forwarder.remote_leader().ok_or(Error::NoLeader)?;
         let client = &self.forwarder.client;
-        match client.call(to.address, Lane::General, "/internal/access", encode(&()), RULES_MAX).await {
-            Ok(body) => decode(&body).map(Some).map_err(|reason| Error::Forwarded(reason.into())),
+        match client
+            .call(
+                to.address,
+                Lane::General,
+                "/internal/access",
+                encode(&()),
+                RULES_MAX,
+            )
+            .await
+        {
+            Ok(body) => decode(&body)
+                .map(Some)
+                .map_err(|reason| Error::Forwarded(reason.into())),
             Err(RpcError::UnknownPath { .. }) => Ok(None),
             Err(error) => Err(Error::Forwarded(error.to_string().into())),
         }
@@ -55,17 +73,24 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Error::NoLeader`] if the request was not sent; for other errors it may have taken effect.
-    pub async fn ask_leader_over_http(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+    pub async fn ask_leader_over_http(
+        &self,
+        request: Request<Bytes>,
+    ) -> Result<Response<Bytes>, Error> {
         let deadline = self.forwarder.deadline();
         loop {
             if let Some(leader) = self.forwarder.remote_leader() {
                 let client = &self.forwarder.client;
-                let call = client.request(leader.address, Lane::General, request.clone(), RESPONSE_MAX);
+                let call =
+                    client.request(leader.address, Lane::General, request.clone(), RESPONSE_MAX);
                 match self.forwarder.while_leading(leader, call).await {
                     Ok(mut response) => {
-                        // Without the index, the other node was not ready to respond, and nothing happened.
+                        // Without the index, the other node was not ready to respond, and nothing
+                        // happened.
                         let index = response.headers_mut().remove(LOG_INDEX);
-                        if let Some(index) = index.and_then(|index| index.to_str().ok()?.parse().ok()) {
+                        if let Some(index) =
+                            index.and_then(|index| index.to_str().ok()?.parse().ok())
+                        {
                             self.forwarder.wait_applied(index).await?;
                             return Ok(response);
                         }

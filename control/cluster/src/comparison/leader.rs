@@ -1,4 +1,5 @@
-//! The leader's part in the comparison: when to compare, with whom, and sending its copy to those that differ.
+//! The leader's part in the comparison: when to compare, with whom, and sending its copy to those
+//! that differ.
 
 use std::time::Duration;
 
@@ -17,14 +18,16 @@ use crate::write::log_entry;
 
 /// The time between two comparisons while all registries are equal.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// How often the leader looks for new and restarted members; also the first pause after an incomplete comparison.
+/// How often the leader looks for new and restarted members; also the first pause after an
+/// incomplete comparison.
 const LOOK: Duration = Duration::from_secs(1);
 /// How long a member may take to respond, besides the time of hashing.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// How many times slower than the leader a member may hash.
 const SLOWNESS_MAX: u32 = 10;
 
-/// A running member with a copy of the registry and the release of this node. A change of any field starts a comparison.
+/// A running member with a copy of the registry and the release of this node. A change of any field
+/// starts a comparison.
 #[derive(PartialEq, Eq)]
 struct Participant {
     peer: Peer,
@@ -53,12 +56,21 @@ async fn compare_regularly(cluster: &Cluster, term: u64) {
     loop {
         let members = participants(cluster);
         if !members.is_empty() && (members != compared || Instant::now() >= due) {
-            let are_equal = compare(cluster, term, &members).await.unwrap_or_else(|error| {
-                debug!(error = &error as &dyn std::error::Error, "comparing the registries failed; retrying");
-                false
-            });
+            let are_equal = compare(cluster, term, &members)
+                .await
+                .unwrap_or_else(|error| {
+                    debug!(
+                        error = &error as &dyn std::error::Error,
+                        "comparing the registries failed; retrying"
+                    );
+                    false
+                });
             due = Instant::now() + if are_equal { INTERVAL } else { retry };
-            retry = if are_equal { LOOK } else { INTERVAL.min(retry * 2) };
+            retry = if are_equal {
+                LOOK
+            } else {
+                INTERVAL.min(retry * 2)
+            };
         }
         compared = members;
         sleep(LOOK).await;
@@ -68,28 +80,51 @@ async fn compare_regularly(cluster: &Cluster, term: u64) {
 fn participants(cluster: &Cluster) -> Vec<Participant> {
     let (status, members) = (cluster.status(), cluster.members());
     let participant = |peer: &Peer| {
-        let member = members.by_raft_id(peer.id).filter(|member| member.is_up() && peer.id != status.node_id)?;
+        let member = members
+            .by_raft_id(peer.id)
+            .filter(|member| member.is_up() && peer.id != status.node_id)?;
         let stated = cluster.gossip.statement(peer.id)?;
-        (stated.release == RELEASE && stated.reads == NEWEST_COMMANDS && !stated.observes).then(|| Participant {
-            peer: peer.clone(),
-            votes: status.voters.contains(peer),
-            incarnation: member.info.incarnation,
-            diverged: stated.diverged,
-        })
+        (stated.release == RELEASE && stated.reads == NEWEST_COMMANDS && !stated.observes).then(
+            || Participant {
+                peer: peer.clone(),
+                votes: status.voters.contains(peer),
+                incarnation: member.info.incarnation,
+                diverged: stated.diverged,
+            },
+        )
     };
-    status.voters.iter().chain(&status.learners).filter_map(participant).collect()
+    status
+        .voters
+        .iter()
+        .chain(&status.learners)
+        .filter_map(participant)
+        .collect()
 }
 
 /// Returns whether every member has reported the leader's hash.
 async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Result<bool, Error> {
-    let log_index = cluster.forwarder.propose(log_entry::COMPARE.to_vec(), term).await?.log_index;
+    let log_index = cluster
+        .forwarder
+        .propose(log_entry::COMPARE.to_vec(), term)
+        .await?
+        .log_index;
     let begun = Instant::now();
-    let Ok(Some(own)) = tokio::time::timeout(INTERVAL, cluster.shared.hashes.at(log_index)).await else {
+    let Ok(Some(own)) = tokio::time::timeout(INTERVAL, cluster.shared.hashes.at(log_index)).await
+    else {
         return Ok(false);
     };
     let wait = RESPONSE_MAX + begun.elapsed() * SLOWNESS_MAX;
-    let request = Request::Hash { log_index, release: RELEASE.to_owned(), wait };
-    let reports = join_all(members.iter().map(|member| ask(cluster, &member.peer, &request, wait))).await;
+    let request = Request::Hash {
+        log_index,
+        release: RELEASE.to_owned(),
+        wait,
+    };
+    let reports = join_all(
+        members
+            .iter()
+            .map(|member| ask(cluster, &member.peer, &request, wait)),
+    )
+    .await;
     let (mut hashes, mut silent, mut differing) = (Vec::new(), 0, Vec::new());
     for (member, report) in members.iter().zip(&reports) {
         match report {
@@ -103,16 +138,33 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
     }
     match verdict(own, &hashes, silent) {
         _ if differing.is_empty() => return Ok(!reports.contains(&Report::Unknown)),
-        Verdict::Open => warn!(log_index, silent, "the registries differ; waiting for the hashes of more voters"),
+        Verdict::Open => warn!(
+            log_index,
+            silent, "the registries differ; waiting for the hashes of more voters"
+        ),
         Verdict::Outvoted(by) => {
-            error!(log_index, "the registry of this leader differs from that of most voters; handing leadership over");
+            error!(
+                log_index,
+                "the registry of this leader differs from that of most voters; handing leadership \
+                 over"
+            );
             cluster.transfer_leadership(Some(by)).await;
         }
         Verdict::Confirmed => {
-            let nodes: Vec<String> = differing.iter().map(|peer| cluster.address_of(peer)).collect();
-            error!(log_index, nodes = nodes.join(", "), "other nodes have a different registry; sending them a copy");
+            let nodes: Vec<String> = differing
+                .iter()
+                .map(|peer| cluster.address_of(peer))
+                .collect();
+            error!(
+                log_index,
+                nodes = nodes.join(", "),
+                "other nodes have a different registry; sending them a copy"
+            );
             if let Err(error) = replace(cluster, term, &differing).await {
-                warn!(error = &error as &dyn std::error::Error, "sending the registry failed; retrying");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "sending the registry failed; retrying"
+                );
             }
         }
     }
@@ -123,18 +175,43 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
 async fn replace(cluster: &Cluster, term: u64, members: &[&Peer]) -> Result<(), Error> {
     let (forwarder, request) = (&cluster.forwarder, Request::Differs { term });
     // The next comparison finds a member that misses this.
-    join_all(members.iter().map(|peer| ask(cluster, peer, &request, Duration::ZERO))).await;
+    join_all(
+        members
+            .iter()
+            .map(|peer| ask(cluster, peer, &request, Duration::ZERO)),
+    )
+    .await;
     // The checkpoint must cover an entry that the members have not applied.
-    forwarder.propose(log_entry::encode(&[]).expect("an empty batch always encodes"), term).await?;
+    forwarder
+        .propose(
+            log_entry::encode(&[]).expect("an empty batch always encodes"),
+            term,
+        )
+        .await?;
     forwarder.raft.checkpoint_now().await?;
-    let sent = join_all(members.iter().map(|peer| forwarder.raft.send_checkpoint(peer, &forwarder.client))).await;
+    let sent = join_all(
+        members
+            .iter()
+            .map(|peer| forwarder.raft.send_checkpoint(peer, &forwarder.client)),
+    )
+    .await;
     sent.into_iter().collect()
 }
 
 async fn ask(cluster: &Cluster, peer: &Peer, request: &Request, wait: Duration) -> Report {
-    let response = cluster.forwarder.client.call_member(peer, PATH, encode(request), wait + RESPONSE_MAX).await;
-    response.map_err(|error| error.to_string()).and_then(|body| decode(&body)).unwrap_or_else(|error| {
-        debug!(peer = peer.address, error, "a member did not take part in the comparison");
-        Report::Unknown
-    })
+    let response = cluster
+        .forwarder
+        .client
+        .call_member(peer, PATH, encode(request), wait + RESPONSE_MAX)
+        .await;
+    response
+        .map_err(|error| error.to_string())
+        .and_then(|body| decode(&body))
+        .unwrap_or_else(|error| {
+            debug!(
+                peer = peer.address,
+                error, "a member did not take part in the comparison"
+            );
+            Report::Unknown
+        })
 }

@@ -1,4 +1,5 @@
-//! A member's part in the comparison: it reports its hash, and tells operators while its registry differs.
+//! A member's part in the comparison: it reports its hash, and tells operators while its registry
+//! differs.
 
 use std::time::Duration;
 
@@ -17,7 +18,11 @@ pub(super) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Asks for the hash at a log entry.
-    Hash { log_index: u64, release: String, wait: Duration },
+    Hash {
+        log_index: u64,
+        release: String,
+        wait: Duration,
+    },
     /// The leader of a term has found that the member's registry differs.
     Differs { term: u64 },
 }
@@ -34,11 +39,20 @@ pub(crate) enum Report {
 pub(crate) async fn answer(cluster: &Cluster, request: Request) -> Report {
     match request {
         _ if cluster.is_diverged() => Report::Diverged,
-        Request::Hash { log_index, release, wait } if release == RELEASE => {
+        Request::Hash {
+            log_index,
+            release,
+            wait,
+        } if release == RELEASE => {
             let hash = tokio::time::timeout(wait, cluster.shared.hashes.at(log_index)).await;
             hash.ok().flatten().map_or(Report::Unknown, Report::Hash)
         }
-        Request::Differs { term } if cluster.forwarder.remote_leader().is_some_and(|leader| leader.term == term) => {
+        Request::Differs { term }
+            if cluster
+                .forwarder
+                .remote_leader()
+                .is_some_and(|leader| leader.term == term) =>
+        {
             cluster.forwarder.raft.mark_diverged();
             Report::Diverged
         }
@@ -50,13 +64,26 @@ pub(crate) async fn answer(cluster: &Cluster, request: Request) -> Report {
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let mut changes = cluster.forwarder.raft.subscribe_diverged();
     while let Some(Ok(())) = stop.run_until_cancelled(changes.changed()).await {
-        error!("the registry of this node differs from the leader's; not serving until it has the leader's copy");
+        error!(
+            "the registry of this node differs from the leader's; not serving until it has the \
+             leader's copy"
+        );
         cluster.hub.abandon();
-        cluster.gossip.announce(|stated| stated.diverged = true).await;
-        if !matches!(stop.run_until_cancelled(changes.wait_for(|diverged| !diverged)).await, Some(Ok(_))) {
+        cluster
+            .gossip
+            .announce(|stated| stated.diverged = true)
+            .await;
+        if !matches!(
+            stop.run_until_cancelled(changes.wait_for(|diverged| !diverged))
+                .await,
+            Some(Ok(_))
+        ) {
             return;
         }
         info!("this node has taken the leader's copy of the registry; serving again");
-        cluster.gossip.announce(|stated| stated.diverged = false).await;
+        cluster
+            .gossip
+            .announce(|stated| stated.diverged = false)
+            .await;
     }
 }

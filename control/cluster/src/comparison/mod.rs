@@ -1,6 +1,8 @@
-//! Finds a server or read replica whose registry differs from that of the others, and replaces its copy.
+//! Finds a server or read replica whose registry differs from that of the others, and replaces its
+//! copy.
 //!
-//! The `leader` writes a log entry at which every `member` hashes its registry, collects the hashes, and acts on the `verdict`.
+//! The `leader` writes a log entry at which every `member` hashes its registry, collects the
+//! hashes, and acts on the `verdict`.
 
 pub(crate) mod leader;
 pub(crate) mod member;

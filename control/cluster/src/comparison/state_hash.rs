@@ -30,9 +30,15 @@ impl StateHashes {
         self.requested.notify_one();
     }
 
-    /// Waits for the hash at a log index. It never comes if this node received a checkpoint instead of that entry.
+    /// Waits for the hash at a log index. It never comes if this node received a checkpoint instead
+    /// of that entry.
     pub(crate) async fn at(&self, log_index: u64) -> Option<u64> {
-        self.newest.subscribe().wait_for(|(at, _)| *at == log_index).await.ok().map(|newest| newest.1)
+        self.newest
+            .subscribe()
+            .wait_for(|(at, _)| *at == log_index)
+            .await
+            .ok()
+            .map(|newest| newest.1)
     }
 
     /// Forgets the hash of a state that was replaced: its log index may recur in another history.
@@ -42,11 +48,20 @@ impl StateHashes {
 
     /// Hashes the requested states until stopped.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        while stop.run_until_cancelled(self.requested.notified()).await.is_some() {
-            let Some((log_index, registry)) = self.waiting.lock().take() else { continue };
+        while stop
+            .run_until_cancelled(self.requested.notified())
+            .await
+            .is_some()
+        {
+            let Some((log_index, registry)) = self.waiting.lock().take() else {
+                continue;
+            };
             match long_work(move || hash(&registry)) {
                 Ok(hash) => _ = self.newest.send_replace((log_index, hash)),
-                Err(error) => error!(error = &error as &dyn std::error::Error, "hashing the registry failed"),
+                Err(error) => error!(
+                    error = &error as &dyn std::error::Error,
+                    "hashing the registry failed"
+                ),
             }
         }
     }

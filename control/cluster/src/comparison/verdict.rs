@@ -1,4 +1,5 @@
-//! Decides from the hashes of the voters whether the leader's registry counts as the right one. Pure.
+//! Decides from the hashes of the voters whether the leader's registry counts as the right one.
+//! Pure.
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -10,10 +11,15 @@ pub(super) enum Verdict {
     Open,
 }
 
-/// `others` has the identity and the hash of each other voter that sent one; `silent` voters did not respond.
+/// `others` has the identity and the hash of each other voter that sent one; `silent` voters did
+/// not respond.
 pub(super) fn verdict(own: u64, others: &[(u64, u64)], silent: usize) -> Verdict {
     let count = |wanted: u64| others.iter().filter(|(_, hash)| *hash == wanted).count();
-    let rival = others.iter().filter(|(_, hash)| *hash != own).map(|(id, hash)| (count(*hash), *id)).max();
+    let rival = others
+        .iter()
+        .filter(|(_, hash)| *hash != own)
+        .map(|(id, hash)| (count(*hash), *id))
+        .max();
     let (agreeing, (opposed, rival)) = (count(own) + 1, rival.unwrap_or_default());
     if opposed > agreeing + silent {
         Verdict::Outvoted(rival)

@@ -1,9 +1,10 @@
 //! Broadcasts to all members: a leave, the cancellation of a leave, and user events.
 //!
-//! Each broadcast has a Lamport time (Lamport 1978), and members forward it a bounded number of times. This file decides
-//! which broadcasts are new: it remembers the last ones, and treats any that is older than all of those as a duplicate.
-//! The last user events are stored whole, for members that were cut off when they were sent. foca calls the receiver;
-//! the gossip task collects what is new.
+//! Each broadcast has a Lamport time (Lamport 1978), and members forward it a bounded number of
+//! times. This file decides which broadcasts are new: it remembers the last ones, and treats any
+//! that is older than all of those as a duplicate. The last user events are stored whole, for
+//! members that were cut off when they were sent. foca calls the receiver; the gossip task collects
+//! what is new.
 
 use std::collections::{HashSet, VecDeque};
 use std::hash::Hasher as _;
@@ -21,7 +22,8 @@ const FORMAT: u8 = 1;
 const KNOWN_MAX: usize = 4096;
 /// How many user events are stored for members that missed them: as many as a node lists.
 const EVENTS_STORED_MAX: usize = EVENTS_MAX;
-/// The Lamport time of a node that received nothing yet. It is Consul's, whose clients show the times of events.
+/// The Lamport time of a node that received nothing yet. It is Consul's, whose clients show the
+/// times of events.
 const TIME_FIRST: u64 = 1;
 /// The longest broadcast, in bytes: it shares a datagram with a header.
 pub const BROADCAST_MAX: usize = 1024;
@@ -63,12 +65,15 @@ pub(super) struct Malformed;
 
 impl TimedBroadcast {
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![FORMAT]).expect("broadcasts are plain data and always encode")
+        postcard::to_extend(self, vec![FORMAT])
+            .expect("broadcasts are plain data and always encode")
     }
 
     fn decode(data: &[u8]) -> Result<TimedBroadcast, Malformed> {
         match data.split_first() {
-            Some((&FORMAT, rest)) if data.len() <= BROADCAST_MAX => postcard::from_bytes(rest).map_err(|_| Malformed),
+            Some((&FORMAT, rest)) if data.len() <= BROADCAST_MAX => {
+                postcard::from_bytes(rest).map_err(|_| Malformed)
+            }
             _ => Err(Malformed),
         }
     }
@@ -87,7 +92,8 @@ struct BroadcastLog {
     new: Vec<TimedBroadcast>,
     /// The last events, in the order of arrival.
     events: VecDeque<TimedBroadcast>,
-    /// The time at which this node joined others. Events of either side up to then are not sent to the other.
+    /// The time at which this node joined others. Events of either side up to then are not sent to
+    /// the other.
     joined_at: u64,
 }
 
@@ -157,8 +163,12 @@ impl BroadcastReceiver {
 
     /// Gives a broadcast a time after all received ones.
     pub(super) fn timestamp(&self, content: Broadcast) -> TimedBroadcast {
-        // Another node may send any time, so the addition can overflow. From the highest time on, all are equal.
-        TimedBroadcast { time: self.log.lock().time.saturating_add(1), content }
+        // Another node may send any time, so the addition can overflow. From the highest time on,
+        // all are equal.
+        TimedBroadcast {
+            time: self.log.lock().time.saturating_add(1),
+            content,
+        }
     }
 
     /// The highest time received.
@@ -181,13 +191,19 @@ impl BroadcastReceiver {
     /// The last events since this node joined others, for members that may have missed them.
     pub(super) fn events(&self) -> Vec<TimedBroadcast> {
         let log = self.log.lock();
-        log.events.iter().filter(|event| event.time > log.joined_at).cloned().collect()
+        log.events
+            .iter()
+            .filter(|event| event.time > log.joined_at)
+            .cloned()
+            .collect()
     }
 
     /// Records the events that another node received, except those from before this node joined.
     pub(super) fn receive_missed(&self, mut events: Vec<TimedBroadcast>) {
         let mut log = self.log.lock();
-        events.retain(|event| matches!(event.content, Broadcast::Event(_)) && event.time > log.joined_at);
+        events.retain(|event| {
+            matches!(event.content, Broadcast::Event(_)) && event.time > log.joined_at
+        });
         events.sort_by_key(|event| event.time);
         let surplus = events.len().saturating_sub(EVENTS_STORED_MAX);
         for event in &events[surplus..] {
@@ -207,7 +223,11 @@ impl foca::BroadcastHandler<MemberInfo> for BroadcastReceiver {
     type Key = BroadcastKey;
     type Error = Malformed;
 
-    fn receive_item(&mut self, data: &[u8], _sender: Option<&MemberInfo>) -> Result<Option<BroadcastKey>, Malformed> {
+    fn receive_item(
+        &mut self,
+        data: &[u8],
+        _sender: Option<&MemberInfo>,
+    ) -> Result<Option<BroadcastKey>, Malformed> {
         self.log.lock().receive(data)
     }
 }
@@ -223,15 +243,30 @@ mod tests {
         let mut receiver = BroadcastReceiver::default();
         let first = receiver.timestamp(Broadcast::Stay { name: "a".into() });
         assert_eq!(first.time, 2);
-        assert!(receiver.receive_item(&first.encode(), None).unwrap().is_some());
-        assert!(receiver.receive_item(&first.encode(), None).unwrap().is_none());
+        assert!(
+            receiver
+                .receive_item(&first.encode(), None)
+                .unwrap()
+                .is_some()
+        );
+        assert!(
+            receiver
+                .receive_item(&first.encode(), None)
+                .unwrap()
+                .is_none()
+        );
         assert_eq!(receiver.take_new(), std::slice::from_ref(&first));
         assert!(receiver.take_new().is_empty());
         receiver.witness(9);
         assert_eq!(receiver.timestamp(Broadcast::Event(vec![1])).time, 10);
         // The same content with another time is another broadcast.
         let again = TimedBroadcast { time: 3, ..first };
-        assert!(receiver.receive_item(&again.encode(), None).unwrap().is_some());
+        assert!(
+            receiver
+                .receive_item(&again.encode(), None)
+                .unwrap()
+                .is_some()
+        );
         assert!(receiver.receive_item(&[], None).is_err());
         assert!(receiver.receive_item(&[FORMAT, 255], None).is_err());
         assert!(receiver.receive_item(&[FORMAT + 1, 0], None).is_err());
@@ -239,9 +274,17 @@ mod tests {
 
     #[test]
     fn missed_events_are_received_once_and_those_from_before_the_join_never() {
-        let event = |time: u64| TimedBroadcast { time, content: Broadcast::Event(time.to_be_bytes().to_vec()) };
-        let times =
-            |receiver: &BroadcastReceiver| receiver.take_new().iter().map(|event| event.time).collect::<Vec<_>>();
+        let event = |time: u64| TimedBroadcast {
+            time,
+            content: Broadcast::Event(time.to_be_bytes().to_vec()),
+        };
+        let times = |receiver: &BroadcastReceiver| {
+            receiver
+                .take_new()
+                .iter()
+                .map(|event| event.time)
+                .collect::<Vec<_>>()
+        };
         let (one, other) = (BroadcastReceiver::default(), BroadcastReceiver::default());
         one.receive_local(&event(2).encode());
         // The nodes join: earlier events are not exchanged.
@@ -255,9 +298,17 @@ mod tests {
         }
         other.receive_local(&event(4).encode());
         assert_eq!(times(&other), [4]);
-        let sent =
-            [one.events(), vec![event(2), TimedBroadcast { time: 9, content: Broadcast::Stay { name: "a".into() } }]]
-                .concat();
+        let sent = [
+            one.events(),
+            vec![
+                event(2),
+                TimedBroadcast {
+                    time: 9,
+                    content: Broadcast::Stay { name: "a".into() },
+                },
+            ],
+        ]
+        .concat();
         other.receive_missed(sent.clone());
         assert_eq!(
             times(&other),
@@ -269,17 +320,30 @@ mod tests {
         assert_eq!(other.events().len(), 3);
         // Remote input is bounded and may contain any time.
         other.receive_missed((10..1_010).map(event).chain([event(u64::MAX)]).collect());
-        assert_eq!((times(&other).len(), other.events().len()), (EVENTS_STORED_MAX, EVENTS_STORED_MAX));
+        assert_eq!(
+            (times(&other).len(), other.events().len()),
+            (EVENTS_STORED_MAX, EVENTS_STORED_MAX)
+        );
         assert_eq!(other.timestamp(Broadcast::Event(Vec::new())).time, u64::MAX);
     }
 
     #[test]
     fn a_broadcast_older_than_the_remembered_ones_is_a_duplicate() {
         let mut receiver = BroadcastReceiver::default();
-        let encoded =
-            |time: u64| TimedBroadcast { time, content: Broadcast::Event(time.to_be_bytes().to_vec()) }.encode();
+        let encoded = |time: u64| {
+            TimedBroadcast {
+                time,
+                content: Broadcast::Event(time.to_be_bytes().to_vec()),
+            }
+            .encode()
+        };
         for time in 1..=(KNOWN_MAX as u64 + 10) {
-            assert!(receiver.receive_item(&encoded(time), None).unwrap().is_some());
+            assert!(
+                receiver
+                    .receive_item(&encoded(time), None)
+                    .unwrap()
+                    .is_some()
+            );
         }
         assert!(receiver.receive_item(&encoded(3), None).unwrap().is_none());
         let log = receiver.log.lock();

@@ -1,8 +1,9 @@
-//! Measures round-trip times to other members and derives the coordinate of this node from them. Pure, except for its
-//! random tokens: the time is an argument, and the gossip task sends the messages.
+//! Measures round-trip times to other members and derives the coordinate of this node from them.
+//! Pure, except for its random tokens: the time is an argument, and the gossip task sends the
+//! messages.
 //!
-//! A response repeats the token of the request and adds the responder's coordinate. Late, repeated and unrequested
-//! responses are ignored.
+//! A response repeats the token of the request and adds the responder's coordinate. Late, repeated
+//! and unrequested responses are ignored.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -46,12 +47,17 @@ pub(super) struct CoordinateProbe {
 
 impl CoordinateProbe {
     pub(super) fn new(rng: fastrand::Rng) -> CoordinateProbe {
-        CoordinateProbe { vivaldi: Vivaldi::default(), pending: HashMap::new(), rng }
+        CoordinateProbe {
+            vivaldi: Vivaldi::default(),
+            pending: HashMap::new(),
+            rng,
+        }
     }
 
     /// Returns a request to a member, to be sent at once; `None` when too many are pending.
     pub(super) fn request(&mut self, member: &str, now: Instant) -> Option<Vec<u8>> {
-        self.pending.retain(|_, (_, at)| now.duration_since(*at) < RESPONSE_MAX);
+        self.pending
+            .retain(|_, (_, at)| now.duration_since(*at) < RESPONSE_MAX);
         if self.pending.len() >= PENDING_MAX {
             return None;
         }
@@ -62,15 +68,23 @@ impl CoordinateProbe {
 
     /// Handles a message from another member.
     pub(super) fn receive(&mut self, bytes: &[u8], now: Instant) -> ProbeResult {
-        let Some((&FORMAT, rest)) = bytes.split_first() else { return ProbeResult::Ignored };
+        let Some((&FORMAT, rest)) = bytes.split_first() else {
+            return ProbeResult::Ignored;
+        };
         match postcard::from_bytes(rest) {
             Ok(Message::Request { token }) => {
-                let response = Message::Response { token, coordinate: *self.vivaldi.coordinate() };
+                let response = Message::Response {
+                    token,
+                    coordinate: *self.vivaldi.coordinate(),
+                };
                 encode(&response).map_or(ProbeResult::Ignored, ProbeResult::Reply)
             }
             Ok(Message::Response { token, coordinate }) => {
-                let Some((member, at)) = self.pending.remove(&token) else { return ProbeResult::Ignored };
-                self.vivaldi.update(&member, &coordinate, now.duration_since(at), &mut self.rng);
+                let Some((member, at)) = self.pending.remove(&token) else {
+                    return ProbeResult::Ignored;
+                };
+                self.vivaldi
+                    .update(&member, &coordinate, now.duration_since(at), &mut self.rng);
                 ProbeResult::Moved(*self.vivaldi.coordinate())
             }
             Err(_) => ProbeResult::Ignored,
@@ -103,12 +117,27 @@ mod tests {
         let rtt = Duration::from_millis(40);
         for _ in 0..100 {
             for turn in 0..2 {
-                let (from, to) = if turn == 0 { (&mut one, &mut two) } else { (&mut two, &mut one) };
-                let request = from.request("other", now).expect("fewer requests than the limit are pending");
-                let ProbeResult::Reply(response) = to.receive(&request, now + rtt / 2) else { panic!("no response") };
+                let (from, to) = if turn == 0 {
+                    (&mut one, &mut two)
+                } else {
+                    (&mut two, &mut one)
+                };
+                let request = from
+                    .request("other", now)
+                    .expect("fewer requests than the limit are pending");
+                let ProbeResult::Reply(response) = to.receive(&request, now + rtt / 2) else {
+                    panic!("no response")
+                };
                 now += rtt;
-                assert!(matches!(from.receive(&response, now), ProbeResult::Moved(_)));
-                assert_eq!(from.receive(&response, now), ProbeResult::Ignored, "it is a repetition");
+                assert!(matches!(
+                    from.receive(&response, now),
+                    ProbeResult::Moved(_)
+                ));
+                assert_eq!(
+                    from.receive(&response, now),
+                    ProbeResult::Ignored,
+                    "it is a repetition"
+                );
             }
         }
         let seconds = one.vivaldi.coordinate().distance(two.vivaldi.coordinate());
@@ -119,7 +148,11 @@ mod tests {
     fn unrequested_and_malformed_messages_are_ignored() {
         let mut one = probe(1);
         let now = Instant::now();
-        let unrequested = encode(&Message::Response { token: 7, coordinate: Coordinate::default() }).unwrap();
+        let unrequested = encode(&Message::Response {
+            token: 7,
+            coordinate: Coordinate::default(),
+        })
+        .unwrap();
         assert_eq!(one.receive(&unrequested, now), ProbeResult::Ignored);
         for bytes in [&[][..], &[FORMAT], &[FORMAT, 9, 9], &[FORMAT + 1, 0, 7]] {
             assert_eq!(one.receive(bytes, now), ProbeResult::Ignored);

@@ -35,12 +35,17 @@ impl rand_core::TryRng for PeerRng {
 
 /// Settings for a cluster of `size` members on a local network.
 pub(super) fn config(size: usize) -> foca::Config {
-    let size = u32::try_from(size).ok().and_then(NonZeroU32::new).unwrap_or(NonZeroU32::MIN);
+    let size = u32::try_from(size)
+        .ok()
+        .and_then(NonZeroU32::new)
+        .unwrap_or(NonZeroU32::MIN);
     let default = foca::Config::new_lan(size);
     foca::Config {
-        // The default for a small cluster is two transmissions, so that two lost packets would lose a broadcast.
+        // The default for a small cluster is two transmissions, so that two lost packets would lose
+        // a broadcast.
         max_transmissions: default.max_transmissions.max(TRANSMISSIONS_MIN),
-        max_packet_size: NonZeroUsize::new(DATAGRAM_MAX - OVERHEAD - 1).unwrap_or(NonZeroUsize::MIN),
+        max_packet_size: NonZeroUsize::new(DATAGRAM_MAX - OVERHEAD - 1)
+            .unwrap_or(NonZeroUsize::MIN),
         // Probing down members often lets a healed network partition be noticed within seconds.
         periodic_announce_to_down_members: Some(PeriodicParams {
             frequency: Duration::from_secs(10),

@@ -15,10 +15,15 @@ use super::statement::Statements;
 use super::{foca_config, push_pull};
 
 static PLAIN: LazyLock<Keyring> = LazyLock::new(|| keyring(None));
-static ENCRYPTED: LazyLock<Keyring> = LazyLock::new(|| keyring(Some("MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=")));
+static ENCRYPTED: LazyLock<Keyring> =
+    LazyLock::new(|| keyring(Some("MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=")));
 
 fn keyring(key: Option<&str>) -> Keyring {
-    Keyring::open(KeyringOptions { key, ..KeyringOptions::default() }).expect("the key is valid")
+    Keyring::open(KeyringOptions {
+        key,
+        ..KeyringOptions::default()
+    })
+    .expect("the key is valid")
 }
 
 fn local() -> MemberInfo {
@@ -38,7 +43,9 @@ fn local() -> MemberInfo {
 
 /// Reads any bytes as gossip. The first byte selects the kind of message.
 pub fn gossip(input: &[u8]) {
-    let Some((kind, bytes)) = input.split_first() else { return };
+    let Some((kind, bytes)) = input.split_first() else {
+        return;
+    };
     let plain = [&[0], bytes].concat();
     match kind % 6 {
         0 => {
@@ -58,7 +65,10 @@ pub fn gossip(input: &[u8]) {
         }
         2 => BroadcastReceiver::default().receive_local(bytes),
         3 => {
-            assert!(ENCRYPTED.decrypt(bytes).is_none(), "the bytes are not encrypted");
+            assert!(
+                ENCRYPTED.decrypt(bytes).is_none(),
+                "the bytes are not encrypted"
+            );
             let _ = push_pull::decode::<Response>(&PLAIN, &Statements::new(1, 1), &plain);
         }
         4 => {
@@ -69,7 +79,9 @@ pub fn gossip(input: &[u8]) {
             other.receive(&statements.encode());
         }
         _ => {
-            let Ok(Request::PushPull(state)) = push_pull::decode(&PLAIN, &Statements::new(1, 1), &plain) else {
+            let Ok(Request::PushPull(state)) =
+                push_pull::decode(&PLAIN, &Statements::new(1, 1), &plain)
+            else {
                 return;
             };
             let mut members = MemberList::default();
@@ -78,8 +90,18 @@ pub fn gossip(input: &[u8]) {
             BroadcastReceiver::default().receive_missed(state.events);
             let receiver = BroadcastReceiver::default();
             let config = foca_config::config(1);
-            let mut foca = Foca::with_custom_broadcast(local(), config, foca_config::PeerRng, PostcardCodec, receiver);
-            let _ = foca.apply_many(state.members.into_iter(), true, &mut AccumulatingRuntime::new());
+            let mut foca = Foca::with_custom_broadcast(
+                local(),
+                config,
+                foca_config::PeerRng,
+                PostcardCodec,
+                receiver,
+            );
+            let _ = foca.apply_many(
+                state.members.into_iter(),
+                true,
+                &mut AccumulatingRuntime::new(),
+            );
         }
     }
 }

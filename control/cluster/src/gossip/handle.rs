@@ -64,17 +64,23 @@ impl Gossip {
 
     /// States the cluster of this node to all members.
     pub(crate) async fn set_cluster(&self, id: &str) {
-        self.statements.update(|before| Statement { cluster: id.to_owned(), ..before });
+        self.statements.update(|before| Statement {
+            cluster: id.to_owned(),
+            ..before
+        });
         // An error means that the node is stopping.
         let _ = self.request(TaskRequest::SendStatement).await;
     }
 
-    /// States up to which log entry this node has applied and stored everything. Other members learn it within seconds.
+    /// States up to which log entry this node has applied and stored everything. Other members
+    /// learn it within seconds.
     pub(crate) fn state_kept(&self, kept: u64) {
-        self.statements.update(|before| Statement { kept, ..before });
+        self.statements
+            .update(|before| Statement { kept, ..before });
     }
 
-    /// Changes what this node states. If that is news, it tells the servers at once, and a server tells every member.
+    /// Changes what this node states. If that is news, it tells the servers at once, and a server
+    /// tells every member.
     pub(crate) async fn announce(&self, change: impl FnOnce(&mut Statement)) {
         let mut is_news = false;
         self.statements.update(|before| {
@@ -96,17 +102,29 @@ impl Gossip {
 
     /// States that this node keeps no copy of the registry. Called before it joins.
     pub(crate) fn state_observer(&self) {
-        self.statements.update(|before| Statement { observes: true, ..before });
+        self.statements.update(|before| Statement {
+            observes: true,
+            ..before
+        });
     }
 
     /// Sends a request to a member.
     pub(super) async fn ask(&self, to: SocketAddr, request: &Request) -> io::Result<Response> {
-        push_pull::send(&self.keyring, &self.statements, self.dialer.connect(to), request).await
+        push_pull::send(
+            &self.keyring,
+            &self.statements,
+            self.dialer.connect(to),
+            request,
+        )
+        .await
     }
 
     /// Sends a request to the task.
     pub(super) async fn request(&self, request: TaskRequest) -> Result<(), JoinError> {
-        self.requests.send(request).await.map_err(|_| JoinError::Stopping)
+        self.requests
+            .send(request)
+            .await
+            .map_err(|_| JoinError::Stopping)
     }
 
     /// Sends a broadcast to every member, this one included.

@@ -10,8 +10,8 @@ use super::push_pull::{ClusterState, DUPLICATE, Request, Response};
 use super::task::TaskRequest;
 
 impl Gossip {
-    /// Joins the cluster of the node at an address, `host` or `host:port`. Each has the other's member list when this
-    /// returns.
+    /// Joins the cluster of the node at an address, `host` or `host:port`. Each has the other's
+    /// member list when this returns.
     ///
     /// # Errors
     /// See [`JoinError`].
@@ -27,15 +27,17 @@ impl Gossip {
                 Err(error) => last = Some(error),
             }
         }
-        let unresolved =
-            || JoinError::Address { address: address.to_owned(), reason: "the name has no address".to_owned() };
+        let unresolved = || JoinError::Address {
+            address: address.to_owned(),
+            reason: "the name has no address".to_owned(),
+        };
         Err(last.unwrap_or_else(unresolved))
     }
 
     /// Exchanges member lists with the node at an address.
     pub(super) async fn exchange_members(&self, address: SocketAddr) -> Result<(), JoinError> {
-        // A node that the other one lists as down learns this from the exchange and takes a new incarnation, which the
-        // second exchange delivers.
+        // A node that the other one lists as down learns this from the exchange and takes a new
+        // incarnation, which the second exchange delivers.
         for _ in 0..2 {
             let ours = self.cluster_state().await?;
             let incarnation = ours.sender.incarnation;
@@ -47,11 +49,15 @@ impl Gossip {
                 }
                 Response::Refused(reason) => return Err(JoinError::Refused { address, reason }),
                 Response::Keys(_) => {
-                    return Err(JoinError::Refused { address, reason: "unexpected type of response".to_owned() });
+                    return Err(JoinError::Refused {
+                        address,
+                        reason: "unexpected type of response".to_owned(),
+                    });
                 }
             };
             let (answer, merged) = oneshot::channel();
-            self.request(TaskRequest::MergeState(theirs, answer)).await?;
+            self.request(TaskRequest::MergeState(theirs, answer))
+                .await?;
             let merged = merged.await.map_err(|_| JoinError::Stopping)?;
             let merged = merged.map_err(|reason| JoinError::Refused { address, reason })?;
             if merged.sender.incarnation == incarnation {
@@ -75,15 +81,28 @@ pub(crate) async fn resolve(text: &str, port: u16) -> Result<Vec<SocketAddr>, Jo
     if let Ok(address) = text.parse::<SocketAddr>() {
         return Ok(vec![address]);
     }
-    if let Ok(address) = text.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
+    if let Ok(address) = text
+        .trim_start_matches('[')
+        .trim_end_matches(']')
+        .parse::<IpAddr>()
+    {
         return Ok(vec![SocketAddr::new(address, port)]);
     }
-    let invalid = |reason: String| JoinError::Address { address: text.to_owned(), reason };
+    let invalid = |reason: String| JoinError::Address {
+        address: text.to_owned(),
+        reason,
+    };
     let (host, port) = match text.rsplit_once(':') {
         None => (text, port),
-        Some((host, digits)) => {
-            (host, digits.parse().map_err(|_| invalid("the port must be a number up to 65535".to_owned()))?)
-        }
+        Some((host, digits)) => (
+            host,
+            digits
+                .parse()
+                .map_err(|_| invalid("the port must be a number up to 65535".to_owned()))?,
+        ),
     };
-    Ok(tokio::net::lookup_host((host, port)).await.map_err(|error| invalid(error.to_string()))?.collect())
+    Ok(tokio::net::lookup_host((host, port))
+        .await
+        .map_err(|error| invalid(error.to_string()))?
+        .collect())
 }

@@ -1,8 +1,9 @@
 //! Encrypts gossip, so that only nodes with a shared key can send and read it.
 //!
-//! The cipher is AES-256-GCM. Each process derives its own key from the shared one by HKDF-SHA256 (RFC 5869) with a
-//! random salt; salt and message counter are sent along, so a nonce is never repeated under one key. The first bytes of
-//! the shared key's hash tell the receiver which key to use. Keys are shown only to operators who list them.
+//! The cipher is AES-256-GCM. Each process derives its own key from the shared one by HKDF-SHA256
+//! (RFC 5869) with a random salt; salt and message counter are sent along, so a nonce is never
+//! repeated under one key. The first bytes of the shared key's hash tell the receiver which key to
+//! use. Keys are shown only to operators who list them.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -69,7 +70,9 @@ struct Key {
 
 impl Key {
     fn parse(text: &str) -> Result<Key, KeyError> {
-        let secret = STANDARD.decode(text.trim()).map_err(|_| KeyError::Malformed)?;
+        let secret = STANDARD
+            .decode(text.trim())
+            .map_err(|_| KeyError::Malformed)?;
         if ![16, 24, 32].contains(&secret.len()) {
             return Err(KeyError::Malformed);
         }
@@ -123,16 +126,25 @@ impl fmt::Debug for Keyring {
 }
 
 impl Keyring {
-    /// Opens the stored keys and the configured one; without a configured key, gossip is not encrypted.
+    /// Opens the stored keys and the configured one; without a configured key, gossip is not
+    /// encrypted.
     ///
     /// # Errors
     /// When the configured key is malformed, or the key file cannot be read.
     pub fn open(options: KeyringOptions<'_>) -> Result<Keyring, KeyError> {
-        let KeyringOptions { key, data_dir, accept_plain, send_plain } = options;
+        let KeyringOptions {
+            key,
+            data_dir,
+            accept_plain,
+            send_plain,
+        } = options;
         let file = data_dir.map(|data_dir| data_dir.join(FILE));
         let stored = match &file {
             Some(path) if key.is_some() && path.exists() => {
-                std::fs::read_to_string(path).map_err(|source| KeyError::Storage { path: path.clone(), source })?
+                std::fs::read_to_string(path).map_err(|source| KeyError::Storage {
+                    path: path.clone(),
+                    source,
+                })?
             }
             _ => String::new(),
         };
@@ -141,7 +153,11 @@ impl Keyring {
             match Key::parse(line) {
                 Ok(key) => keys.push(key),
                 // The configured key remains, and `keyring -install` brings the others back.
-                Err(error) => warn!(file = FILE, error = &error as &dyn std::error::Error, "ignored a damaged line"),
+                Err(error) => warn!(
+                    file = FILE,
+                    error = &error as &dyn std::error::Error,
+                    "ignored a damaged line"
+                ),
             }
         }
         if let Some(key) = key {
@@ -151,9 +167,19 @@ impl Keyring {
             }
         }
         let mut salt = [0; SALT_LEN];
-        SystemRandom::new().fill(&mut salt).map_err(|_| KeyError::Random)?;
+        SystemRandom::new()
+            .fill(&mut salt)
+            .map_err(|_| KeyError::Random)?;
         let (keys, sent, dropped) = (RwLock::new(keys), AtomicU64::new(0), AtomicU64::new(0));
-        Ok(Keyring { keys, file, salt, sent, dropped, accept_plain, send_plain })
+        Ok(Keyring {
+            keys,
+            file,
+            salt,
+            sent,
+            dropped,
+            accept_plain,
+            send_plain,
+        })
     }
 
     /// Whether gossip is encrypted.
@@ -170,7 +196,11 @@ impl Keyring {
 
     /// Encrypts a message; it stays plain when there is no key, or this node does not encrypt yet.
     pub(super) fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
-        if self.send_plain { [&[PLAIN], plain].concat() } else { self.encrypt_secret(plain) }
+        if self.send_plain {
+            [&[PLAIN], plain].concat()
+        } else {
+            self.encrypt_secret(plain)
+        }
     }
 
     /// Whether a message that [`Self::decrypt`] accepted shows that its sender has a key.
@@ -178,7 +208,8 @@ impl Keyring {
         message.first() == Some(&ENCRYPTED)
     }
 
-    /// Encrypts a message even while the cluster migrates to encryption; it stays plain only when there is no key.
+    /// Encrypts a message even while the cluster migrates to encryption; it stays plain only when
+    /// there is no key.
     pub(crate) fn encrypt_secret(&self, plain: &[u8]) -> Vec<u8> {
         let keys = self.keys.read();
         let mut out = Vec::with_capacity(OVERHEAD + plain.len());
@@ -193,14 +224,17 @@ impl Keyring {
         out.extend_from_slice(&self.salt);
         out.extend_from_slice(&count.to_be_bytes());
         let mut body = plain.to_vec();
-        let cipher = key.process_key(&self.salt).expect("HKDF-SHA256 derives keys of 32 bytes");
+        let cipher = key
+            .process_key(&self.salt)
+            .expect("HKDF-SHA256 derives keys of 32 bytes");
         let sealed = cipher.seal_in_place_append_tag(nonce(count), Aad::from(&out[..]), &mut body);
         sealed.expect("messages are shorter than the limit of AES-GCM");
         out.extend_from_slice(&body);
         out
     }
 
-    /// Decrypts a message. Returns `None`, and counts the message as dropped, when it is not encrypted as required.
+    /// Decrypts a message. Returns `None`, and counts the message as dropped, when it is not
+    /// encrypted as required.
     pub(crate) fn decrypt(&self, message: &[u8]) -> Option<Vec<u8>> {
         let opened = self.try_decrypt(message);
         if opened.is_none() {
@@ -219,7 +253,11 @@ impl Keyring {
                 let salt = &head[1 + ID_LEN..1 + ID_LEN + SALT_LEN];
                 let count = u64::from_be_bytes(head[HEAD_LEN - 8..].try_into().ok()?);
                 let mut body = body.to_vec();
-                let plain = key.process_key(salt)?.open_in_place(nonce(count), Aad::from(head), &mut body).ok()?.len();
+                let plain = key
+                    .process_key(salt)?
+                    .open_in_place(nonce(count), Aad::from(head), &mut body)
+                    .ok()?
+                    .len();
                 body.truncate(plain);
                 Some(body)
             }
@@ -255,7 +293,10 @@ impl Keyring {
     /// See [`KeyError`].
     pub fn use_key(&self, text: &str) -> Result<(), KeyError> {
         self.change(text, |keys, key| {
-            let place = keys.iter().position(|other| *other == key).ok_or(KeyError::Unknown)?;
+            let place = keys
+                .iter()
+                .position(|other| *other == key)
+                .ok_or(KeyError::Unknown)?;
             let key = keys.remove(place);
             keys.insert(0, key);
             Ok(())
@@ -267,13 +308,15 @@ impl Keyring {
     /// # Errors
     /// See [`KeyError`].
     pub fn remove(&self, text: &str) -> Result<(), KeyError> {
-        self.change(text, |keys, key| match keys.iter().position(|other| *other == key) {
-            Some(0) => Err(KeyError::Primary),
-            Some(place) => {
-                keys.remove(place);
-                Ok(())
+        self.change(text, |keys, key| {
+            match keys.iter().position(|other| *other == key) {
+                Some(0) => Err(KeyError::Primary),
+                Some(place) => {
+                    keys.remove(place);
+                    Ok(())
+                }
+                None => Ok(()),
             }
-            None => Ok(()),
         })
     }
 
@@ -289,7 +332,10 @@ impl Keyring {
         let mut changed = keys.clone();
         change(&mut changed, Key::parse(text)?)?;
         if let Some(path) = &self.file {
-            store(path, &changed).map_err(|source| KeyError::Storage { path: path.clone(), source })?;
+            store(path, &changed).map_err(|source| KeyError::Storage {
+                path: path.clone(),
+                source,
+            })?;
         }
         *keys = changed;
         Ok(())
@@ -313,7 +359,12 @@ mod tests {
     use super::*;
 
     fn open(key: Option<&str>, data_dir: Option<&Path>) -> Keyring {
-        Keyring::open(KeyringOptions { key, data_dir, ..KeyringOptions::default() }).unwrap()
+        Keyring::open(KeyringOptions {
+            key,
+            data_dir,
+            ..KeyringOptions::default()
+        })
+        .unwrap()
     }
 
     fn key(byte: u8, len: usize) -> String {
@@ -333,7 +384,11 @@ mod tests {
             assert_eq!(same.decrypt(&sealed).as_deref(), Some(&b"hello"[..]));
             assert_eq!(other.decrypt(&sealed), None);
             assert_eq!(open.decrypt(&sealed), None);
-            assert_eq!(one.decrypt(&open.encrypt(b"hello")), None, "unencrypted messages are refused");
+            assert_eq!(
+                one.decrypt(&open.encrypt(b"hello")),
+                None,
+                "unencrypted messages are refused"
+            );
             for place in 0..sealed.len() {
                 let mut changed = sealed.clone();
                 changed[place] ^= 1;
@@ -346,13 +401,30 @@ mod tests {
     #[test]
     fn a_running_cluster_can_migrate_to_encryption() {
         let (key, plain) = (key(1, 32), open(None, None));
-        let soft =
-            KeyringOptions { key: Some(&key), accept_plain: true, send_plain: true, ..KeyringOptions::default() };
+        let soft = KeyringOptions {
+            key: Some(&key),
+            accept_plain: true,
+            send_plain: true,
+            ..KeyringOptions::default()
+        };
         let first = Keyring::open(soft).unwrap();
-        assert_eq!(plain.decrypt(&first.encrypt(b"x")).as_deref(), Some(&b"x"[..]));
-        assert_eq!(first.decrypt(&plain.encrypt(b"x")).as_deref(), Some(&b"x"[..]));
-        let second = Keyring::open(KeyringOptions { send_plain: false, ..soft }).unwrap();
-        assert_eq!(first.decrypt(&second.encrypt(b"x")).as_deref(), Some(&b"x"[..]));
+        assert_eq!(
+            plain.decrypt(&first.encrypt(b"x")).as_deref(),
+            Some(&b"x"[..])
+        );
+        assert_eq!(
+            first.decrypt(&plain.encrypt(b"x")).as_deref(),
+            Some(&b"x"[..])
+        );
+        let second = Keyring::open(KeyringOptions {
+            send_plain: false,
+            ..soft
+        })
+        .unwrap();
+        assert_eq!(
+            first.decrypt(&second.encrypt(b"x")).as_deref(),
+            Some(&b"x"[..])
+        );
         assert_eq!(plain.decrypt(&second.encrypt(b"x")), None);
     }
 
@@ -360,8 +432,15 @@ mod tests {
     fn a_damaged_line_of_the_file_does_not_keep_a_node_from_starting() {
         let data_dir = tempfile::tempdir().unwrap();
         let (configured, other) = (key(1, 32), key(2, 16));
-        std::fs::write(data_dir.path().join(FILE), format!("{other}\n{}", &configured[..9])).unwrap();
-        assert_eq!(open(Some(&configured), Some(data_dir.path())).list(), [other, configured]);
+        std::fs::write(
+            data_dir.path().join(FILE),
+            format!("{other}\n{}", &configured[..9]),
+        )
+        .unwrap();
+        assert_eq!(
+            open(Some(&configured), Some(data_dir.path())).list(),
+            [other, configured]
+        );
     }
 
     #[test]
@@ -381,7 +460,10 @@ mod tests {
         assert!(matches!(ring.install("short"), Err(KeyError::Malformed)));
         let again = open(Some(&new), Some(data_dir.path()));
         assert_eq!(again.list(), [new]);
-        assert!(matches!(open(None, None).install(&old), Err(KeyError::Empty)));
+        assert!(matches!(
+            open(None, None).install(&old),
+            Err(KeyError::Empty)
+        ));
         assert_eq!(format!("{again:?}"), "Keyring(1 keys)");
     }
 }

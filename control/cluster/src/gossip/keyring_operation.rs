@@ -18,13 +18,14 @@ pub struct KeyReport {
     pub primary: BTreeMap<String, usize>,
     /// The number of members that were asked.
     pub members: usize,
-    /// The report for the servers alone, which Consul's clients know as the WAN pool. `None` if only this node was
-    /// asked.
+    /// The report for the servers alone, which Consul's clients know as the WAN pool. `None` if
+    /// only this node was asked.
     pub servers: Option<Box<KeyReport>>,
 }
 
 impl Gossip {
-    /// Applies an operation to the keyring of this node, then, unless `local_only`, to those of all members that are up.
+    /// Applies an operation to the keyring of this node, then, unless `local_only`, to those of all
+    /// members that are up.
     pub async fn keys(&self, operation: KeyOperation, key: &str, local_only: bool) -> KeyReport {
         let mut report = KeyReport::default();
         let own = apply(&self.keyring, operation, key);
@@ -35,17 +36,26 @@ impl Gossip {
         let members = self.members();
         let mut servers = KeyReport::default();
         let is_own = |member: &&Member| member.info.name.eq_ignore_ascii_case(&self.name);
-        if members.iter().find(is_own).is_some_and(|member| member.info.is_server()) {
+        if members
+            .iter()
+            .find(is_own)
+            .is_some_and(|member| member.info.is_server())
+        {
             servers.add(&self.name, own.clone());
         }
         report.add(&self.name, own);
-        let others = members.iter().filter(|member| member.is_up() && !is_own(member));
+        let others = members
+            .iter()
+            .filter(|member| member.is_up() && !is_own(member));
         let requests = others.map(|member| async move {
             if !self.keyring.is_encrypting() {
                 // The request would carry its key in clear text.
                 return (member, Err(KeyError::Empty.to_string()));
             }
-            let request = Request::Keys { operation, key: key.to_owned() };
+            let request = Request::Keys {
+                operation,
+                key: key.to_owned(),
+            };
             let result = match self.ask(member.info.gossip, &request).await {
                 Ok(Response::Keys(keys)) => Ok(keys),
                 Ok(Response::Refused(reason)) => Err(reason),
@@ -86,7 +96,11 @@ impl KeyReport {
 }
 
 /// Applies an operation to the keyring of this node and returns its keys, the primary one first.
-pub(super) fn apply(keyring: &Keyring, operation: KeyOperation, key: &str) -> Result<Vec<String>, String> {
+pub(super) fn apply(
+    keyring: &Keyring,
+    operation: KeyOperation,
+    key: &str,
+) -> Result<Vec<String>, String> {
     let result = match operation {
         KeyOperation::List if keyring.is_encrypting() => Ok(()),
         KeyOperation::List => Err(KeyError::Empty),
@@ -94,5 +108,7 @@ pub(super) fn apply(keyring: &Keyring, operation: KeyOperation, key: &str) -> Re
         KeyOperation::Use => keyring.use_key(key),
         KeyOperation::Remove => keyring.remove(key),
     };
-    result.map(|()| keyring.list()).map_err(|error| error.to_string())
+    result
+        .map(|()| keyring.list())
+        .map_err(|error| error.to_string())
 }

@@ -1,8 +1,8 @@
 //! What a member states about itself; gossip spreads it as the member's identity.
 //!
-//! The values are fixed while the process runs, except the incarnation: it grows when the process starts again, and when
-//! the member refutes that it is down. Of two members with the same name, gossip keeps the one with the higher
-//! incarnation.
+//! The values are fixed while the process runs, except the incarnation: it grows when the process
+//! starts again, and when the member refutes that it is down. Of two members with the same name,
+//! gossip keeps the one with the higher incarnation.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,8 @@ pub enum MemberRole {
     Server {
         /// Whether it is configured to start a cluster alone.
         bootstrap: bool,
-        /// The number of servers that it is configured to start a cluster with (`bootstrap_expect`); 0 when not set.
+        /// The number of servers that it is configured to start a cluster with
+        /// (`bootstrap_expect`); 0 when not set.
         expect: u32,
     },
     /// A learner that never votes.
@@ -41,8 +42,9 @@ pub struct MemberInfo {
     pub raft_id: u64,
     /// The role.
     pub role: MemberRole,
-    /// Orders the starts of the node: the time of the start in milliseconds since 1970, or one more than the highest
-    /// incarnation that other members know; incremented with each refutation.
+    /// Orders the starts of the node: the time of the start in milliseconds since 1970, or one
+    /// more than the highest incarnation that other members know; incremented with each
+    /// refutation.
     pub incarnation: u64,
 }
 
@@ -64,7 +66,10 @@ impl foca::Identity for MemberInfo {
     type Addr = String;
 
     fn renew(&self) -> Option<MemberInfo> {
-        Some(MemberInfo { incarnation: self.incarnation + 1, ..self.clone() })
+        Some(MemberInfo {
+            incarnation: self.incarnation + 1,
+            ..self.clone()
+        })
     }
 
     fn addr(&self) -> String {

@@ -1,8 +1,8 @@
 //! The member list and the status of each member. Pure: the time is an argument.
 //!
-//! foca only knows up and down. A member that announced its leave before it went down has left; any other one that went
-//! down has failed. An update with a lower incarnation than the known one is outdated and ignored. The gossip task
-//! changes the list; all other code reads copies of it.
+//! foca only knows up and down. A member that announced its leave before it went down has left; any
+//! other one that went down has failed. An update with a lower incarnation than the known one is
+//! outdated and ignored. The gossip task changes the list; all other code reads copies of it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -90,13 +90,18 @@ impl MemberList {
     /// Finds a member by its identity in the Raft log.
     #[must_use]
     pub fn by_raft_id(&self, id: u64) -> Option<&Member> {
-        self.members.values().find(|member| member.info.raft_id == id)
+        self.members
+            .values()
+            .find(|member| member.info.raft_id == id)
     }
 
     /// The number of members with a status.
     #[must_use]
     pub fn count(&self, status: MemberStatus) -> usize {
-        self.members.values().filter(|member| member.status == status).count()
+        self.members
+            .values()
+            .filter(|member| member.status == status)
+            .count()
     }
 
     /// The number of members of any status.
@@ -111,13 +116,21 @@ impl MemberList {
         self.members.is_empty()
     }
 
-    /// For tests: a list of members that are up, from name, identity in the Raft log, and whether it is a server.
+    /// For tests: a list of members that are up, from name, identity in the Raft log, and whether
+    /// it is a server.
     #[cfg(any(test, feature = "testing"))]
     pub fn of(members: &[(&str, u64, bool)]) -> MemberList {
         use super::member_info::MemberRole;
         let mut list = MemberList::default();
         for (name, raft_id, server) in members {
-            let role = if *server { MemberRole::Server { bootstrap: false, expect: 0 } } else { MemberRole::Client };
+            let role = if *server {
+                MemberRole::Server {
+                    bootstrap: false,
+                    expect: 0,
+                }
+            } else {
+                MemberRole::Client
+            };
             let info = MemberInfo {
                 name: (*name).to_owned(),
                 node_id: String::new(),
@@ -148,25 +161,39 @@ impl MemberList {
     #[cfg(any(test, feature = "testing"))]
     pub fn leaving(self, names: &[&str]) -> MemberList {
         let mut list = self.failing(names);
-        names.iter().for_each(|name| list.leave(name, u64::MAX, Instant::now()));
+        names
+            .iter()
+            .for_each(|name| list.leave(name, u64::MAX, Instant::now()));
         list
     }
 
     fn insert(&mut self, info: MemberInfo, status: MemberStatus, now: Instant) {
         // A valid node never has an invalid name, so the input is wrong or hostile.
-        let Ok(name) = NodeName::parse(&info.name) else { return };
+        let Ok(name) = NodeName::parse(&info.name) else {
+            return;
+        };
         let since = match self.members.get(&info.folded_name()) {
             Some(known) if known.status == status => known.since,
             _ => now,
         };
-        self.members.insert(info.folded_name(), Member { name, info, status, since });
+        self.members.insert(
+            info.folded_name(),
+            Member {
+                name,
+                info,
+                status,
+                since,
+            },
+        );
     }
 
     /// Records that gossip found a member up.
     pub(super) fn member_up(&mut self, info: &MemberInfo, now: Instant) {
         match self.get(&info.name) {
             Some(known) if known.info.incarnation > info.incarnation => {}
-            Some(known) if known.info.incarnation == info.incarnation && known.status == MemberStatus::Leaving => {}
+            Some(known)
+                if known.info.incarnation == info.incarnation
+                    && known.status == MemberStatus::Leaving => {}
             _ => self.insert(info.clone(), MemberStatus::Alive, now),
         }
     }
@@ -175,7 +202,9 @@ impl MemberList {
     pub(super) fn member_down(&mut self, info: &MemberInfo, now: Instant) {
         let status = match self.get(&info.name) {
             Some(known) if known.info.incarnation > info.incarnation => return,
-            Some(known) if matches!(known.status, MemberStatus::Leaving | MemberStatus::Left) => MemberStatus::Left,
+            Some(known) if matches!(known.status, MemberStatus::Leaving | MemberStatus::Left) => {
+                MemberStatus::Left
+            }
             Some(_) => MemberStatus::Failed,
             None => return,
         };
@@ -206,7 +235,10 @@ impl MemberList {
 
     /// Records that a member that was ordered to leave stays.
     pub(super) fn cancel_leave(&mut self, name: &str, now: Instant) {
-        if let Some(known) = self.get(name).filter(|known| known.status == MemberStatus::Leaving) {
+        if let Some(known) = self
+            .get(name)
+            .filter(|known| known.status == MemberStatus::Leaving)
+        {
             let info = known.info.clone();
             self.insert(info, MemberStatus::Alive, now);
         }
@@ -219,7 +251,8 @@ impl MemberList {
         }
     }
 
-    /// Removes members whose retention after they left or failed is over. Returns whether there were any.
+    /// Removes members whose retention after they left or failed is over. Returns whether there
+    /// were any.
     pub(super) fn remove_expired(&mut self, failed_retention: Duration, now: Instant) -> bool {
         let before = self.members.len();
         self.members.retain(|_, member| {
@@ -235,10 +268,17 @@ impl MemberList {
 
     /// The list, as it is sent to another node.
     pub(super) fn rows(&self) -> Vec<MemberRow> {
-        self.members.values().map(|member| MemberRow { info: member.info.clone(), status: member.status }).collect()
+        self.members
+            .values()
+            .map(|member| MemberRow {
+                info: member.info.clone(),
+                status: member.status,
+            })
+            .collect()
     }
 
-    /// Merges the list of another node, for members that are down only: whether a member is up is decided by foca.
+    /// Merges the list of another node, for members that are down only: whether a member is up is
+    /// decided by foca.
     pub(super) fn merge(&mut self, rows: Vec<MemberRow>, now: Instant) {
         for MemberRow { info, status } in rows {
             if matches!(status, MemberStatus::Alive | MemberStatus::Leaving) {
@@ -247,7 +287,9 @@ impl MemberList {
             let newer = match self.get(&info.name) {
                 None => true,
                 Some(known) if known.is_up() => false,
-                Some(known) if known.info.incarnation == info.incarnation => status == MemberStatus::Left,
+                Some(known) if known.info.incarnation == info.incarnation => {
+                    status == MemberStatus::Left
+                }
                 Some(known) => known.info.incarnation < info.incarnation,
             };
             if newer {
@@ -262,8 +304,15 @@ mod tests {
     use super::*;
 
     fn info(name: &str, incarnation: u64) -> MemberInfo {
-        let member = MemberList::of(&[("n", 4, false)]).members.remove("n").unwrap();
-        MemberInfo { name: name.to_owned(), incarnation, ..member.info }
+        let member = MemberList::of(&[("n", 4, false)])
+            .members
+            .remove("n")
+            .unwrap();
+        MemberInfo {
+            name: name.to_owned(),
+            incarnation,
+            ..member.info
+        }
     }
 
     fn status(members: &MemberList, name: &str) -> Option<MemberStatus> {
@@ -318,7 +367,10 @@ mod tests {
         members.leave("a", 1, now);
         other.merge(members.rows(), now);
         assert_eq!(status(&other, "a"), Some(MemberStatus::Left));
-        assert!(!other.remove_expired(LEFT_RETENTION, now + LEFT_RETENTION - Duration::from_secs(1)));
+        assert!(!other.remove_expired(
+            LEFT_RETENTION,
+            now + LEFT_RETENTION - Duration::from_secs(1)
+        ));
         assert!(other.remove_expired(LEFT_RETENTION, now + LEFT_RETENTION));
         assert!(other.is_empty());
     }

@@ -1,8 +1,9 @@
 //! Membership by gossip: which nodes are up, which are gone, and broadcasts to all of them.
 //!
-//! The protocol is SWIM (Das et al. 2002), implemented by foca, over UDP; whole member lists travel over TCP when two
-//! nodes connect. Delivery is best effort, so nothing durable is sent this way. Round-trip times measured here give each
-//! node its network coordinate. [`Gossip`] is the handle; no type of foca is visible outside this module.
+//! The protocol is SWIM (Das et al. 2002), implemented by foca, over UDP; whole member lists travel
+//! over TCP when two nodes connect. Delivery is best effort, so nothing durable is sent this way.
+//! Round-trip times measured here give each node its network coordinate. [`Gossip`] is the handle;
+//! no type of foca is visible outside this module.
 
 pub(crate) mod allowed_networks;
 mod broadcast;

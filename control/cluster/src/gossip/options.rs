@@ -30,6 +30,10 @@ impl GossipSockets {
     /// Sockets of the system.
     #[must_use]
     pub fn new(udp: UdpSocket, tcp: TcpListener) -> GossipSockets {
-        GossipSockets { udp: Arc::new(udp), tcp: Box::new(tcp), dialer: Arc::new(TcpDialer) }
+        GossipSockets {
+            udp: Arc::new(udp),
+            tcp: Box::new(tcp),
+            dialer: Arc::new(TcpDialer),
+        }
     }
 }

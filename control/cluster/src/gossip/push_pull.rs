@@ -1,7 +1,9 @@
-//! Requests between two members over TCP: exchange of whole member lists (push/pull), and keyring operations.
+//! Requests between two members over TCP: exchange of whole member lists (push/pull), and keyring
+//! operations.
 //!
-//! A connection carries one request and one response, each a length and a message encrypted as datagrams are. foca sends
-//! a new member only a few members per packet; the exchange gives both sides the whole list at once.
+//! A connection carries one request and one response, each a length and a message encrypted as
+//! datagrams are. foca sends a new member only a few members per packet; the exchange gives both
+//! sides the whole list at once.
 
 use std::io;
 use std::sync::Arc;
@@ -25,10 +27,11 @@ const MESSAGE_MAX: usize = 16 << 20;
 const EXCHANGE_MAX: Duration = Duration::from_secs(5);
 
 /// A member closes the connection when it cannot read the request.
-const NO_ANSWER: &str =
-    "the other node closed the connection without a response; check that `encrypt` is the same on both";
+const NO_ANSWER: &str = "the other node closed the connection without a response; check that \
+                         `encrypt` is the same on both";
 
-/// Only a holder of a key may list or change keys, even while other gossip is accepted without encryption.
+/// Only a holder of a key may list or change keys, even while other gossip is accepted without
+/// encryption.
 const NOT_ENCRYPTED: &str = "keyring operations must be encrypted with a gossip key";
 
 /// A node's view of the cluster.
@@ -68,7 +71,10 @@ pub(super) enum Request {
     /// Merge this state, and return yours.
     PushPull(Box<ClusterState>),
     /// Apply this operation to your keyring.
-    Keys { operation: KeyOperation, key: String },
+    Keys {
+        operation: KeyOperation,
+        key: String,
+    },
 }
 
 /// The response to a request.
@@ -91,11 +97,20 @@ pub(super) async fn send<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> io::Result<Response> {
     let exchange = async {
         let mut stream = connecting.await?;
-        write(keyring, statements, &mut stream, request, matches!(request, Request::Keys { .. })).await?;
-        let response = read(&mut stream).await.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => io::Error::new(error.kind(), NO_ANSWER),
-            _ => error,
-        })?;
+        write(
+            keyring,
+            statements,
+            &mut stream,
+            request,
+            matches!(request, Request::Keys { .. }),
+        )
+        .await?;
+        let response = read(&mut stream)
+            .await
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::UnexpectedEof => io::Error::new(error.kind(), NO_ANSWER),
+                _ => error,
+            })?;
         decode(keyring, statements, &response)
     };
     within_limit(exchange).await
@@ -116,7 +131,14 @@ pub(super) async fn serve<F: Future<Output = Response>>(
             }
             request => answer(request).await,
         };
-        write(keyring, statements, &mut stream, &response, matches!(response, Response::Keys(_))).await?;
+        write(
+            keyring,
+            statements,
+            &mut stream,
+            &response,
+            matches!(response, Response::Keys(_)),
+        )
+        .await?;
         stream.shutdown().await
     };
     within_limit(exchange).await
@@ -125,7 +147,10 @@ pub(super) async fn serve<F: Future<Output = Response>>(
 async fn within_limit<T>(exchange: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match tokio::time::timeout(EXCHANGE_MAX, exchange).await {
         Ok(result) => result,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no response within {EXCHANGE_MAX:?}"))),
+        Err(_) => Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("no response within {EXCHANGE_MAX:?}"),
+        )),
     }
 }
 
@@ -138,9 +163,16 @@ async fn write(
 ) -> io::Result<()> {
     let mut plain = postcard::to_extend(message, vec![FORMAT]).map_err(io::Error::other)?;
     plain.extend(statements.encode());
-    let sealed = if has_keys { keyring.encrypt_secret(&plain) } else { keyring.encrypt(&plain) };
-    let length = u32::try_from(sealed.len()).ok().filter(|_| sealed.len() <= MESSAGE_MAX);
-    let length = length.ok_or_else(|| io::Error::other(format!("the message exceeds {MESSAGE_MAX} bytes")))?;
+    let sealed = if has_keys {
+        keyring.encrypt_secret(&plain)
+    } else {
+        keyring.encrypt(&plain)
+    };
+    let length = u32::try_from(sealed.len())
+        .ok()
+        .filter(|_| sealed.len() <= MESSAGE_MAX);
+    let length = length
+        .ok_or_else(|| io::Error::other(format!("the message exceeds {MESSAGE_MAX} bytes")))?;
     stream.write_all(&length.to_be_bytes()).await?;
     stream.write_all(&sealed).await
 }
@@ -161,14 +193,22 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
 }
 
 /// Decrypts and decodes a message, and records the statements that follow it.
-pub(super) fn decode<T: DeserializeOwned>(keyring: &Keyring, statements: &Statements, sealed: &[u8]) -> io::Result<T> {
+pub(super) fn decode<T: DeserializeOwned>(
+    keyring: &Keyring,
+    statements: &Statements,
+    sealed: &[u8],
+) -> io::Result<T> {
     let invalid = |text: &str| io::Error::new(io::ErrorKind::InvalidData, text.to_owned());
     let plain = keyring.decrypt(sealed).ok_or_else(|| {
-        invalid("the message is not encrypted with a key of this node; check that `encrypt` is the same on both nodes")
+        invalid(
+            "the message is not encrypted with a key of this node; check that `encrypt` is the \
+             same on both nodes",
+        )
     })?;
     match plain.split_first() {
         Some((&FORMAT, rest)) => {
-            let (message, rest) = postcard::take_from_bytes(rest).map_err(|_| invalid("the message is malformed"))?;
+            let (message, rest) =
+                postcard::take_from_bytes(rest).map_err(|_| invalid("the message is malformed"))?;
             statements.receive(rest);
             Ok(message)
         }

@@ -1,4 +1,5 @@
-//! Repeats the exchange of member lists with known members, so that a node catches up after a network partition.
+//! Repeats the exchange of member lists with known members, so that a node catches up after a
+//! network partition.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,8 +17,9 @@ const EXCHANGES_PER_PERIOD: usize = 32;
 /// The time between two periodic exchanges.
 const PERIOD: Duration = Duration::from_secs(15);
 
-/// Runs until stopped. Exchanges lists at once with a member that is up again, and periodically with a failed member and
-/// with one that is up. The failed one matters when all others are down: foca then contacts none of them.
+/// Runs until stopped. Exchanges lists at once with a member that is up again, and periodically
+/// with a failed member and with one that is up. The failed one matters when all others are down:
+/// foca then contacts none of them.
 pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
     let mut members = gossip.subscribe();
     let mut failed = BTreeSet::new();
@@ -51,15 +53,25 @@ pub(super) async fn run(gossip: Gossip, stop: CancellationToken) {
     }
 }
 
-/// One failed member, and one that is up. The latter is skipped at random in a large cluster, which keeps the total at
-/// about [`EXCHANGES_PER_PERIOD`].
+/// One failed member, and one that is up. The latter is skipped at random in a large cluster, which
+/// keeps the total at about [`EXCHANGES_PER_PERIOD`].
 fn periodic_targets(gossip: &Gossip) -> Vec<MemberInfo> {
     let members = gossip.members();
     let random = |wanted: fn(&Member) -> bool| {
-        let others = members.iter().filter(|member| !member.name.as_str().eq_ignore_ascii_case(&gossip.name));
+        let others = members
+            .iter()
+            .filter(|member| !member.name.as_str().eq_ignore_ascii_case(&gossip.name));
         fastrand::choice(others.filter(|member| wanted(member)).collect::<Vec<_>>())
     };
     let failed = random(|member| member.status == MemberStatus::Failed);
-    let up = if fastrand::usize(0..=members.len() / EXCHANGES_PER_PERIOD) == 0 { random(Member::is_up) } else { None };
-    failed.into_iter().chain(up).map(|member| member.info.clone()).collect()
+    let up = if fastrand::usize(0..=members.len() / EXCHANGES_PER_PERIOD) == 0 {
+        random(Member::is_up)
+    } else {
+        None
+    };
+    failed
+        .into_iter()
+        .chain(up)
+        .map(|member| member.info.clone())
+        .collect()
 }

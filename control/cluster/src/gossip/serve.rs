@@ -31,49 +31,72 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
             () = stop.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else {
+            return;
+        };
         match accepted {
             Ok((stream, from)) => {
-                let Ok(descriptor) = Descriptor::take(Purpose::FromNode) else { continue };
+                let Ok(descriptor) = Descriptor::take(Purpose::FromNode) else {
+                    continue;
+                };
                 let gossip = gossip.clone();
                 tokio::spawn(async move {
-                    let served = push_pull::serve(&gossip.keyring, &gossip.statements, stream, |request| {
-                        answer(&gossip, request)
-                    })
-                    .await;
+                    let served =
+                        push_pull::serve(&gossip.keyring, &gossip.statements, stream, |request| {
+                            answer(&gossip, request)
+                        })
+                        .await;
                     if let Err(error) = served {
-                        debug!(error = &error as &dyn std::error::Error, %from, "gossip request over TCP failed");
+                        debug!(
+                            error = &error as &dyn std::error::Error,
+                            %from,
+                            "gossip request over TCP failed"
+                        );
                     }
                     drop((permit, descriptor));
                 });
             }
             Err(error) => {
-                warn!(error = &error as &dyn std::error::Error, "accepting a gossip connection failed; retrying");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "accepting a gossip connection failed; retrying"
+                );
                 tokio::time::sleep(ACCEPT_RETRY).await;
             }
         }
     }
 }
 
-/// Finds another running member with the identity of a node. A member that does not respond has probably restarted at
-/// another address.
+/// Finds another running member with the identity of a node. A member that does not respond has
+/// probably restarted at another address.
 async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInfo> {
     let members = gossip.members();
     let same = |known: &&Member| {
         let known = &known.info;
-        (known.raft_id == node.raft_id || known.node_id == node.node_id) && known.gossip != node.gossip
+        (known.raft_id == node.raft_id || known.node_id == node.node_id)
+            && known.gossip != node.gossip
     };
-    let holder = members.iter().filter(|member| member.is_up()).find(same)?.info.clone();
+    let holder = members
+        .iter()
+        .filter(|member| member.is_up())
+        .find(same)?
+        .info
+        .clone();
     if holder.name.eq_ignore_ascii_case(&gossip.name) {
         return Some(holder);
     }
     // Another member may have the address by now, so the response must come from the holder.
     let request = Request::PushPull(Box::new(gossip.cluster_state().await.ok()?));
     let response = gossip.ask(holder.gossip, &request);
-    let Response::State(state) = tokio::time::timeout(HOLDER_RESPONSE_MAX, response).await.ok()?.ok()? else {
+    let Response::State(state) = tokio::time::timeout(HOLDER_RESPONSE_MAX, response)
+        .await
+        .ok()?
+        .ok()?
+    else {
         return None;
     };
-    (state.sender.raft_id == holder.raft_id && state.sender.node_id == holder.node_id).then_some(holder)
+    (state.sender.raft_id == holder.raft_id && state.sender.node_id == holder.node_id)
+        .then_some(holder)
 }
 
 async fn answer(gossip: &Gossip, request: Request) -> Response {
@@ -81,18 +104,28 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
         Request::PushPull(theirs) => {
             let (member, address) = (theirs.sender.name.clone(), theirs.sender.gossip);
             let refused = |reason: String| {
-                warn!(member, %address, reason, "refused a node that wants to exchange member lists");
+                warn!(
+                    member,
+                    %address,
+                    reason,
+                    "refused a node that wants to exchange member lists"
+                );
                 Response::Refused(reason)
             };
             if let Some(holder) = identity_holder(gossip, &theirs.sender).await {
                 return refused(format!(
-                    "{DUPLICATE}, {}, is in use by member {} at {}; if its data directory is a copy, delete it",
+                    "{DUPLICATE}, {}, is in use by member {} at {}; if its data directory is a \
+                     copy, delete it",
                     theirs.sender.node_id, holder.name, holder.gossip
                 ));
             }
             let stopping = || Response::Refused("the control node is stopping".to_owned());
             let (answer, merged) = oneshot::channel();
-            if gossip.request(TaskRequest::MergeState(theirs, answer)).await.is_err() {
+            if gossip
+                .request(TaskRequest::MergeState(theirs, answer))
+                .await
+                .is_err()
+            {
                 return stopping();
             }
             match merged.await {
@@ -102,7 +135,8 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
             }
         }
         Request::Keys { operation, key } => {
-            keyring_operation::apply(&gossip.keyring, operation, &key).map_or_else(Response::Refused, Response::Keys)
+            keyring_operation::apply(&gossip.keyring, operation, &key)
+                .map_or_else(Response::Refused, Response::Keys)
         }
     }
 }

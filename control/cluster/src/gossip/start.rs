@@ -1,4 +1,5 @@
-//! Starting gossip: the task that speaks the protocol, the TCP listener, and the loop that rejoins lost members.
+//! Starting gossip: the task that speaks the protocol, the TCP listener, and the loop that rejoins
+//! lost members.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ const REQUESTS_MAX: usize = 256;
 const EVENTS_MAX: usize = 1024;
 
 impl Gossip {
-    /// Starts gossip with this node as the only member. The second value delivers received user events.
+    /// Starts gossip with this node as the only member. The second value delivers received user
+    /// events.
     #[must_use]
     pub fn start(
         local: MemberInfo,
@@ -34,7 +36,11 @@ impl Gossip {
         let (members_sender, members) = watch::channel(Arc::default());
         let (coordinate_sender, coordinate) = watch::channel(Coordinate::default());
         let (events_sender, events) = mpsc::channel(EVENTS_MAX);
-        let outputs = TaskOutputs { members: members_sender, events: events_sender, coordinate: coordinate_sender };
+        let outputs = TaskOutputs {
+            members: members_sender,
+            events: events_sender,
+            coordinate: coordinate_sender,
+        };
         let statements = Statements::new(local.raft_id, local.incarnation);
         let gossip = Gossip {
             requests,

@@ -1,8 +1,9 @@
 //! What members state about themselves beyond their identity: their cluster and their release.
 //!
-//! The identity is part of the format of release 0.3.0, whose nodes could not read a longer one. Statements travel beside
-//! it: after the messages of an exchange over TCP, where that release ignores them, and in datagrams of a kind that it
-//! ignores. A member without a statement runs that release.
+//! The identity is part of the format of release 0.3.0, whose nodes could not read a longer one.
+//! Statements travel beside it: after the messages of an exchange over TCP, where that release
+//! ignores them, and in datagrams of a kind that it ignores. A member without a statement runs that
+//! release.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use serde::{Deserialize, Serialize};
 const FORMAT: u8 = 1;
 /// The longest statement, in bytes.
 const STATEMENT_MAX: usize = 1024;
-/// At least the encoded length of the fields that were added since the first release with statements.
+/// At least the encoded length of the fields that were added since the first release with
+/// statements.
 const PADDING: usize = 16;
 
 /// What a member states about itself. Later releases append fields.
@@ -41,7 +43,8 @@ pub struct Statement {
     pub certificate: Option<(i64, i64)>,
 }
 
-/// A statement in transit. It stays encoded, so that members also forward fields that only later releases can read.
+/// A statement in transit. It stays encoded, so that members also forward fields that only later
+/// releases can read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Row {
     /// The member's identity in the Raft log.
@@ -53,8 +56,13 @@ struct Row {
 
 impl Row {
     fn new(raft_id: u64, revision: u64, statement: &Statement) -> Row {
-        let statement = postcard::to_allocvec(statement).expect("statements are plain data and always encode");
-        Row { raft_id, revision, statement }
+        let statement =
+            postcard::to_allocvec(statement).expect("statements are plain data and always encode");
+        Row {
+            raft_id,
+            revision,
+            statement,
+        }
     }
 
     fn read(&self) -> Option<Statement> {
@@ -75,11 +83,23 @@ impl Statements {
     /// States the release of this node. `start` is higher than at any earlier start.
     pub(super) fn new(own: u64, start: u64) -> Statements {
         let release = env!("CARGO_PKG_VERSION").to_owned();
-        let row = Row::new(own, start, &Statement { release, reads: NEWEST_COMMANDS, ..Statement::default() });
-        Statements { own, rows: Arc::new(RwLock::new(HashMap::from([(own, row)]))) }
+        let row = Row::new(
+            own,
+            start,
+            &Statement {
+                release,
+                reads: NEWEST_COMMANDS,
+                ..Statement::default()
+            },
+        );
+        Statements {
+            own,
+            rows: Arc::new(RwLock::new(HashMap::from([(own, row)]))),
+        }
     }
 
-    /// Changes what this node states from now on. Callers can run at the same time: none undoes the change of another.
+    /// Changes what this node states from now on. Callers can run at the same time: none undoes the
+    /// change of another.
     pub(super) fn update(&self, change: impl FnOnce(Statement) -> Statement) {
         let mut rows = self.rows.write();
         let known = rows.get(&self.own);
@@ -107,14 +127,23 @@ impl Statements {
 
     /// Records received statements that are newer than the known ones. Anything else is ignored.
     pub(super) fn receive(&self, bytes: &[u8]) {
-        let Some((&FORMAT, bytes)) = bytes.split_first() else { return };
-        let Ok(received) = postcard::from_bytes::<Vec<Row>>(bytes) else { return };
+        let Some((&FORMAT, bytes)) = bytes.split_first() else {
+            return;
+        };
+        let Ok(received) = postcard::from_bytes::<Vec<Row>>(bytes) else {
+            return;
+        };
         let mut rows = self.rows.write();
         for row in received {
-            let is_newer = rows.get(&row.raft_id).is_none_or(|known| known.revision < row.revision);
+            let is_newer = rows
+                .get(&row.raft_id)
+                .is_none_or(|known| known.revision < row.revision);
             if row.raft_id == self.own {
                 // The statement comes from an earlier process of this node, whose clock was ahead.
-                if let Some(own) = rows.get_mut(&self.own).filter(|own| own.statement != row.statement && is_newer) {
+                if let Some(own) = rows
+                    .get_mut(&self.own)
+                    .filter(|own| own.statement != row.statement && is_newer)
+                {
                     own.revision = row.revision.saturating_add(1);
                 }
             } else if is_newer && row.statement.len() <= STATEMENT_MAX {
@@ -125,7 +154,9 @@ impl Statements {
 
     /// Drops the statements of nodes that are not members.
     pub(super) fn retain(&self, is_member: impl Fn(u64) -> bool) {
-        self.rows.write().retain(|id, _| *id == self.own || is_member(*id));
+        self.rows
+            .write()
+            .retain(|id, _| *id == self.own || is_member(*id));
     }
 }
 
@@ -139,11 +170,21 @@ mod tests {
 
     #[test]
     fn members_learn_the_newest_statement_of_each_other() {
-        let (one, two, three) = (Statements::new(1, 10), Statements::new(2, 10), Statements::new(3, 10));
+        let (one, two, three) = (
+            Statements::new(1, 10),
+            Statements::new(2, 10),
+            Statements::new(3, 10),
+        );
         two.receive(&one.encode_own());
-        assert_eq!(two.of(1).map(|statement| statement.release), Some(env!("CARGO_PKG_VERSION").to_owned()));
+        assert_eq!(
+            two.of(1).map(|statement| statement.release),
+            Some(env!("CARGO_PKG_VERSION").to_owned())
+        );
         let old = two.encode();
-        one.update(|before| Statement { cluster: "c".to_owned(), ..before });
+        one.update(|before| Statement {
+            cluster: "c".to_owned(),
+            ..before
+        });
         two.receive(&one.encode());
         three.receive(&two.encode());
         three.receive(&old);
@@ -153,9 +194,15 @@ mod tests {
             "an older one changes nothing"
         );
         one.receive(&three.encode());
-        assert_eq!(one.of(1).map(|statement| statement.cluster), Some("c".to_owned()));
+        assert_eq!(
+            one.of(1).map(|statement| statement.cluster),
+            Some("c".to_owned())
+        );
         three.retain(|id| id == 2);
-        assert_eq!((three.of(1), three.of(2).is_some(), three.of(3).is_some()), (None, true, true));
+        assert_eq!(
+            (three.of(1), three.of(2).is_some(), three.of(3).is_some()),
+            (None, true, true)
+        );
     }
 
     #[test]
@@ -164,11 +211,17 @@ mod tests {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 for _ in 0..1000 {
-                    statements.update(|before| Statement { kept: before.kept + 1, ..before });
+                    statements.update(|before| Statement {
+                        kept: before.kept + 1,
+                        ..before
+                    });
                 }
             });
             for _ in 0..1000 {
-                statements.update(|before| Statement { cluster: format!("{}c", before.cluster), ..before });
+                statements.update(|before| Statement {
+                    cluster: format!("{}c", before.cluster),
+                    ..before
+                });
             }
         });
         let statement = statements.of(1).unwrap();
@@ -178,9 +231,15 @@ mod tests {
     #[test]
     fn statements_of_later_releases_are_passed_on_and_read_as_far_as_they_are_known() {
         let statements = Statements::new(1, 1);
-        let later =
-            postcard::to_allocvec(&("c", "9.1.0", 5u64, true, 7u32, false, false, 0u8, None::<u8>, 8u32)).unwrap();
-        let row = Row { raft_id: 2, revision: 1, statement: later };
+        let later = postcard::to_allocvec(&(
+            "c", "9.1.0", 5u64, true, 7u32, false, false, 0u8, None::<u8>, 8u32,
+        ))
+        .unwrap();
+        let row = Row {
+            raft_id: 2,
+            revision: 1,
+            statement: later,
+        };
         statements.receive(&encode(&[&row]));
         let expected = Statement {
             cluster: "c".into(),
@@ -192,8 +251,19 @@ mod tests {
         };
         assert_eq!(statements.of(2), Some(expected.clone()));
         let earlier = postcard::to_allocvec(&("c", "9.1.0", 5u64)).unwrap();
-        statements.receive(&encode(&[&Row { raft_id: 4, revision: 1, statement: earlier }]));
-        assert_eq!(statements.of(4), Some(Statement { observes: false, reads: 0, ..expected }));
+        statements.receive(&encode(&[&Row {
+            raft_id: 4,
+            revision: 1,
+            statement: earlier,
+        }]));
+        assert_eq!(
+            statements.of(4),
+            Some(Statement {
+                observes: false,
+                reads: 0,
+                ..expected
+            })
+        );
         let other = Statements::new(3, 1);
         other.receive(&statements.encode());
         assert_eq!(other.rows.read().get(&2), Some(&row));

@@ -1,7 +1,9 @@
-//! The task that runs the gossip protocol: it passes datagrams and timers to foca, and carries out what foca returns.
+//! The task that runs the gossip protocol: it passes datagrams and timers to foca, and carries out
+//! what foca returns.
 //!
-//! foca decides which members are up. This file owns the clock and the socket, updates the member list, and sends and
-//! receives broadcasts. Timers are returned to foca in the order in which they are due, as it requires.
+//! foca decides which members are up. This file owns the clock and the socket, updates the member
+//! list, and sends and receives broadcasts. Timers are returned to foca in the order in which they
+//! are due, as it requires.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,7 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant as StdInstant};
 
 use callboard_proto::coordinate::Coordinate;
-use foca::{AccumulatingRuntime, Foca, Member as FocaMember, OwnedNotification, PostcardCodec, Timer};
+use foca::{
+    AccumulatingRuntime, Foca, Member as FocaMember, OwnedNotification, PostcardCodec, Timer,
+};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -33,7 +37,8 @@ const PROBE: u8 = 2;
 const STATEMENT: u8 = 3;
 /// The time between two probes; each goes to a random member.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a member that was ordered to leave waits before it announces that it stays, so that the status is visible.
+/// How long a member that was ordered to leave waits before it announces that it stays, so that the
+/// status is visible.
 const STAY_DELAY: Duration = Duration::from_secs(1);
 /// The time between two removals of members that have been down for longer than their retention.
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(60);
@@ -45,7 +50,10 @@ pub(super) enum TaskRequest {
     /// Returns the state of this node.
     GetState(oneshot::Sender<ClusterState>),
     /// Merges the state of another node and returns the result.
-    MergeState(Box<ClusterState>, oneshot::Sender<Result<ClusterState, String>>),
+    MergeState(
+        Box<ClusterState>,
+        oneshot::Sender<Result<ClusterState, String>>,
+    ),
     /// Sends a broadcast.
     Broadcast(Broadcast),
     /// Broadcasts that this member leaves.
@@ -104,7 +112,13 @@ impl GossipTask {
         let mut members = MemberList::default();
         members.member_up(&local, StdInstant::now());
         let task = GossipTask {
-            foca: Foca::with_custom_broadcast(local, config(1), PeerRng, PostcardCodec, broadcasts.clone()),
+            foca: Foca::with_custom_broadcast(
+                local,
+                config(1),
+                PeerRng,
+                PostcardCodec,
+                broadcasts.clone(),
+            ),
             runtime: AccumulatingRuntime::new(),
             timers: BTreeMap::new(),
             scheduled: 0,
@@ -116,7 +130,9 @@ impl GossipTask {
             members,
             prune: Vec::new(),
             outputs,
-            probe: options.coordinates.then(|| CoordinateProbe::new(fastrand::Rng::new())),
+            probe: options
+                .coordinates
+                .then(|| CoordinateProbe::new(fastrand::Rng::new())),
             probe_messages: Vec::new(),
             stay_at: None,
             leaving: false,
@@ -128,7 +144,11 @@ impl GossipTask {
     }
 
     /// Runs until stopped.
-    pub(super) async fn run(mut self, mut requests: mpsc::Receiver<TaskRequest>, stop: CancellationToken) {
+    pub(super) async fn run(
+        mut self,
+        mut requests: mpsc::Receiver<TaskRequest>,
+        stop: CancellationToken,
+    ) {
         let mut datagram = vec![0; 64 * 1024];
         let mut removal = tokio::time::interval(REMOVAL_INTERVAL);
         removal.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -136,7 +156,8 @@ impl GossipTask {
         probing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = self.socket.clone();
         loop {
-            // A node that knows no other has nothing to probe or to send; its timers fire when one appears.
+            // A node that knows no other has nothing to probe or to send; its timers fire when one
+            // appears.
             let has_others = self.members.len() > 1 || self.foca.num_members() > 0;
             let due = self.next_timer().filter(|_| has_others);
             tokio::select! {
@@ -144,7 +165,10 @@ impl GossipTask {
                 received = socket.recv_from(&mut datagram) => match received {
                     Ok((length, from)) => self.receive(&datagram[..length], from),
                     // Usually the ICMP response to an earlier datagram to a node that is down.
-                    Err(error) => debug!(error = &error as &dyn std::error::Error, "receiving a gossip datagram failed"),
+                    Err(error) => debug!(
+                        error = &error as &dyn std::error::Error,
+                        "receiving a gossip datagram failed"
+                    ),
                 },
                 () = sleep_until(due) => self.fire_timers(),
                 () = sleep_until(self.stay_at) => {
@@ -182,7 +206,11 @@ impl GossipTask {
             Some((&FOCA, rest)) => self.foca.handle_data(rest, &mut self.runtime),
             Some((&STATEMENT, rest)) => return self.statements.receive(rest),
             Some((&PROBE, rest)) => {
-                match self.probe.as_mut().map(|probe| probe.receive(rest, StdInstant::now())) {
+                match self
+                    .probe
+                    .as_mut()
+                    .map(|probe| probe.receive(rest, StdInstant::now()))
+                {
                     Some(ProbeResult::Reply(reply)) => self.probe_messages.push((from, reply)),
                     Some(ProbeResult::Moved(coordinate)) => {
                         self.outputs.coordinate.send_replace(coordinate);
@@ -194,7 +222,11 @@ impl GossipTask {
             _ => return,
         };
         if let Err(error) = result {
-            debug!(error = &error as &dyn std::error::Error, %from, "ignored a malformed gossip datagram");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                %from,
+                "ignored a malformed gossip datagram"
+            );
         }
     }
 
@@ -202,26 +234,40 @@ impl GossipTask {
     fn probe_member(&mut self) {
         let Some(probe) = &mut self.probe else { return };
         let others: Vec<&MemberInfo> = self.foca.iter_members().map(|member| member.id()).collect();
-        let Some(member) = fastrand::choice(others) else { return };
+        let Some(member) = fastrand::choice(others) else {
+            return;
+        };
         if let Some(request) = probe.request(&member.folded_name(), StdInstant::now()) {
             self.probe_messages.push((member.gossip, request));
         }
     }
 
-    /// The next wake-up for timers. While there is nothing to send, the gossip timer is delayed until another timer
-    /// fires.
+    /// The next wake-up for timers. While there is nothing to send, the gossip timer is delayed
+    /// until another timer fires.
     fn next_timer(&self) -> Option<Instant> {
         let has_news = self.foca.updates_backlog() + self.foca.custom_broadcast_backlog() > 0;
-        let mut needed = self.timers.iter().filter(|(_, timer)| has_news || !matches!(timer, Timer::PeriodicGossip(_)));
+        let mut needed = self
+            .timers
+            .iter()
+            .filter(|(_, timer)| has_news || !matches!(timer, Timer::PeriodicGossip(_)));
         needed.next().map(|((at, _), _)| *at)
     }
 
     fn fire_timers(&mut self) {
         let now = Instant::now();
-        while self.timers.first_key_value().is_some_and(|((at, _), _)| *at <= now) {
-            let Some((_, timer)) = self.timers.pop_first() else { break };
+        while self
+            .timers
+            .first_key_value()
+            .is_some_and(|((at, _), _)| *at <= now)
+        {
+            let Some((_, timer)) = self.timers.pop_first() else {
+                break;
+            };
             if let Err(error) = self.foca.handle_timer(timer, &mut self.runtime) {
-                debug!(error = &error as &dyn std::error::Error, "ignored a gossip timer");
+                debug!(
+                    error = &error as &dyn std::error::Error,
+                    "ignored a gossip timer"
+                );
             }
             self.schedule_timers();
         }
@@ -239,19 +285,32 @@ impl GossipTask {
             }
             TaskRequest::Broadcast(broadcast) => self.broadcast(broadcast),
             TaskRequest::SendStatement => {
-                let (members, is_server) =
-                    (self.foca.iter_members().map(|it| it.id()), self.foca.identity().is_server());
-                self.statement_to.extend(members.filter(|it| is_server || it.is_server()).map(|it| it.gossip));
+                let (members, is_server) = (
+                    self.foca.iter_members().map(|it| it.id()),
+                    self.foca.identity().is_server(),
+                );
+                self.statement_to.extend(
+                    members
+                        .filter(|it| is_server || it.is_server())
+                        .map(|it| it.gossip),
+                );
             }
             TaskRequest::AnnounceLeave(answer) => {
                 self.leaving = true;
                 let local = self.foca.identity();
                 let (name, incarnation) = (local.name.clone(), local.incarnation);
-                self.broadcast(Broadcast::Leave { name, incarnation, prune: false });
+                self.broadcast(Broadcast::Leave {
+                    name,
+                    incarnation,
+                    prune: false,
+                });
                 let _ = answer.send(());
             }
             TaskRequest::Leave(answer) => {
-                for result in [self.foca.gossip(&mut self.runtime), self.foca.leave_cluster(&mut self.runtime)] {
+                for result in [
+                    self.foca.gossip(&mut self.runtime),
+                    self.foca.leave_cluster(&mut self.runtime),
+                ] {
                     if let Err(error) = result {
                         warn!(
                             error = &error as &dyn std::error::Error,
@@ -271,11 +330,23 @@ impl GossipTask {
             members.push(FocaMember::alive(sender.clone()));
         }
         let (time, events) = (self.broadcasts.time(), self.broadcasts.events());
-        ClusterState { sender, members, rows: self.members.rows(), time, events }
+        ClusterState {
+            sender,
+            members,
+            rows: self.members.rows(),
+            time,
+            events,
+        }
     }
 
     fn merge(&mut self, state: ClusterState) -> Result<(), String> {
-        let ClusterState { sender, members, rows, time, events } = state;
+        let ClusterState {
+            sender,
+            members,
+            rows,
+            time,
+            events,
+        } = state;
         let local = self.foca.identity();
         if sender.datacenter != local.datacenter {
             return Err(format!(
@@ -283,23 +354,35 @@ impl GossipTask {
                 sender.name, sender.datacenter, local.datacenter
             ));
         }
-        let cluster = |id| self.statements.of(id).map(|statement| statement.cluster).unwrap_or_default();
+        let cluster = |id| {
+            self.statements
+                .of(id)
+                .map(|statement| statement.cluster)
+                .unwrap_or_default()
+        };
         let (theirs, ours) = (cluster(sender.raft_id), cluster(local.raft_id));
         if !theirs.is_empty() && !ours.is_empty() && theirs != ours {
             return Err(format!(
-                "member {} belongs to the cluster {theirs}, and {} to {ours}; to move a node to another cluster, delete \
-                 its data directory",
+                "member {} belongs to the cluster {theirs}, and {} to {ours}; to move a node to \
+                 another cluster, delete its data directory",
                 sender.name, local.name
             ));
         }
         let same_name = if sender.folded_name() == local.folded_name() {
             Some(local)
         } else {
-            self.members.get(&sender.name).filter(|known| known.is_up()).map(|known| &known.info)
+            self.members
+                .get(&sender.name)
+                .filter(|known| known.is_up())
+                .map(|known| &known.info)
         };
-        if let Some(known) = same_name.filter(|known| known.raft_id != sender.raft_id && known.gossip != sender.gossip)
+        if let Some(known) = same_name
+            .filter(|known| known.raft_id != sender.raft_id && known.gossip != sender.gossip)
         {
-            return Err(format!("the name {} is already in use by the member at {}", known.name, known.gossip));
+            return Err(format!(
+                "the name {} is already in use by the member at {}",
+                known.name, known.gossip
+            ));
         }
         if self.members.len() == 1 {
             self.broadcasts.join(time);
@@ -308,32 +391,51 @@ impl GossipTask {
         self.broadcasts.receive_missed(events);
         self.surpass_earlier_process(&members, &rows);
         self.members.merge(rows, StdInstant::now());
-        let merged = self.foca.apply_many(members.into_iter(), true, &mut self.runtime);
+        let merged = self
+            .foca
+            .apply_many(members.into_iter(), true, &mut self.runtime);
         self.process_notifications();
         self.publish_members();
         merged.map_err(|error| format!("the member list is malformed: {error}"))
     }
 
-    /// Takes a higher incarnation than the one by which others know this node: members ignore messages with a lower
-    /// one, for example because the clock was set back since an earlier start.
+    /// Takes a higher incarnation than the one by which others know this node: members ignore
+    /// messages with a lower one, for example because the clock was set back since an earlier
+    /// start.
     fn surpass_earlier_process(&mut self, members: &[FocaMember<MemberInfo>], rows: &[MemberRow]) {
         let local = self.foca.identity();
-        let known = members.iter().map(FocaMember::id).chain(rows.iter().map(|row| &row.info));
-        let earlier = known.filter(|known| known.folded_name() == local.folded_name() && *known != local);
-        let Some(highest) = earlier.map(|known| known.incarnation).max() else { return };
+        let known = members
+            .iter()
+            .map(FocaMember::id)
+            .chain(rows.iter().map(|row| &row.info));
+        let earlier =
+            known.filter(|known| known.folded_name() == local.folded_name() && *known != local);
+        let Some(highest) = earlier.map(|known| known.incarnation).max() else {
+            return;
+        };
         if highest < local.incarnation {
             return;
         }
-        let renewed = MemberInfo { incarnation: highest.saturating_add(1), ..local.clone() };
-        match self.foca.change_identity(renewed.clone(), &mut self.runtime) {
+        let renewed = MemberInfo {
+            incarnation: highest.saturating_add(1),
+            ..local.clone()
+        };
+        match self
+            .foca
+            .change_identity(renewed.clone(), &mut self.runtime)
+        {
             Ok(()) => {
                 info!(
                     incarnation = renewed.incarnation,
-                    "other members knew a later start of this node; its clock may have been set back"
+                    "other members knew a later start of this node; its clock may have been set \
+                     back"
                 );
                 self.members.member_up(&renewed, StdInstant::now());
             }
-            Err(error) => warn!(error = &error as &dyn std::error::Error, "renewing the incarnation failed; retrying"),
+            Err(error) => warn!(
+                error = &error as &dyn std::error::Error,
+                "renewing the incarnation failed; retrying"
+            ),
         }
     }
 
@@ -344,7 +446,10 @@ impl GossipTask {
             self.broadcasts.receive_local(&encoded);
             return;
         }
-        let sent = self.foca.add_broadcast(&encoded).and_then(|_| self.foca.gossip(&mut self.runtime));
+        let sent = self
+            .foca
+            .add_broadcast(&encoded)
+            .and_then(|_| self.foca.gossip(&mut self.runtime));
         if let Err(error) = sent {
             warn!(
                 error = &error as &dyn std::error::Error,
@@ -372,12 +477,18 @@ impl GossipTask {
                     if let Some(probe) = &mut self.probe {
                         probe.remove_member(&member.folded_name());
                     }
-                    let status = self.members.get(&member.name).map(|member| member.status.as_str());
+                    let status = self
+                        .members
+                        .get(&member.name)
+                        .map(|member| member.status.as_str());
                     info!(member = member.name, status, "member is down");
                 }
                 OwnedNotification::Rename(old, new) => self.members.member_changed(&old, &new, now),
                 OwnedNotification::Rejoin(local) => {
-                    info!("other members had declared this node down; it rejoined with a new incarnation");
+                    info!(
+                        "other members had declared this node down; it rejoined with a new \
+                         incarnation"
+                    );
                     self.members.member_up(&local, now);
                 }
                 OwnedNotification::Active | OwnedNotification::Idle => {}
@@ -389,7 +500,9 @@ impl GossipTask {
         }
         let members = &mut self.members;
         self.prune.retain(|name| {
-            let left = members.get(name).is_none_or(|member| member.status == MemberStatus::Left);
+            let left = members
+                .get(name)
+                .is_none_or(|member| member.status == MemberStatus::Left);
             if left {
                 members.remove(name);
             }
@@ -403,22 +516,31 @@ impl GossipTask {
     /// Handles a new broadcast. Returns whether the member list may have changed.
     fn receive_broadcast(&mut self, broadcast: TimedBroadcast, now: StdInstant) -> bool {
         match broadcast.content {
-            Broadcast::Leave { name, incarnation, prune } => {
+            Broadcast::Leave {
+                name,
+                incarnation,
+                prune,
+            } => {
                 self.members.leave(&name, incarnation, now);
                 if prune && self.prune.len() < PRUNE_MAX {
                     self.prune.push(name.clone());
                 }
                 let local = self.foca.identity();
-                if !self.leaving && name.eq_ignore_ascii_case(&local.name) && incarnation >= local.incarnation {
+                if !self.leaving
+                    && name.eq_ignore_ascii_case(&local.name)
+                    && incarnation >= local.incarnation
+                {
                     info!("an operator ordered this member to leave, but it is up; it stays");
-                    self.prune.retain(|pruned| !pruned.eq_ignore_ascii_case(&name));
+                    self.prune
+                        .retain(|pruned| !pruned.eq_ignore_ascii_case(&name));
                     self.stay_at = Some(Instant::now() + STAY_DELAY);
                 }
                 true
             }
             Broadcast::Stay { name } => {
                 self.members.cancel_leave(&name, now);
-                self.prune.retain(|pruned| !pruned.eq_ignore_ascii_case(&name));
+                self.prune
+                    .retain(|pruned| !pruned.eq_ignore_ascii_case(&name));
                 true
             }
             Broadcast::Event(_) => {
@@ -443,7 +565,8 @@ impl GossipTask {
     fn schedule_timers(&mut self) {
         while let Some((after, timer)) = self.runtime.to_schedule() {
             self.scheduled += 1;
-            self.timers.insert((Instant::now() + after, self.scheduled), timer);
+            self.timers
+                .insert((Instant::now() + after, self.scheduled), timer);
         }
     }
 
@@ -455,7 +578,10 @@ impl GossipTask {
         if size != self.size {
             self.size = size;
             if let Err(error) = self.foca.set_config(config(size)) {
-                warn!(error = &error as &dyn std::error::Error, size, "adapting gossip to the cluster size failed");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    size, "adapting gossip to the cluster size failed"
+                );
             }
         }
         // Probes go first, because their round-trip time is measured.
@@ -479,7 +605,11 @@ impl GossipTask {
         plain.push(kind);
         plain.extend_from_slice(packet);
         if let Err(error) = self.socket.send_to(&self.keyring.encrypt(&plain), to).await {
-            debug!(error = &error as &dyn std::error::Error, %to, "sending a gossip datagram failed");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                %to,
+                "sending a gossip datagram failed"
+            );
         }
     }
 }

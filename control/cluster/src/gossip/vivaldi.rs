@@ -1,10 +1,11 @@
-//! Vivaldi (Dabek et al. 2004): network coordinates from measured round-trip times. Pure: time and randomness are
-//! arguments.
+//! Vivaldi (Dabek et al. 2004): network coordinates from measured round-trip times. Pure: time and
+//! randomness are arguments.
 //!
-//! Each measurement acts as a spring that moves this node towards the other one or away from it; the less certain this
-//! node's coordinate is, the farther. Two refinements come from Ledlie et al. 2007: the median of the last measurements
-//! of each link, and a weak pull to the origin, which prevents the whole space from drifting. The adjustment, a mean of
-//! the last estimation errors, is Consul's. The constants are those of the papers and of Consul.
+//! Each measurement acts as a spring that moves this node towards the other one or away from it;
+//! the less certain this node's coordinate is, the farther. Two refinements come from Ledlie et al.
+//! 2007: the median of the last measurements of each link, and a weak pull to the origin, which
+//! prevents the whole space from drifting. The adjustment, a mean of the last estimation errors, is
+//! Consul's. The constants are those of the papers and of Consul.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -55,9 +56,15 @@ impl Vivaldi {
         &self.coordinate
     }
 
-    /// Applies a measured round-trip time to another node. `rng` gives the direction when both have the same
-    /// coordinate.
-    pub(super) fn update(&mut self, node: &str, other: &Coordinate, rtt: Duration, rng: &mut fastrand::Rng) {
+    /// Applies a measured round-trip time to another node. `rng` gives the direction when both have
+    /// the same coordinate.
+    pub(super) fn update(
+        &mut self,
+        node: &str,
+        other: &Coordinate,
+        rtt: Duration,
+        rng: &mut fastrand::Rng,
+    ) {
         if rtt > RTT_MAX {
             return;
         }
@@ -66,8 +73,13 @@ impl Vivaldi {
         let adjusted = self.with_adjustment(&moved, other, seconds);
         let pulled = after_gravity(&adjusted, rng);
         // Only hostile input leads out of bounds; the coordinate then starts again at the origin.
-        self.coordinate =
-            checked(pulled.point(), pulled.error(), pulled.adjustment(), pulled.height()).unwrap_or_default();
+        self.coordinate = checked(
+            pulled.point(),
+            pulled.error(),
+            pulled.adjustment(),
+            pulled.height(),
+        )
+        .unwrap_or_default();
     }
 
     /// Drops the measurements of a node that is down.
@@ -78,7 +90,11 @@ impl Vivaldi {
     fn median(&mut self, node: &str, seconds: f64) -> f64 {
         self.measurements += 1;
         if self.links.len() >= LINKS_MAX && !self.links.contains_key(node) {
-            let oldest = self.links.iter().min_by_key(|(_, link)| link.last).map(|(name, _)| name.clone());
+            let oldest = self
+                .links
+                .iter()
+                .min_by_key(|(_, link)| link.last)
+                .map(|(name, _)| name.clone());
             if let Some(oldest) = oldest {
                 self.links.remove(&oldest);
             }
@@ -95,7 +111,12 @@ impl Vivaldi {
     }
 
     /// Applies the adjustment: half of the mean error, because the other node adds its half.
-    fn with_adjustment(&mut self, own: &Coordinate, other: &Coordinate, seconds: f64) -> Coordinate {
+    fn with_adjustment(
+        &mut self,
+        own: &Coordinate,
+        other: &Coordinate,
+        seconds: f64,
+    ) -> Coordinate {
         if self.errors.len() == ADJUSTMENT_WINDOW {
             self.errors.pop_front();
         }
@@ -110,14 +131,25 @@ fn checked(point: &Direction, error: f64, adjustment: f64, height: f64) -> Optio
 }
 
 /// The coordinate after the spring of one measurement has acted.
-fn after_measurement(own: &Coordinate, other: &Coordinate, seconds: f64, rng: &mut fastrand::Rng) -> Coordinate {
+fn after_measurement(
+    own: &Coordinate,
+    other: &Coordinate,
+    seconds: f64,
+    rng: &mut fastrand::Rng,
+) -> Coordinate {
     let distance = own.distance(other);
     let relative_error = (distance - seconds).abs() / seconds;
     // The share of this node in the uncertainty of both.
     let share = own.error() / (own.error() + other.error()).max(EPSILON);
     let error = ERROR_STEP * share * relative_error + own.error() * (1.0 - ERROR_STEP * share);
     let pushed = after_force(own, other, MOVE_STEP * share * (seconds - distance), rng);
-    checked(pushed.point(), error.min(ERROR_MAX), pushed.adjustment(), pushed.height()).unwrap_or(*own)
+    checked(
+        pushed.point(),
+        error.min(ERROR_MAX),
+        pushed.adjustment(),
+        pushed.height(),
+    )
+    .unwrap_or(*own)
 }
 
 /// The coordinate after the pull to the origin, which grows with the square of the distance.
@@ -127,11 +159,20 @@ fn after_gravity(own: &Coordinate, rng: &mut fastrand::Rng) -> Coordinate {
     after_force(own, &origin, -force, rng)
 }
 
-/// The coordinate after a move of `seconds` away from another point; the height changes in proportion.
-fn after_force(own: &Coordinate, from: &Coordinate, seconds: f64, rng: &mut fastrand::Rng) -> Coordinate {
+/// The coordinate after a move of `seconds` away from another point; the height changes in
+/// proportion.
+fn after_force(
+    own: &Coordinate,
+    from: &Coordinate,
+    seconds: f64,
+    rng: &mut fastrand::Rng,
+) -> Coordinate {
     let (direction, distance) = direction(own.point(), from.point(), rng);
     let mut point = *own.point();
-    point.iter_mut().zip(direction).for_each(|(number, share)| *number += share * seconds);
+    point
+        .iter_mut()
+        .zip(direction)
+        .for_each(|(number, share)| *number += share * seconds);
     let mut height = own.height();
     if distance > EPSILON {
         height = ((height + from.height()) * seconds / distance + height).max(HEIGHT_MIN);
@@ -139,10 +180,14 @@ fn after_force(own: &Coordinate, from: &Coordinate, seconds: f64, rng: &mut fast
     checked(&point, own.error(), own.adjustment(), height).unwrap_or(*own)
 }
 
-/// The direction from one point to another and their distance; a random direction when the points are equal.
+/// The direction from one point to another and their distance; a random direction when the points
+/// are equal.
 fn direction(to: &Direction, from: &Direction, rng: &mut fastrand::Rng) -> (Direction, f64) {
     let mut difference = [0.0; DIMENSIONS];
-    difference.iter_mut().zip(to.iter().zip(from)).for_each(|(difference, (to, from))| *difference = to - from);
+    difference
+        .iter_mut()
+        .zip(to.iter().zip(from))
+        .for_each(|(difference, (to, from))| *difference = to - from);
     let distance = length(&difference);
     if distance > EPSILON {
         return (difference.map(|number| number / distance), distance);
@@ -158,7 +203,11 @@ fn direction(to: &Direction, from: &Direction, rng: &mut fastrand::Rng) -> (Dire
 }
 
 fn length(vector: &Direction) -> f64 {
-    vector.iter().map(|number| number * number).sum::<f64>().sqrt()
+    vector
+        .iter()
+        .map(|number| number * number)
+        .sum::<f64>()
+        .sqrt()
 }
 
 #[cfg(test)]
@@ -177,14 +226,22 @@ mod tests {
                 if here != other {
                     let rtt = rtts[here][other] * (1.0 + jitter * (rng.f64() - 0.5));
                     let coordinate = *nodes[other].coordinate();
-                    nodes[here].update(&other.to_string(), &coordinate, Duration::from_secs_f64(rtt), &mut rng);
+                    nodes[here].update(
+                        &other.to_string(),
+                        &coordinate,
+                        Duration::from_secs_f64(rtt),
+                        &mut rng,
+                    );
                 }
             }
         }
         let mut errors = Vec::new();
         for (here, row) in rtts.iter().enumerate() {
             for (other, rtt) in row.iter().enumerate().filter(|(other, _)| *other != here) {
-                errors.push((nodes[here].coordinate().distance(nodes[other].coordinate()) - rtt).abs() / rtt);
+                errors.push(
+                    (nodes[here].coordinate().distance(nodes[other].coordinate()) - rtt).abs()
+                        / rtt,
+                );
             }
         }
         errors.iter().sum::<f64>() / errors.len() as f64
@@ -192,14 +249,19 @@ mod tests {
 
     fn between(points: &[(f64, f64)]) -> Vec<Vec<f64>> {
         let far = |a: &(f64, f64), b: &(f64, f64)| (a.0 - b.0).hypot(a.1 - b.1) + 0.001;
-        points.iter().map(|a| points.iter().map(|b| far(a, b)).collect()).collect()
+        points
+            .iter()
+            .map(|a| points.iter().map(|b| far(a, b)).collect())
+            .collect()
     }
 
     #[test]
     fn nodes_on_a_line_and_on_a_plane_estimate_their_distances() {
         let line: Vec<_> = (0..10).map(|n| (f64::from(n) * 0.010, 0.0)).collect();
         assert!(settle(&between(&line), 1000, 1, 0.0) < 0.05);
-        let plane: Vec<_> = (0..25).map(|n| (f64::from(n % 5) * 0.010, f64::from(n / 5) * 0.010)).collect();
+        let plane: Vec<_> = (0..25)
+            .map(|n| (f64::from(n % 5) * 0.010, f64::from(n / 5) * 0.010))
+            .collect();
         assert!(settle(&between(&plane), 1000, 2, 0.0) < 0.05);
         // The measurements vary by 10 % in each direction.
         assert!(settle(&between(&plane), 1000, 3, 0.2) < 0.15);
@@ -216,7 +278,10 @@ mod tests {
         let distance = vivaldi.coordinate().distance(&other);
         assert!((distance - 0.020).abs() < 0.005, "{distance}");
         vivaldi.update("other", &other, Duration::from_secs(3600), &mut rng);
-        assert!((vivaldi.coordinate().distance(&other) - distance).abs() < f64::EPSILON, "an hour exceeds the limit");
+        assert!(
+            (vivaldi.coordinate().distance(&other) - distance).abs() < f64::EPSILON,
+            "an hour exceeds the limit"
+        );
     }
 
     #[test]
@@ -224,7 +289,12 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(5);
         let mut vivaldi = Vivaldi::default();
         for n in 0..=LINKS_MAX {
-            vivaldi.update(&n.to_string(), &Coordinate::default(), Duration::from_millis(1), &mut rng);
+            vivaldi.update(
+                &n.to_string(),
+                &Coordinate::default(),
+                Duration::from_millis(1),
+                &mut rng,
+            );
         }
         assert_eq!(vivaldi.links.len(), LINKS_MAX);
         assert!(!vivaldi.links.contains_key("0"));

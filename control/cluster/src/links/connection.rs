@@ -15,9 +15,13 @@ use crate::http2::{Cause, Sender, Settings, whole_body};
 use crate::sockets::{Dialer, Stream};
 use crate::tls::Tls;
 
-/// The window of a stream bounds how long a large body delays a greeting. That of the connection is so large that bodies
-/// which nobody reads cannot stop the others.
-pub(super) const SETTINGS: Settings = Settings { stream_window: 256 << 10, connection_window: 1 << 30, ping: None };
+/// The window of a stream bounds how long a large body delays a greeting. That of the connection is
+/// so large that bodies which nobody reads cannot stop the others.
+pub(super) const SETTINGS: Settings = Settings {
+    stream_window: 256 << 10,
+    connection_window: 1 << 30,
+    ping: None,
+};
 
 /// Dropping the connection makes all its requests and bodies fail.
 pub(super) struct Connection {
@@ -29,23 +33,41 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Connects. The caller limits the time, and checks the name in the certificate once it knows the datacenter.
-    pub(super) async fn open(dialer: &dyn Dialer, tls: Option<&Arc<Tls>>, address: SocketAddr) -> Result<Self, Cause> {
+    /// Connects. The caller limits the time, and checks the name in the certificate once it knows
+    /// the datacenter.
+    pub(super) async fn open(
+        dialer: &dyn Dialer,
+        tls: Option<&Arc<Tls>>,
+        address: SocketAddr,
+    ) -> Result<Self, Cause> {
         let (arrival, received) = watch::channel(());
-        let mut stream: Box<dyn Stream> =
-            Box::new(InspectReader::new(dialer.connect(address).await?, move |_| arrival.send_replace(())));
+        let mut stream: Box<dyn Stream> = Box::new(InspectReader::new(
+            dialer.connect(address).await?,
+            move |_| arrival.send_replace(()),
+        ));
         let mut certificate = None;
         if let Some(tls) = tls {
-            let secured =
-                TlsConnector::from(tls.config_for_agents()).connect(ServerName::from(address.ip()), stream).await;
+            let secured = TlsConnector::from(tls.config_for_agents())
+                .connect(ServerName::from(address.ip()), stream)
+                .await;
             let secured = secured.map_err(|error| format!("TLS handshake: {error}"))?;
-            certificate = secured.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+            certificate = secured
+                .get_ref()
+                .1
+                .peer_certificates()
+                .and_then(<[_]>::first)
+                .cloned();
             stream = Box::new(secured);
         }
-        Ok(Self { certificate, sender: Sender::open(stream, address, &SETTINGS).await?, received })
+        Ok(Self {
+            certificate,
+            sender: Sender::open(stream, address, &SETTINGS).await?,
+            received,
+        })
     }
 
-    /// Returns when no byte has arrived for this long. On a slow link, a response may wait longer behind a large body.
+    /// Returns when no byte has arrived for this long. On a slow link, a response may wait longer
+    /// behind a large body.
     pub(super) async fn silent_for(&self, time: Duration) {
         let mut received = self.received.clone();
         while let Ok(Ok(())) = tokio::time::timeout(time, received.changed()).await {}

@@ -1,6 +1,7 @@
 //! The datacenters that a server knows. Pure.
 //!
-//! What a datacenter says about itself always counts. What others say about it counts if its version is higher.
+//! What a datacenter says about itself always counts. What others say about it counts if its
+//! version is higher.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,10 +38,13 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Whether the other record is of another cluster. One at all the addresses of this one has replaced it instead.
+    /// Whether the other record is of another cluster. One at all the addresses of this one has
+    /// replaced it instead.
     pub(super) fn is_rival(&self, other: &Record) -> bool {
-        let is_taken_over = |old: &WanServer| other.servers.iter().any(|new| new.address == old.address);
-        let differs = !self.cluster.is_empty() && !other.cluster.is_empty() && self.cluster != other.cluster;
+        let is_taken_over =
+            |old: &WanServer| other.servers.iter().any(|new| new.address == old.address);
+        let differs =
+            !self.cluster.is_empty() && !other.cluster.is_empty() && self.cluster != other.cluster;
         differs && !self.servers.iter().all(is_taken_over)
     }
 }
@@ -51,14 +55,17 @@ pub(super) struct Directory(BTreeMap<String, Record>);
 
 /// Whether a text is the name of a datacenter.
 pub(super) fn is_name(name: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    let is_plain =
+        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
     !name.is_empty() && name != "_all" && name.bytes().all(is_plain)
 }
 
 impl Directory {
     /// The datacenters that were not removed.
     pub(super) fn present(&self) -> impl Iterator<Item = (&String, &Record)> {
-        self.0.iter().filter(|(_, record)| !record.servers.is_empty())
+        self.0
+            .iter()
+            .filter(|(_, record)| !record.servers.is_empty())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Record> {
@@ -72,20 +79,27 @@ impl Directory {
     /// Takes over what a datacenter says about itself.
     pub(super) fn meet(&mut self, name: &str, stated: &Record) -> Result<(), String> {
         if !self.has_room_for(name) {
-            return Err(format!("{DATACENTERS_MAX} other datacenters are known already, which is the limit"));
+            return Err(format!(
+                "{DATACENTERS_MAX} other datacenters are known already, which is the limit"
+            ));
         }
         let known = self.0.entry(name.to_owned()).or_default();
         if known.is_rival(stated) {
             return Err(format!(
-                "two clusters are named {name}: {} and {}; rename one, or remove the first with force-leave -wan",
+                "two clusters are named {name}: {} and {}; rename one, or remove the first with \
+                 force-leave -wan",
                 known.cluster, stated.cluster
             ));
         }
         // A server that has not joined its cluster yet knows less than the others have told.
-        let is_informed = !stated.cluster.is_empty() || known.cluster.is_empty() || known.servers.is_empty();
+        let is_informed =
+            !stated.cluster.is_empty() || known.cluster.is_empty() || known.servers.is_empty();
         if is_informed && (&known.cluster, &known.servers) != (&stated.cluster, &stated.servers) {
-            *known =
-                Record { version: known.version.saturating_add(1), proves_key: known.proves_key, ..stated.clone() };
+            *known = Record {
+                version: known.version.saturating_add(1),
+                proves_key: known.proves_key,
+                ..stated.clone()
+            };
         }
         known.proves_key |= stated.proves_key;
         Ok(())
@@ -93,19 +107,35 @@ impl Directory {
 
     /// Takes over the newer records of another server, except that of this server's own datacenter.
     pub(super) fn merge(&mut self, other: &Directory, own: &str) {
-        for (name, heard) in other.0.iter().filter(|(name, _)| *name != own && is_name(name)) {
+        for (name, heard) in other
+            .0
+            .iter()
+            .filter(|(name, _)| *name != own && is_name(name))
+        {
             let is_newer = |known: &Record| heard.version > known.version && !known.is_rival(heard);
             if self.has_room_for(name) && self.0.get(name).is_none_or(is_newer) {
-                let proves_key = heard.proves_key || self.get(name).is_some_and(|known| known.proves_key);
-                self.0.insert(name.clone(), Record { proves_key, ..heard.clone() });
+                let proves_key =
+                    heard.proves_key || self.get(name).is_some_and(|known| known.proves_key);
+                self.0.insert(
+                    name.clone(),
+                    Record {
+                        proves_key,
+                        ..heard.clone()
+                    },
+                );
             }
         }
     }
 
     /// Removes a server, and with the last one its datacenter. Returns whether it was known.
     pub(super) fn remove(&mut self, datacenter: &str, node: &str) -> bool {
-        let Some(record) = self.0.get_mut(datacenter) else { return false };
-        let removed = record.servers.extract_if(.., |server| server.name.eq_ignore_ascii_case(node)).count();
+        let Some(record) = self.0.get_mut(datacenter) else {
+            return false;
+        };
+        let removed = record
+            .servers
+            .extract_if(.., |server| server.name.eq_ignore_ascii_case(node))
+            .count();
         record.version = record.version.saturating_add(removed as u64);
         removed > 0
     }

@@ -31,24 +31,33 @@ pub(super) struct Greeting {
 }
 
 impl Greeting {
-    /// Checks that the sender of another greeting may be linked with the sender of this one. Datacenters of one federation
-    /// may differ about the primary, after a promotion.
+    /// Checks that the sender of another greeting may be linked with the sender of this one.
+    /// Datacenters of one federation may differ about the primary, after a promotion.
     pub(super) fn admits(&self, other: &Greeting, is_federated: bool) -> Result<(), String> {
         let (ours, theirs) = (&self.datacenter, &other.datacenter);
         if !is_name(theirs) {
-            return Err(format!("{theirs:?} cannot be the name of a linked datacenter"));
+            return Err(format!(
+                "{theirs:?} cannot be the name of a linked datacenter"
+            ));
         }
         if ours == theirs && self.own.is_rival(&other.own) {
-            return Err(format!("two clusters are named {ours}; give each its own datacenter"));
+            return Err(format!(
+                "two clusters are named {ours}; give each its own datacenter"
+            ));
         }
         if self.access_control != other.access_control {
-            let (on, off) = if self.access_control { (ours, theirs) } else { (theirs, ours) };
+            let (on, off) = if self.access_control {
+                (ours, theirs)
+            } else {
+                (theirs, ours)
+            };
             return Err(format!("access control is on in {on} and off in {off}"));
         }
         let primaries = (&self.primary.datacenter, &other.primary.datacenter);
         if self.access_control && ours != theirs && !is_federated && primaries.0 != primaries.1 {
             return Err(format!(
-                "with access control, a link needs one primary_datacenter; {ours} has {}, and {theirs} has {}",
+                "with access control, a link needs one primary_datacenter; {ours} has {}, and \
+                 {theirs} has {}",
                 primaries.0, primaries.1
             ));
         }

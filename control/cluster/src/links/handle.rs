@@ -150,13 +150,27 @@ impl Links {
     /// Reads the known datacenters. Nothing is connected before [`Self::run`].
     #[must_use]
     pub fn new(cluster: Cluster, options: LinkOptions) -> Self {
-        let file = options.file.as_ref().filter(|file| options.disabled.is_none() && file.exists());
+        let file = options
+            .file
+            .as_ref()
+            .filter(|file| options.disabled.is_none() && file.exists());
         let directory = file.and_then(|file| {
             let read = std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-            read.inspect_err(|error| warn!(file = %file.display(), %error, "could not read the known datacenters")).ok()
+            read.inspect_err(|error| {
+                warn!(
+                    file = %file.display(),
+                    %error,
+                    "could not read the known datacenters"
+                )
+            })
+            .ok()
         });
-        let advertised = Mutex::new([(cluster.local_member().name.clone(), options.advertise)].into());
-        let (directory, changed) = (watch::Sender::new(directory.unwrap_or_default()), watch::Sender::default());
+        let advertised =
+            Mutex::new([(cluster.local_member().name.clone(), options.advertise)].into());
+        let (directory, changed) = (
+            watch::Sender::new(directory.unwrap_or_default()),
+            watch::Sender::default(),
+        );
         Self(Arc::new(Shared {
             cluster,
             options,
@@ -178,7 +192,10 @@ impl Links {
     /// The name of the primary datacenter.
     #[must_use]
     pub fn primary(&self) -> Text {
-        self.primary_row().map_or_else(|| self.0.options.primary.as_str().into(), |row| row.datacenter)
+        self.primary_row().map_or_else(
+            || self.0.options.primary.as_str().into(),
+            |row| row.datacenter,
+        )
     }
 
     /// The registry's row of the primary, or that of a later promotion which it does not have yet.
@@ -198,7 +215,13 @@ impl Links {
     /// Whether an operator has expelled another datacenter.
     #[must_use]
     pub fn is_expelled(&self, datacenter: &str) -> bool {
-        datacenter != self.own() && self.0.cluster.registry().federation().holds(&FactKey::Expelled(datacenter.into()))
+        datacenter != self.own()
+            && self
+                .0
+                .cluster
+                .registry()
+                .federation()
+                .holds(&FactKey::Expelled(datacenter.into()))
     }
 
     /// Tells other datacenters whether this one replicates the primary.
@@ -210,11 +233,21 @@ impl Links {
     #[must_use]
     pub fn own_servers(&self) -> Vec<WanServer> {
         let (members, advertised) = (self.0.cluster.members(), self.0.advertised.lock());
-        let servers = members.iter().filter(|member| member.info.is_server() && member.status != MemberStatus::Left);
+        let servers = members
+            .iter()
+            .filter(|member| member.info.is_server() && member.status != MemberStatus::Left);
         let servers = servers.map(|member| {
-            let ip = advertised.get(&member.info.name).copied().unwrap_or(member.info.gossip.ip());
+            let ip = advertised
+                .get(&member.info.name)
+                .copied()
+                .unwrap_or(member.info.gossip.ip());
             let (name, id) = (member.info.name.clone(), member.info.node_id.clone());
-            WanServer { name, id, address: SocketAddr::new(ip, member.info.wan_port), is_up: member.is_up() }
+            WanServer {
+                name,
+                id,
+                address: SocketAddr::new(ip, member.info.wan_port),
+                is_up: member.is_up(),
+            }
         });
         servers.collect()
     }
@@ -222,7 +255,13 @@ impl Links {
     /// The other datacenters, the nearest first.
     #[must_use]
     pub fn all(&self) -> Vec<LinkStatus> {
-        let names: Vec<String> = self.0.directory.borrow().present().map(|(name, _)| name.clone()).collect();
+        let names: Vec<String> = self
+            .0
+            .directory
+            .borrow()
+            .present()
+            .map(|(name, _)| name.clone())
+            .collect();
         let mut all: Vec<LinkStatus> = names.iter().filter_map(|name| self.status(name)).collect();
         all.sort_by_key(|status| status.round_trip.unwrap_or(Duration::MAX));
         all
@@ -231,8 +270,15 @@ impl Links {
     /// Another datacenter by its lower-case name; none if it is unknown.
     #[must_use]
     pub fn status(&self, datacenter: &str) -> Option<LinkStatus> {
-        let Record { cluster, servers, .. } =
-            self.0.directory.borrow().get(datacenter).filter(|_| !self.is_expelled(datacenter))?.clone();
+        let Record {
+            cluster, servers, ..
+        } = self
+            .0
+            .directory
+            .borrow()
+            .get(datacenter)
+            .filter(|_| !self.is_expelled(datacenter))?
+            .clone();
         Some(self.with_link(datacenter, |link| LinkStatus {
             datacenter: datacenter.to_owned(),
             cluster,
@@ -252,12 +298,16 @@ impl Links {
         self.0.changed.subscribe()
     }
 
-    /// Sends a request to a server of a datacenter, once. If the link goes silent, the request and the body of its response
-    /// fail within 3.5 s.
+    /// Sends a request to a server of a datacenter, once. If the link goes silent, the request and
+    /// the body of its response fail within 3.5 s.
     ///
     /// # Errors
     /// See [`LinkError`] for whether the request was sent.
-    pub async fn send(&self, datacenter: &str, request: Request<Body>) -> Result<Response<Incoming>, LinkError> {
+    pub async fn send(
+        &self,
+        datacenter: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Incoming>, LinkError> {
         let (mut changed, deadline) = (self.subscribe(), Instant::now() + SILENCE_MAX);
         let (sender, requests) = loop {
             self.0
@@ -266,21 +316,36 @@ impl Links {
                 .get(datacenter)
                 .filter(|_| !self.is_expelled(datacenter))
                 .ok_or(LinkError::Unknown)?;
-            let state = |link: &mut Link| (link.sender.clone(), link.error.is_some(), link.requests.clone());
+            let state = |link: &mut Link| {
+                (
+                    link.sender.clone(),
+                    link.error.is_some(),
+                    link.requests.clone(),
+                )
+            };
             match self.with_link(datacenter, state) {
                 (Some(sender), _, requests) => break (sender, requests),
                 (None, true, _) => return Err(LinkError::Down),
                 (None, false, _) => {
-                    _ = tokio::time::timeout_at(deadline, changed.changed()).await.map_err(|_| LinkError::Down)?;
+                    _ = tokio::time::timeout_at(deadline, changed.changed())
+                        .await
+                        .map_err(|_| LinkError::Down)?;
                 }
             }
         };
         let _place = requests.try_acquire().map_err(|_| LinkError::Busy)?;
-        sender.send(request).await.map_err(|error| LinkError::Lost(error.to_string()))
+        sender
+            .send(request)
+            .await
+            .map_err(|error| LinkError::Lost(error.to_string()))
     }
 
     /// As [`Self::send`], and reads the whole response.
-    pub async fn fetch(&self, datacenter: &str, request: Request<Body>) -> Result<Response<Bytes>, LinkError> {
+    pub async fn fetch(
+        &self,
+        datacenter: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Bytes>, LinkError> {
         let (head, body) = self.send(datacenter, request).await?.into_parts();
         match Limited::new(body, RESPONSE_MAX).collect().await {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
@@ -289,15 +354,22 @@ impl Links {
         }
     }
 
-    /// Forgets a server of another datacenter, everywhere, until its datacenter names it again. A datacenter is removed with
-    /// its last server. Returns whether the server was known.
+    /// Forgets a server of another datacenter, everywhere, until its datacenter names it again. A
+    /// datacenter is removed with its last server. Returns whether the server was known.
     #[must_use]
     pub fn force_leave(&self, datacenter: &str, node: &str) -> bool {
-        self.0.directory.send_if_modified(|directory| directory.remove(datacenter, node))
+        self.0
+            .directory
+            .send_if_modified(|directory| directory.remove(datacenter, node))
     }
 
     pub(super) fn with_link<T>(&self, datacenter: &str, act: impl FnOnce(&mut Link) -> T) -> T {
-        act(self.0.links.lock().entry(datacenter.to_owned()).or_default())
+        act(self
+            .0
+            .links
+            .lock()
+            .entry(datacenter.to_owned())
+            .or_default())
     }
 
     pub(super) fn greeting(&self) -> Greeting {
@@ -315,23 +387,36 @@ impl Links {
             following: self.0.following.lock().clone(),
             has_leader: !cluster.leader_address().is_empty(),
             access_control: self.0.options.access_control,
-            primary: self
-                .primary_row()
-                .map_or_else(|| Claim::configured(&self.0.options.primary), |row| Claim::of(&row)),
+            primary: self.primary_row().map_or_else(
+                || Claim::configured(&self.0.options.primary),
+                |row| Claim::of(&row),
+            ),
             others: self.0.directory.borrow().clone(),
         }
     }
 
-    /// With TLS, the certificates show who may link, and each datacenter can have a gossip key of its own.
+    /// With TLS, the certificates show who may link, and each datacenter can have a gossip key of
+    /// its own.
     fn key_proofs(&self, datacenter: &str, node: &str) -> Vec<Text> {
-        let keys = self.0.cluster.gossip().keyring().list().into_iter().filter(|_| self.0.options.tls.is_none());
-        keys.map(|key| digest(&("link", datacenter, node, key))).collect()
+        let keys = self
+            .0
+            .cluster
+            .gossip()
+            .keyring()
+            .list()
+            .into_iter()
+            .filter(|_| self.0.options.tls.is_none());
+        keys.map(|key| digest(&("link", datacenter, node, key)))
+            .collect()
     }
 
-    /// Returns whether a greeting proves a gossip key. Those that were linked before links did so need none.
+    /// Returns whether a greeting proves a gossip key. Those that were linked before links did so
+    /// need none.
     fn check_key(&self, theirs: &Greeting) -> Result<bool, String> {
         let expected = self.key_proofs(&theirs.datacenter, &theirs.node);
-        let is_proven = expected.iter().any(|proof| theirs.key_proofs.contains(proof));
+        let is_proven = expected
+            .iter()
+            .any(|proof| theirs.key_proofs.contains(proof));
         let is_exempt = || {
             if theirs.datacenter == self.own() {
                 return !self.0.cluster.all_read_now(RISING_INDEX_COMMANDS);
@@ -344,25 +429,42 @@ impl Links {
         if is_proven || expected.is_empty() || is_exempt() {
             return Ok(is_proven);
         }
-        Err(format!("{:?} has no gossip key of {}; a link needs a common key, or TLS", theirs.node, self.own()))
+        Err(format!(
+            "{:?} has no gossip key of {}; a link needs a common key, or TLS",
+            theirs.node,
+            self.own()
+        ))
     }
 
     /// Checks the greeting of another server, and learns from it.
-    pub(super) fn hear(&self, theirs: &Greeting, certificate: Option<&CertificateDer<'_>>) -> Result<(), String> {
+    pub(super) fn hear(
+        &self,
+        theirs: &Greeting,
+        certificate: Option<&CertificateDer<'_>>,
+    ) -> Result<(), String> {
         let name = format!("server.{}.{}", theirs.datacenter, self.0.options.domain);
-        let is_server = || ServerName::try_from(&*name).is_ok_and(|name| Role::of(certificate, &name) == Role::Server);
+        let is_server = || {
+            ServerName::try_from(&*name)
+                .is_ok_and(|name| Role::of(certificate, &name) == Role::Server)
+        };
         if self.0.options.tls.is_some() && !is_server() {
             return Err(format!("{:?} has no certificate for {name:?}", theirs.node));
         }
         if self.is_expelled(&theirs.datacenter) {
             let name = &theirs.datacenter;
             return Err(format!(
-                "{name} is expelled; to undo that, run in {}: callboard operator datacenter admit {name}",
+                "{name} is expelled; to undo that, run in {}: callboard operator datacenter admit \
+                 {name}",
                 self.own()
             ));
         }
-        let stated = Record { proves_key: self.check_key(theirs)? && theirs.own.proves_key, ..theirs.own.clone() };
-        let rows = self.primary_row().and_then(|own| Some((theirs.primary.verified(&own)?, own)));
+        let stated = Record {
+            proves_key: self.check_key(theirs)? && theirs.own.proves_key,
+            ..theirs.own.clone()
+        };
+        let rows = self
+            .primary_row()
+            .and_then(|own| Some((theirs.primary.verified(&own)?, own)));
         self.greeting().admits(theirs, rows.is_some())?;
         if let Some((heard, _)) =
             rows.filter(|(heard, own)| heard.outranks(own) && !self.is_expelled(&heard.datacenter))
@@ -373,15 +475,30 @@ impl Links {
         let is_sibling = theirs.datacenter == self.own();
         if is_sibling {
             if self.0.cluster.members().get(&theirs.node).is_none() {
-                return Err(format!("{:?} is in {} too, but no member of this cluster", theirs.node, self.own()));
+                return Err(format!(
+                    "{:?} is in {} too, but no member of this cluster",
+                    theirs.node,
+                    self.own()
+                ));
             }
-            let sender = theirs.own.servers.iter().find(|server| server.name == theirs.node);
-            self.0.advertised.lock().extend(sender.map(|server| (server.name.clone(), server.address.ip())));
+            let sender = theirs
+                .own
+                .servers
+                .iter()
+                .find(|server| server.name == theirs.node);
+            self.0
+                .advertised
+                .lock()
+                .extend(sender.map(|server| (server.name.clone(), server.address.ip())));
         }
         let mut met = Ok(());
         self.0.directory.send_if_modified(|directory| {
             let before = directory.clone();
-            met = if is_sibling { Ok(()) } else { directory.meet(&theirs.datacenter, &stated) };
+            met = if is_sibling {
+                Ok(())
+            } else {
+                directory.meet(&theirs.datacenter, &stated)
+            };
             if met.is_ok() {
                 directory.merge(&theirs.others, self.own());
             }

@@ -37,14 +37,22 @@ impl Links {
     pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             if self.0.options.disabled.is_none() {
-                let joins = join_all(self.0.options.retry_join.iter().map(|address| self.keep_joined(address)));
-                let all = async { tokio::join!(self.follow_directory(), self.inform_siblings(), joins) };
+                let joins = join_all(
+                    self.0
+                        .options
+                        .retry_join
+                        .iter()
+                        .map(|address| self.keep_joined(address)),
+                );
+                let all =
+                    async { tokio::join!(self.follow_directory(), self.inform_siblings(), joins) };
                 stop.run_until_cancelled(Box::pin(all)).await;
             }
         })
     }
 
-    /// Links this datacenter with that of a server, `host` or `host:port`, and returns the name of that datacenter.
+    /// Links this datacenter with that of a server, `host` or `host:port`, and returns the name of
+    /// that datacenter.
     ///
     /// # Errors
     /// Says why the server cannot be reached, or why one side refuses the link.
@@ -52,28 +60,43 @@ impl Links {
         if let Some(reason) = &self.0.options.disabled {
             return Err(reason.clone());
         }
-        let addresses = resolve(address, DEFAULT_PORT).await.map_err(|error| error.to_string())?;
+        let addresses = resolve(address, DEFAULT_PORT)
+            .await
+            .map_err(|error| error.to_string())?;
         // One name may stand for the servers of several datacenters.
         let results = join_all(addresses.into_iter().map(|address| self.connect(address))).await;
-        let names = results.into_iter().map(|result| result.map(|(_, theirs)| theirs.datacenter));
+        let names = results
+            .into_iter()
+            .map(|result| result.map(|(_, theirs)| theirs.datacenter));
         let best = names.max_by_key(|name| name.as_ref().ok().map(|name| name != self.own()));
         best.unwrap_or_else(|| Err(format!("{address} has no address")))
     }
 
-    /// The name is resolved again for each attempt, which also finds a datacenter whose servers have all moved.
+    /// The name is resolved again for each attempt, which also finds a datacenter whose servers
+    /// have all moved.
     async fn keep_joined(&self, address: &str) {
         let mut joined = None::<String>;
         for attempt in 1..=u32::MAX {
-            let is_up = joined.as_ref().and_then(|name| self.status(name)?.connected).is_some();
+            let is_up = joined
+                .as_ref()
+                .and_then(|name| self.status(name)?.connected)
+                .is_some();
             if !is_up {
                 match self.join(address).await {
                     Ok(name) => joined = Some(name),
-                    Err(reason) if joined.is_none() => warn!(reason, "could not join another datacenter; retrying"),
+                    Err(reason) if joined.is_none() => {
+                        warn!(reason, "could not join another datacenter; retrying")
+                    }
                     // The link has logged it.
                     Err(_) => {}
                 }
             }
-            sleep(backoff::doubling(INTERVAL, self.0.options.retry_interval, attempt)).await;
+            sleep(backoff::doubling(
+                INTERVAL,
+                self.0.options.retry_interval,
+                attempt,
+            ))
+            .await;
         }
     }
 
@@ -82,21 +105,33 @@ impl Links {
         let (mut changes, mut tasks) = (self.0.directory.subscribe(), BTreeMap::new());
         loop {
             let directory = changes.borrow_and_update().clone();
-            let names = || directory.present().map(|(name, _)| name).filter(|name| !self.is_expelled(name));
+            let names = || {
+                directory
+                    .present()
+                    .map(|(name, _)| name)
+                    .filter(|name| !self.is_expelled(name))
+            };
             let linked: Vec<&String> = names().collect();
             tasks.retain(|name: &String, _| linked.contains(&name));
             self.0.links.lock().retain(|name, _| linked.contains(&name));
             for &name in &linked {
                 tasks.entry(name.clone()).or_insert_with(|| {
                     let removed = CancellationToken::new();
-                    tokio::spawn(removed.clone().run_until_cancelled_owned(self.clone().keep(name.clone())));
+                    tokio::spawn(
+                        removed
+                            .clone()
+                            .run_until_cancelled_owned(self.clone().keep(name.clone())),
+                    );
                     removed.drop_guard()
                 });
             }
             self.0.changed.send_replace(());
             if let Some(file) = &self.0.options.file
-                && let Err(error) =
-                    private_files::replace_aside(file, serde_json::json!(directory).to_string().into()).await
+                && let Err(error) = private_files::replace_aside(
+                    file,
+                    serde_json::json!(directory).to_string().into(),
+                )
+                .await
             {
                 warn!(file = %file.display(), %error, "could not store the known datacenters");
             }
@@ -118,33 +153,57 @@ impl Links {
 
     fn siblings(&self) -> Vec<SocketAddr> {
         let members = self.0.cluster.members();
-        let servers = members.iter().filter(|member| member.is_up() && member.info.is_server());
+        let servers = members
+            .iter()
+            .filter(|member| member.is_up() && member.info.is_server());
         let others = servers.filter(|member| member.info.raft_id != self.0.cluster.node_id());
-        others.map(|member| SocketAddr::new(member.info.gossip.ip(), member.info.wan_port)).collect()
+        others
+            .map(|member| SocketAddr::new(member.info.gossip.ip(), member.info.wan_port))
+            .collect()
     }
 
-    /// Sends a message once to the other servers of this datacenter. The caller repeats it from time to time.
+    /// Sends a message once to the other servers of this datacenter. The caller repeats it from
+    /// time to time.
     pub async fn tell_siblings(&self, path: &str, body: Bytes) {
         let body = &body;
         let tell = |address| async move {
             let (connection, _) = self.connect(address).await?;
-            let request = Request::post(path).body(whole_body(body.clone())).map_err(|error| error.to_string())?;
-            in_time(address, connection.sender.send(request)).await.map(drop)
+            let request = Request::post(path)
+                .body(whole_body(body.clone()))
+                .map_err(|error| error.to_string())?;
+            in_time(address, connection.sender.send(request))
+                .await
+                .map(drop)
         };
-        for reason in join_all(self.siblings().into_iter().map(tell)).await.into_iter().filter_map(Result::err) {
+        for reason in join_all(self.siblings().into_iter().map(tell))
+            .await
+            .into_iter()
+            .filter_map(Result::err)
+        {
             debug!(path, reason, "could not reach a server of this datacenter");
         }
     }
 
     async fn inform_siblings(&self) {
-        let (mut directory, mut members) = (self.0.directory.subscribe(), self.0.cluster.gossip().subscribe());
+        let (mut directory, mut members) = (
+            self.0.directory.subscribe(),
+            self.0.cluster.gossip().subscribe(),
+        );
         // A single datacenter sleeps here.
-        let _ = directory.wait_for(|directory| directory.present().next().is_some()).await;
+        let _ = directory
+            .wait_for(|directory| directory.present().next().is_some())
+            .await;
         loop {
             members.mark_unchanged();
-            let greeted = self.siblings().into_iter().map(|address| self.connect(address));
+            let greeted = self
+                .siblings()
+                .into_iter()
+                .map(|address| self.connect(address));
             for reason in join_all(greeted).await.into_iter().filter_map(Result::err) {
-                debug!(reason, "could not tell a server of this datacenter about the others");
+                debug!(
+                    reason,
+                    "could not tell a server of this datacenter about the others"
+                );
             }
             sleep(INTERVAL).await;
             tokio::select! {
@@ -181,11 +240,20 @@ impl Links {
 
     fn addresses(&self, datacenter: &str) -> Vec<SocketAddr> {
         let directory = self.0.directory.borrow();
-        directory.get(datacenter).iter().flat_map(|record| &record.servers).map(|server| server.address).collect()
+        directory
+            .get(datacenter)
+            .iter()
+            .flat_map(|record| &record.servers)
+            .map(|server| server.address)
+            .collect()
     }
 
     /// Connects to the first server that responds and has a leader, or else to any that responds.
-    async fn connect_any(&self, datacenter: &str, last: Option<SocketAddr>) -> Result<(Connection, bool), String> {
+    async fn connect_any(
+        &self,
+        datacenter: &str,
+        last: Option<SocketAddr>,
+    ) -> Result<(Connection, bool), String> {
         let mut addresses = self.addresses(datacenter);
         fastrand::shuffle(&mut addresses);
         addresses.sort_by_key(|address| Some(*address) == last);
@@ -198,7 +266,10 @@ impl Links {
         while let Some(result) = attempts.next().await {
             match result {
                 Ok((connection, theirs)) if theirs.datacenter != datacenter => {
-                    reasons.push(format!("{} is a server of {}", connection.sender.address, theirs.datacenter));
+                    reasons.push(format!(
+                        "{} is a server of {}",
+                        connection.sender.address, theirs.datacenter
+                    ));
                 }
                 Ok((connection, theirs)) if theirs.has_leader => return Ok((connection, true)),
                 Ok((connection, _)) => leaderless = Some((connection, false)),
@@ -209,10 +280,15 @@ impl Links {
         leaderless.ok_or_else(|| reasons.join("; "))
     }
 
-    /// Uses a connection until it fails, or a better one instead. Returns the address that failed, and why.
+    /// Uses a connection until it fails, or a better one instead. Returns the address that failed,
+    /// and why.
     async fn hold(&self, datacenter: &str, mut connection: Connection) -> (SocketAddr, String) {
         loop {
-            info!(datacenter, server = %connection.sender.address, "linked with another datacenter");
+            info!(
+                datacenter,
+                server = %connection.sender.address,
+                "linked with another datacenter"
+            );
             self.with_link(datacenter, |link| {
                 link.sender = Some(connection.sender.clone());
                 link.error = None;
@@ -229,8 +305,10 @@ impl Links {
     async fn find_leader(&self, datacenter: &str, present: SocketAddr) -> Connection {
         loop {
             sleep(INTERVAL).await;
-            if self.with_link(datacenter, |link| link.leaderless_since.is_some_and(|since| since.elapsed() > INTERVAL))
-                && let Ok((other, true)) = self.connect_any(datacenter, Some(present)).await
+            if self.with_link(datacenter, |link| {
+                link.leaderless_since
+                    .is_some_and(|since| since.elapsed() > INTERVAL)
+            }) && let Ok((other, true)) = self.connect_any(datacenter, Some(present)).await
                 && other.sender.address != present
             {
                 return other;
@@ -251,12 +329,19 @@ impl Links {
                 Err(error) => return format!("{}: {error}", connection.sender.address),
             };
             self.with_link(datacenter, |link| {
-                link.round_trip = Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);
+                link.round_trip =
+                    Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);
                 link.heard = Some(Instant::now());
                 link.following = theirs.following;
-                link.leaderless_since = link.leaderless_since.or(link.heard).filter(|_| !theirs.has_leader);
+                link.leaderless_since = link
+                    .leaderless_since
+                    .or(link.heard)
+                    .filter(|_| !theirs.has_leader);
             });
-            if tokio::time::timeout_at(begun + INTERVAL, connection.sender.closed.cancelled()).await.is_ok() {
+            if tokio::time::timeout_at(begun + INTERVAL, connection.sender.closed.cancelled())
+                .await
+                .is_ok()
+            {
                 return format!("{} closed the connection", connection.sender.address);
             }
         }
@@ -264,15 +349,22 @@ impl Links {
 
     async fn connect(&self, address: SocketAddr) -> Result<(Connection, Greeting), String> {
         let options = &self.0.options;
-        let connection = in_time(address, Connection::open(&*options.dialer, options.tls.as_ref(), address)).await?;
+        let connection = in_time(
+            address,
+            Connection::open(&*options.dialer, options.tls.as_ref(), address),
+        )
+        .await?;
         let greeted = async {
-            self.exchange(&connection).await.map_err(|error| match error.is::<hyper::Error>() {
-                true => {
-                    format!("{error}; a link needs Callboard on both sides, not Consul, and TLS on both or neither")
-                        .into()
-                }
-                false => error,
-            })
+            self.exchange(&connection)
+                .await
+                .map_err(|error| match error.is::<hyper::Error>() {
+                    true => format!(
+                        "{error}; a link needs Callboard on both sides, not Consul, and TLS on \
+                         both or neither"
+                    )
+                    .into(),
+                    false => error,
+                })
         };
         let theirs = in_time(address, greeted).await?;
         Ok((connection, theirs))
@@ -285,7 +377,10 @@ impl Links {
     }
 }
 
-async fn in_time<T>(address: SocketAddr, step: impl Future<Output = Result<T, Cause>>) -> Result<T, String> {
+async fn in_time<T>(
+    address: SocketAddr,
+    step: impl Future<Output = Result<T, Cause>>,
+) -> Result<T, String> {
     match timeout(SILENCE_MAX, step).await {
         Ok(result) => result.map_err(|error| format!("{address}: {error}")),
         Err(_) => Err(format!("{address}: no response within {SILENCE_MAX:?}")),

@@ -1,4 +1,5 @@
-//! What a server claims about the primary datacenter, and how it proves that it belongs to a federation.
+//! What a server claims about the primary datacenter, and how it proves that it belongs to a
+//! federation.
 
 use callboard_proto::Index;
 use callboard_proto::text::Text;
@@ -25,11 +26,18 @@ pub fn membership_proof(row: &PrimaryRow, subject: &str) -> Text {
 impl Claim {
     pub(super) fn of(row: &PrimaryRow) -> Claim {
         let proof = membership_proof(row, &format!("{} {}", row.epoch, row.datacenter));
-        Claim { datacenter: row.datacenter.clone(), epoch: row.epoch, proof }
+        Claim {
+            datacenter: row.datacenter.clone(),
+            epoch: row.epoch,
+            proof,
+        }
     }
 
     pub(super) fn configured(datacenter: &str) -> Claim {
-        Claim { datacenter: datacenter.into(), ..Claim::default() }
+        Claim {
+            datacenter: datacenter.into(),
+            ..Claim::default()
+        }
     }
 
     /// The claimed row, if it is of the same federation as `own`.

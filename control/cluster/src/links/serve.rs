@@ -66,21 +66,35 @@ impl Links {
         stop: CancellationToken,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (port, clients) =
-                (Arc::new(Port { links: self, handlers, refusals: Refusals::default() }), ClientConnections::default());
+            let (port, clients) = (
+                Arc::new(Port {
+                    links: self,
+                    handlers,
+                    refusals: Refusals::default(),
+                }),
+                ClientConnections::default(),
+            );
             while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
                 let (stream, from) = match accepted {
                     Ok(accepted) => accepted,
                     Err(error) => {
-                        warn!(%error, "accepting a connection from another datacenter failed; retrying");
+                        warn!(
+                            %error,
+                            "accepting a connection from another datacenter failed; retrying"
+                        );
                         tokio::time::sleep(Duration::from_millis(50)).await;
                         continue;
                     }
                 };
-                let (Some(place), Ok(descriptor)) =
-                    (clients.enter(from.ip(), PER_ADDRESS_MAX), Descriptor::take(Purpose::FromNode))
-                else {
-                    port.refusals.log(from.ip(), "connections", "too many connections to the port for links");
+                let (Some(place), Ok(descriptor)) = (
+                    clients.enter(from.ip(), PER_ADDRESS_MAX),
+                    Descriptor::take(Purpose::FromNode),
+                ) else {
+                    port.refusals.log(
+                        from.ip(),
+                        "connections",
+                        "too many connections to the port for links",
+                    );
                     continue;
                 };
                 let port = port.clone();
@@ -96,20 +110,44 @@ impl Links {
 }
 
 impl Port {
-    async fn connection(self: Arc<Self>, mut stream: Box<dyn Stream>, address: IpAddr) -> Result<(), Cause> {
+    async fn connection(
+        self: Arc<Self>,
+        mut stream: Box<dyn Stream>,
+        address: IpAddr,
+    ) -> Result<(), Cause> {
         let mut certificate = None;
         if let Some(tls) = &self.links.0.options.tls {
-            let secured = timeout(QUIET_MAX, TlsAcceptor::from(tls.server_config()).accept(stream)).await?;
-            let secured =
-                secured.inspect_err(|error| self.refusals.log(address, "TLS", &format!("TLS of a link: {error}")))?;
-            certificate = secured.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+            let secured = timeout(
+                QUIET_MAX,
+                TlsAcceptor::from(tls.server_config()).accept(stream),
+            )
+            .await?;
+            let secured = secured.inspect_err(|error| {
+                self.refusals
+                    .log(address, "TLS", &format!("TLS of a link: {error}"))
+            })?;
+            certificate = secured
+                .get_ref()
+                .1
+                .peer_certificates()
+                .and_then(<[_]>::first)
+                .cloned();
             stream = Box::new(secured);
         }
         let (datacenter, mut greetings) = watch::channel(None::<String>);
         let links = self.links.clone();
         let greeted = greetings.clone();
-        let expelled = links.until_facts(|| greeted.borrow().as_deref().is_some_and(|name| links.is_expelled(name)));
-        let caller = Arc::new(Caller { address, certificate, datacenter });
+        let expelled = links.until_facts(|| {
+            greeted
+                .borrow()
+                .as_deref()
+                .is_some_and(|name| links.is_expelled(name))
+        });
+        let caller = Arc::new(Caller {
+            address,
+            certificate,
+            datacenter,
+        });
         let service = service_fn(move |request| {
             let (port, caller) = (self.clone(), caller.clone());
             async move { Ok::<_, Infallible>(port.answer(&caller, request).await) }
@@ -119,8 +157,11 @@ impl Port {
         let _close = closed.drop_guard();
         builder.initial_stream_window_size(SETTINGS.stream_window);
         builder.initial_connection_window_size(SETTINGS.connection_window);
-        // Bodies that do not end come in addition to the waiting requests, and all of these may be cancelled at once.
-        builder.max_concurrent_streams(4 * REQUESTS_MAX as u32).max_pending_accept_reset_streams(REQUESTS_MAX);
+        // Bodies that do not end come in addition to the waiting requests, and all of these may be
+        // cancelled at once.
+        builder
+            .max_concurrent_streams(4 * REQUESTS_MAX as u32)
+            .max_pending_accept_reset_streams(REQUESTS_MAX);
         let quiet = async {
             let mut patience = QUIET_MAX;
             while let Ok(Ok(())) = timeout(patience, greetings.changed()).await {
@@ -137,35 +178,53 @@ impl Port {
     async fn answer(&self, caller: &Caller, request: Request<Incoming>) -> Response<Body> {
         let (path, datacenter) = (request.uri().path(), caller.datacenter.borrow().clone());
         if path == greeting::PATH {
-            let greeted = self.greeted(caller, request.into_body()).await.map_err(|error| error.to_string());
+            let greeted = self
+                .greeted(caller, request.into_body())
+                .await
+                .map_err(|error| error.to_string());
             caller.datacenter.send_if_modified(|datacenter| {
                 *datacenter = greeted.clone().ok();
                 greeted.is_ok()
             });
             return match greeted {
-                Ok(_) => text(StatusCode::OK, serde_json::json!(self.links.greeting()).to_string()),
+                Ok(_) => text(
+                    StatusCode::OK,
+                    serde_json::json!(self.links.greeting()).to_string(),
+                ),
                 Err(reason) => {
                     self.refusals.log(caller.address, "link", &reason);
                     text(StatusCode::FORBIDDEN, reason)
                 }
             };
         }
-        match (datacenter, self.handlers.iter().find(|handler| path.starts_with(handler.prefix()))) {
+        match (
+            datacenter,
+            self.handlers
+                .iter()
+                .find(|handler| path.starts_with(handler.prefix())),
+        ) {
             // An empty registry would say that every service is gone.
             (Some(_), Some(_))
                 if self.links.0.cluster.registry().nodes().next().is_none()
                     && self.links.0.cluster.leader_address().is_empty() =>
             {
-                text(StatusCode::INTERNAL_SERVER_ERROR, "No cluster leader".to_owned())
+                text(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    "No cluster leader".to_owned(),
+                )
             }
             (Some(datacenter), Some(handler)) => handler.answer_link(datacenter, request).await,
             (Some(_), None) => text(StatusCode::NOT_FOUND, "links have no such route".to_owned()),
-            (None, _) => text(StatusCode::FORBIDDEN, "this port is for the servers of linked datacenters".to_owned()),
+            (None, _) => text(
+                StatusCode::FORBIDDEN,
+                "this port is for the servers of linked datacenters".to_owned(),
+            ),
         }
     }
 
     async fn greeted(&self, caller: &Caller, body: Incoming) -> Result<String, Cause> {
-        let theirs: Greeting = serde_json::from_slice(&Limited::new(body, GREETING_MAX).collect().await?.to_bytes())?;
+        let theirs: Greeting =
+            serde_json::from_slice(&Limited::new(body, GREETING_MAX).collect().await?.to_bytes())?;
         self.links.hear(&theirs, caller.certificate.as_ref())?;
         Ok(theirs.datacenter)
     }

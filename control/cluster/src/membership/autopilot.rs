@@ -1,9 +1,11 @@
-//! Decides which servers become voters and which failed ones are removed. Pure: the time is an argument.
+//! Decides which servers become voters and which failed ones are removed. Pure: the time is an
+//! argument.
 //!
-//! A learner becomes a voter when it has been up for the stabilization time and is close to the end of the leader's
-//! log. A voter whose node returned under another identity, because it lost its data, is removed at once while a majority
-//! is up: it can never vote again. A failed voter is removed only if cleanup is enabled and enough voters remain up: a
-//! majority of the present voters, and at least the expected number. A server that reboots therefore keeps its vote until
+//! A learner becomes a voter when it has been up for the stabilization time and is close to the end
+//! of the leader's log. A voter whose node returned under another identity, because it lost its
+//! data, is removed at once while a majority is up: it can never vote again. A failed voter is
+//! removed only if cleanup is enabled and enough voters remain up: a majority of the present
+//! voters, and at least the expected number. A server that reboots therefore keeps its vote until
 //! another one replaces it. One change at a time; the caller asks again after each.
 
 use std::collections::HashMap;
@@ -26,7 +28,8 @@ pub(crate) enum Action {
     Remove(u64),
 }
 
-/// Returns the next change, on the leader. `replaced` are the voters that [`replaced_voters`] found.
+/// Returns the next change, on the leader. `replaced` are the voters that [`replaced_voters`]
+/// found.
 pub(crate) fn next_action(
     status: &Status,
     members: &MemberList,
@@ -42,7 +45,9 @@ pub(crate) fn next_action(
         return Some(Action::Remove(*id));
     }
     for learner in &status.learners {
-        let Some(member) = members.by_raft_id(learner.id) else { continue };
+        let Some(member) = members.by_raft_id(learner.id) else {
+            continue;
+        };
         let matched = status.matched.get(&learner.id).copied().unwrap_or(0);
         let caught_up = matched.saturating_add(settings.trailing_max) >= status.last_log;
         let eligible = member.status == MemberStatus::Alive && member.info.is_server();
@@ -53,11 +58,17 @@ pub(crate) fn next_action(
     if !settings.cleanup {
         return None;
     }
-    let expected = status.voters.iter().filter_map(|voter| match members.by_raft_id(voter.id)?.info.role {
-        MemberRole::Server { expect, .. } => Some(u64::from(expect)),
-        MemberRole::Client => None,
-    });
-    let enough = quorum && (status.voters.len() as u64) > expected.fold(settings.voters_min.max(TOLERANT), u64::max);
+    let expected =
+        status
+            .voters
+            .iter()
+            .filter_map(|voter| match members.by_raft_id(voter.id)?.info.role {
+                MemberRole::Server { expect, .. } => Some(u64::from(expect)),
+                MemberRole::Client => None,
+            });
+    let enough = quorum
+        && (status.voters.len() as u64)
+            > expected.fold(settings.voters_min.max(TOLERANT), u64::max);
     status.voters.iter().filter(|_| enough).find_map(|voter| {
         let member = members.by_raft_id(voter.id)?;
         let failed = member.status == MemberStatus::Failed && stable(member.since);
@@ -65,17 +76,32 @@ pub(crate) fn next_action(
     })
 }
 
-/// The voters whose nodes returned under another identity. `names` are the last known names of the voters, in lower case;
-/// a leader that does not know one recognizes the node by its address.
-pub(crate) fn replaced_voters(status: &Status, members: &MemberList, names: &HashMap<u64, String>) -> Vec<u64> {
+/// The voters whose nodes returned under another identity. `names` are the last known names of the
+/// voters, in lower case; a leader that does not know one recognizes the node by its address.
+pub(crate) fn replaced_voters(
+    status: &Status,
+    members: &MemberList,
+    names: &HashMap<u64, String>,
+) -> Vec<u64> {
     let is_replaced = |voter: &&Peer| {
         let returned = |member: &Member| {
-            let same_name = names.get(&voter.id).is_some_and(|name| *name == member.info.folded_name());
-            member.is_up() && member.info.is_server() && (same_name || member.info.rpc.to_string() == voter.address)
+            let same_name = names
+                .get(&voter.id)
+                .is_some_and(|name| *name == member.info.folded_name());
+            member.is_up()
+                && member.info.is_server()
+                && (same_name || member.info.rpc.to_string() == voter.address)
         };
-        voter.id != status.node_id && members.by_raft_id(voter.id).is_none() && members.iter().any(returned)
+        voter.id != status.node_id
+            && members.by_raft_id(voter.id).is_none()
+            && members.iter().any(returned)
     };
-    status.voters.iter().filter(is_replaced).map(|voter| voter.id).collect()
+    status
+        .voters
+        .iter()
+        .filter(is_replaced)
+        .map(|voter| voter.id)
+        .collect()
 }
 
 #[cfg(test)]
@@ -83,7 +109,12 @@ mod tests {
     use super::*;
 
     fn peers(ids: &[u64]) -> Vec<Peer> {
-        ids.iter().map(|id| Peer { id: *id, address: String::new() }).collect()
+        ids.iter()
+            .map(|id| Peer {
+                id: *id,
+                address: String::new(),
+            })
+            .collect()
     }
 
     fn status(voters: &[u64], learners: &[u64], matched: u64) -> Status {
@@ -102,37 +133,75 @@ mod tests {
         let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("c1", 3, false)]);
         let later = Instant::now() + AutopilotSettings::default().stabilization;
         let next_action = |matched, now| {
-            next_action(&status(&[1], &[3, 2], matched), &members, &AutopilotSettings::default(), &[], now)
+            next_action(
+                &status(&[1], &[3, 2], matched),
+                &members,
+                &AutopilotSettings::default(),
+                &[],
+                now,
+            )
         };
-        assert_eq!(next_action(1000, Instant::now()), None, "up for too short a time");
+        assert_eq!(
+            next_action(1000, Instant::now()),
+            None,
+            "up for too short a time"
+        );
         assert_eq!(next_action(749, later), None, "too far behind");
         assert_eq!(next_action(750, later), Some(Action::Promote(2)));
     }
 
     #[test]
     fn a_failed_voter_is_removed_only_after_its_replacement_and_while_a_majority_is_up() {
-        let up = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true), ("s4", 4, true)]);
+        let up = MemberList::of(&[
+            ("s1", 1, true),
+            ("s2", 2, true),
+            ("s3", 3, true),
+            ("s4", 4, true),
+        ]);
         let one_down = up.clone().failing(&["s3"]);
         let two_down = up.clone().failing(&["s2", "s3"]);
         let later = Instant::now() + AutopilotSettings::default().stabilization;
         assert_eq!(
-            next_action(&status(&[1, 2, 3], &[], 0), &one_down, &AutopilotSettings::default(), &[], later),
+            next_action(
+                &status(&[1, 2, 3], &[], 0),
+                &one_down,
+                &AutopilotSettings::default(),
+                &[],
+                later
+            ),
             None
         );
         let voters = status(&[1, 2, 3, 4], &[], 0);
-        assert_eq!(next_action(&voters, &up, &AutopilotSettings::default(), &[], later), None);
         assert_eq!(
-            next_action(&voters, &one_down, &AutopilotSettings::default(), &[], Instant::now()),
-            None,
-            "failed only just now"
+            next_action(&voters, &up, &AutopilotSettings::default(), &[], later),
+            None
         );
-        assert_eq!(next_action(&voters, &one_down, &AutopilotSettings::default(), &[], later), Some(Action::Remove(3)));
-        assert_eq!(next_action(&voters, &two_down, &AutopilotSettings::default(), &[], later), None);
         assert_eq!(
             next_action(
                 &voters,
                 &one_down,
-                &AutopilotSettings { voters_min: 4, ..AutopilotSettings::default() },
+                &AutopilotSettings::default(),
+                &[],
+                Instant::now()
+            ),
+            None,
+            "failed only just now"
+        );
+        assert_eq!(
+            next_action(
+                &voters,
+                &one_down,
+                &AutopilotSettings::default(),
+                &[],
+                later
+            ),
+            Some(Action::Remove(3))
+        );
+        assert_eq!(
+            next_action(
+                &voters,
+                &two_down,
+                &AutopilotSettings::default(),
                 &[],
                 later
             ),
@@ -142,7 +211,23 @@ mod tests {
             next_action(
                 &voters,
                 &one_down,
-                &AutopilotSettings { cleanup: false, ..AutopilotSettings::default() },
+                &AutopilotSettings {
+                    voters_min: 4,
+                    ..AutopilotSettings::default()
+                },
+                &[],
+                later
+            ),
+            None
+        );
+        assert_eq!(
+            next_action(
+                &voters,
+                &one_down,
+                &AutopilotSettings {
+                    cleanup: false,
+                    ..AutopilotSettings::default()
+                },
                 &[],
                 later
             ),
@@ -150,7 +235,10 @@ mod tests {
         );
         // A voter that gossip does not list counts as unknown, not as failed.
         let unheard = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s4", 4, true)]);
-        assert_eq!(next_action(&voters, &unheard, &AutopilotSettings::default(), &[], later), None);
+        assert_eq!(
+            next_action(&voters, &unheard, &AutopilotSettings::default(), &[], later),
+            None
+        );
     }
 
     #[test]
@@ -159,13 +247,35 @@ mod tests {
         let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 9, true)]);
         let voters = status(&[1, 2, 3], &[9], 0);
         let names = HashMap::from([(2, "s2".to_owned()), (3, "s3".to_owned())]);
-        assert_eq!(replaced_voters(&voters, &members, &HashMap::new()), [0; 0], "neither name nor address is known");
+        assert_eq!(
+            replaced_voters(&voters, &members, &HashMap::new()),
+            [0; 0],
+            "neither name nor address is known"
+        );
         let replaced = replaced_voters(&voters, &members, &names);
         assert_eq!(replaced, [3]);
-        let next = |members| next_action(&voters, members, &AutopilotSettings::default(), &replaced, Instant::now());
+        let next = |members| {
+            next_action(
+                &voters,
+                members,
+                &AutopilotSettings::default(),
+                &replaced,
+                Instant::now(),
+            )
+        };
         assert_eq!(next(&members), Some(Action::Remove(3)));
         assert_eq!(next(&members.clone().failing(&["s2"])), None);
-        let moved = Status { voters: vec![Peer { id: 3, address: "127.0.0.1:2".to_owned() }], ..voters.clone() };
-        assert_eq!(replaced_voters(&moved, &members, &HashMap::new()), [3], "the address is that of other members");
+        let moved = Status {
+            voters: vec![Peer {
+                id: 3,
+                address: "127.0.0.1:2".to_owned(),
+            }],
+            ..voters.clone()
+        };
+        assert_eq!(
+            replaced_voters(&moved, &members, &HashMap::new()),
+            [3],
+            "the address is that of other members"
+        );
     }
 }

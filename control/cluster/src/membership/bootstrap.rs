@@ -1,8 +1,9 @@
 //! Starting a new cluster together with other servers (`bootstrap_expect`).
 //!
-//! The servers first find each other by gossip. The one with the lowest identity then asks each of them to promise that
-//! it starts a cluster with this list of servers and no other, and starts the cluster when all have promised. Two
-//! different lists therefore never start two clusters, even if the servers see different members.
+//! The servers first find each other by gossip. The one with the lowest identity then asks each of
+//! them to promise that it starts a cluster with this list of servers and no other, and starts the
+//! cluster when all have promised. Two different lists therefore never start two clusters, even if
+//! the servers see different members.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,10 +25,14 @@ impl Cluster {
     /// Promises to start a cluster with these servers and no others, for a limited time.
     pub(crate) fn promise_bootstrap(&self, voters: Vec<InitialVoter>) -> Result<(), RequestError> {
         if !self.status.borrow().voters.is_empty() {
-            return Err(RequestError::Failed("this node is already in a cluster".to_owned()));
+            return Err(RequestError::Failed(
+                "this node is already in a cluster".to_owned(),
+            ));
         }
         if voters.iter().all(|voter| voter.id != self.node_id()) {
-            return Err(RequestError::Failed("this node is not in the list of servers".to_owned()));
+            return Err(RequestError::Failed(
+                "this node is not in the list of servers".to_owned(),
+            ));
         }
         self.shared.bootstrap_promise.give(voters)
     }
@@ -35,7 +40,10 @@ impl Cluster {
     /// The first `expect` servers by identity; `None` until so many are up.
     fn expected_servers(&self, expect: u32) -> Option<Vec<(InitialVoter, SocketAddr)>> {
         let members = self.members();
-        let own_role = MemberRole::Server { bootstrap: false, expect };
+        let own_role = MemberRole::Server {
+            bootstrap: false,
+            expect,
+        };
         let mut servers: Vec<_> = members
             .iter()
             .filter(|member| member.status == MemberStatus::Alive && member.info.is_server())
@@ -44,7 +52,8 @@ impl Cluster {
         if let Some(other) = servers.iter().find(|server| server.role != own_role) {
             warn!(
                 server = other.name,
-                expect, "not starting a cluster: a server has another bootstrap_expect; checking again"
+                expect,
+                "not starting a cluster: a server has another bootstrap_expect; checking again"
             );
             return None;
         }
@@ -53,24 +62,47 @@ impl Cluster {
         if servers.len() < expect {
             return None;
         }
-        let voter =
-            |server: &MemberInfo| (InitialVoter { id: server.raft_id, address: server.rpc.to_string() }, server.rpc);
+        let voter = |server: &MemberInfo| {
+            (
+                InitialVoter {
+                    id: server.raft_id,
+                    address: server.rpc.to_string(),
+                },
+                server.rpc,
+            )
+        };
         Some(servers.into_iter().take(expect).map(voter).collect())
     }
 
     /// Collects the promises of all servers, then starts the cluster.
     async fn start_with(&self, voters: Vec<(InitialVoter, SocketAddr)>) -> Result<(), String> {
         let list: Vec<InitialVoter> = voters.iter().map(|(voter, _)| voter.clone()).collect();
-        self.promise_bootstrap(list.clone()).map_err(|error| error.to_string())?;
-        for (voter, address) in voters.iter().filter(|(voter, _)| voter.id != self.node_id()) {
+        self.promise_bootstrap(list.clone())
+            .map_err(|error| error.to_string())?;
+        for (voter, address) in voters
+            .iter()
+            .filter(|(voter, _)| voter.id != self.node_id())
+        {
             let client = &self.forwarder.client;
-            let body = client.call(*address, Lane::General, "/internal/begin", encode(&list), RESPONSE_MAX).await;
+            let body = client
+                .call(
+                    *address,
+                    Lane::General,
+                    "/internal/begin",
+                    encode(&list),
+                    RESPONSE_MAX,
+                )
+                .await;
             let body = body.map_err(|error| error.to_string())?;
             let promised = decode::<Result<(), RequestError>>(&body)?;
             promised.map_err(|error| format!("{}: {error}", voter.address))?;
         }
         let voters: Vec<Peer> = list.iter().map(Peer::from).collect();
-        self.forwarder.raft.initialize(&voters).await.map_err(|error| error.to_string())
+        self.forwarder
+            .raft
+            .initialize(&voters)
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -84,8 +116,13 @@ pub(crate) async fn run(cluster: Cluster, expect: u32, stop: CancellationToken) 
         if !cluster.status.borrow().voters.is_empty() {
             return;
         }
-        let Some(voters) = cluster.expected_servers(expect) else { continue };
-        if voters.first().is_some_and(|(voter, _)| voter.id == cluster.node_id()) {
+        let Some(voters) = cluster.expected_servers(expect) else {
+            continue;
+        };
+        if voters
+            .first()
+            .is_some_and(|(voter, _)| voter.id == cluster.node_id())
+        {
             match cluster.start_with(voters).await {
                 Ok(()) => info!(servers = expect, "started a new cluster"),
                 Err(reason) => debug!(reason, "starting a cluster failed; retrying"),

@@ -1,8 +1,9 @@
 //! The id of the cluster, by which servers of two clusters refuse each other.
 //!
-//! The first leader makes it. Every other node takes over the one that its leader states, and stores it in its data
-//! directory, because the leader in its own log decides to which cluster a node belongs. A cluster that release 0.3.0
-//! started gets its id from the first leader of a later release.
+//! The first leader makes it. Every other node takes over the one that its leader states, and
+//! stores it in its data directory, because the leader in its own log decides to which cluster a
+//! node belongs. A cluster that release 0.3.0 started gets its id from the first leader of a later
+//! release.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -38,10 +39,13 @@ pub(crate) fn path(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }
 
-/// The stored id; empty if there is none, or if the file is damaged: the leader then states it again.
+/// The stored id; empty if there is none, or if the file is damaged: the leader then states it
+/// again.
 pub(crate) fn stored(path: &Path) -> String {
     let text = std::fs::read_to_string(path).unwrap_or_default();
-    uuid::Uuid::parse_str(text.trim()).map(|id| id.to_string()).unwrap_or_default()
+    uuid::Uuid::parse_str(text.trim())
+        .map(|id| id.to_string())
+        .unwrap_or_default()
 }
 
 /// Keeps the id equal to that of the leader, until stopped.
@@ -57,7 +61,11 @@ pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
             if let Some(path) = &path
                 && let Err(error) = private_files::replace_aside(path, id.into_bytes()).await
             {
-                warn!(path = %path.display(), error = &error as &dyn std::error::Error, "storing the cluster id failed");
+                warn!(
+                    path = %path.display(),
+                    error = &error as &dyn std::error::Error,
+                    "storing the cluster id failed"
+                );
             }
         }
         tokio::select! {
@@ -71,10 +79,17 @@ pub(crate) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
     }
 }
 
-/// The id that the leader states. A leader keeps its own, takes over that of another voter, or makes one.
+/// The id that the leader states. A leader keeps its own, takes over that of another voter, or
+/// makes one.
 fn wanted(cluster: &Cluster, own: &str) -> Option<String> {
     let status = cluster.status();
-    let stated = |id: u64| cluster.gossip.statement(id).map(|statement| statement.cluster).filter(|id| !id.is_empty());
+    let stated = |id: u64| {
+        cluster
+            .gossip
+            .statement(id)
+            .map(|statement| statement.cluster)
+            .filter(|id| !id.is_empty())
+    };
     let leader = status.leader?;
     if leader.id != status.node_id {
         return stated(leader.id);

@@ -1,7 +1,7 @@
 //! Writes this node's network coordinate to the registry when it has changed enough to matter.
 //!
-//! Each node writes its own coordinate, which costs the servers a log entry and a sync. The total rate is bounded for any
-//! cluster size.
+//! Each node writes its own coordinate, which costs the servers a log entry and a sync. The total
+//! rate is bounded for any cluster size.
 
 use std::time::Duration;
 
@@ -19,13 +19,14 @@ use crate::handle::Cluster;
 const INITIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest interval afterwards.
 const INTERVAL_MIN: Duration = Duration::from_secs(15);
-/// How many coordinates all nodes together write per second, as long as each has its turn within `INTERVAL_LONG`.
+/// How many coordinates all nodes together write per second, as long as each has its turn within
+/// `INTERVAL_LONG`.
 const RATE: u32 = 2;
 const INTERVAL_LONG: Duration = Duration::from_secs(120);
 /// The maximum of that rate in larger clusters.
 const RATE_MAX: u32 = 64;
-/// The least distance from the written coordinate that is worth a write: in seconds, and as a share of the distance
-/// from the origin.
+/// The least distance from the written coordinate that is worth a write: in seconds, and as a share
+/// of the distance from the origin.
 const DISTANCE_MIN: f64 = 0.0002;
 const DISTANCE_RATIO_MIN: f64 = 0.05;
 /// The least change of the error estimate that is worth a write.
@@ -33,7 +34,9 @@ const ERROR_CHANGE_MIN: f64 = 0.1;
 
 /// Runs until stopped.
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
-    let Ok(node) = NodeName::parse(&cluster.local_member().name) else { return };
+    let Ok(node) = NodeName::parse(&cluster.local_member().name) else {
+        return;
+    };
     let (begun, mut interval, mut was_known) = (Instant::now(), INITIAL_INTERVAL, false);
     loop {
         tokio::select! {
@@ -45,13 +48,20 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
         let known = registry.coordinate_of(&node).map(|row| row.coordinate);
         let is_known = known.is_some();
         // A node alone measures nothing: it stays where it began.
-        let measured =
-            current != Coordinate::default() || (begun.elapsed() >= INTERVAL_MIN && cluster.members().len() == 1);
+        let measured = current != Coordinate::default()
+            || (begun.elapsed() >= INTERVAL_MIN && cluster.members().len() == 1);
         let differs = known.map_or(measured, |known| differs(&known, &current));
         if differs && registry.node(&node).is_some() {
-            let row = NodeCoordinate { node: node.clone(), segment: Text::default(), coordinate: current };
+            let row = NodeCoordinate {
+                node: node.clone(),
+                segment: Text::default(),
+                coordinate: current,
+            };
             if let Err(error) = cluster.propose(Command::SetCoordinates(vec![row])).await {
-                debug!(error = &error as &dyn std::error::Error, "writing the node coordinate failed; retrying");
+                debug!(
+                    error = &error as &dyn std::error::Error,
+                    "writing the node coordinate failed; retrying"
+                );
             }
         }
         let usual = interval_for(cluster.members().len());
@@ -69,12 +79,18 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
 fn interval_for(members: usize) -> Duration {
     let members = u32::try_from(members).unwrap_or(u32::MAX);
     let at = |rate: u32| Duration::from_secs(1) * members / rate;
-    at(RATE).clamp(INTERVAL_MIN, INTERVAL_LONG).max(at(RATE_MAX))
+    at(RATE)
+        .clamp(INTERVAL_MIN, INTERVAL_LONG)
+        .max(at(RATE_MAX))
 }
 
 /// Whether the coordinate or its error estimate changed enough to be written.
 fn differs(known: &Coordinate, current: &Coordinate) -> bool {
-    let squares = known.point().iter().zip(current.point()).map(|(a, b)| (a - b).powi(2));
+    let squares = known
+        .point()
+        .iter()
+        .zip(current.point())
+        .map(|(a, b)| (a - b).powi(2));
     let moved = squares.sum::<f64>().sqrt() + (known.height() - current.height()).abs();
     let adjusted = (known.adjustment() - current.adjustment()).abs();
     let far = known.distance_raw(&Coordinate::default());

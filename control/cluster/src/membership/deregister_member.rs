@@ -1,7 +1,7 @@
 //! Removes the node of a member from the catalog: the member left, or another one has its name.
 //!
-//! Services that applications keep registered on the node stay, because they do not depend on its agent. The node then
-//! stays too, without the identity of the member.
+//! Services that applications keep registered on the node stay, because they do not depend on its
+//! agent. The node then stays too, without the identity of the member.
 
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, Node, NodeName};
@@ -13,14 +13,16 @@ use crate::error::Error;
 use crate::handle::Cluster;
 
 impl Cluster {
-    /// Removes the nodes that have the id of this one under another name: it was renamed while it was stopped. They
-    /// would keep the id reserved, and their services passing. On the leader.
+    /// Removes the nodes that have the id of this one under another name: it was renamed while it
+    /// was stopped. They would keep the id reserved, and their services passing. On the leader.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn deregister_former_names(&self) -> Result<(), Error> {
         let (own, registry) = (self.local_member(), self.registry());
-        let is_former = |node: &Node| *node.id == *own.node_id && !node.name.as_str().eq_ignore_ascii_case(&own.name);
+        let is_former = |node: &Node| {
+            *node.id == *own.node_id && !node.name.as_str().eq_ignore_ascii_case(&own.name)
+        };
         let former: Vec<_> = registry.nodes().filter(|node| is_former(node)).collect();
         for node in former {
             info!(node = %node.name, "deregistering the former name of this node");
@@ -50,31 +52,53 @@ struct Removal {
 }
 
 fn removal(registry: &Registry, name: &NodeName) -> Removal {
-    let (stay, go): (Vec<_>, Vec<_>) = registry.instances_on(name).partition(|instance| instance.is_of_application());
-    // Maintenance mode, a check that is not run, ends with the agent, unless it is an operator's decision.
+    let (stay, go): (Vec<_>, Vec<_>) = registry
+        .instances_on(name)
+        .partition(|instance| instance.is_of_application());
+    // Maintenance mode, a check that is not run, ends with the agent, unless it is an operator's
+    // decision.
     let (checks_stay, checks_go): (Vec<_>, Vec<_>) = registry
         .checks_of(name, &InstanceId::none())
         .filter(|check| !registry.is_decided(name, &check.id))
         .partition(|check| check.is_of_application() && check.definition.is_some());
-    let known = registry.node(name).filter(|_| !stay.is_empty() || !checks_stay.is_empty());
+    let known = registry
+        .node(name)
+        .filter(|_| !stay.is_empty() || !checks_stay.is_empty());
     let Some(known) = known else {
-        return Removal { first: Vec::new(), last: Command::DeregisterNode { node: name.clone() } };
+        return Removal {
+            first: Vec::new(),
+            last: Command::DeregisterNode { node: name.clone() },
+        };
     };
     let (node, missing) = (|| name.clone(), Missing::Ignore);
     let instances = go.into_iter().map(|instance| {
         let id = instance.id.clone();
-        Command::DeregisterInstance { node: node(), id, prune: Prune::Keep, missing }
+        Command::DeregisterInstance {
+            node: node(),
+            id,
+            prune: Prune::Keep,
+            missing,
+        }
     });
-    let checks =
-        checks_go.into_iter().map(|check| Command::DeregisterCheck { node: node(), id: check.id.clone(), missing });
+    let checks = checks_go.into_iter().map(|check| Command::DeregisterCheck {
+        node: node(),
+        id: check.id.clone(),
+        missing,
+    });
     let last = Command::Register(Box::new(Registration {
-        node: Node { id: Text::default(), ..Node::clone(known) },
+        node: Node {
+            id: Text::default(),
+            ..Node::clone(known)
+        },
         node_update: NodeUpdate::Put,
         instance: None,
         checks: Vec::new(),
         checks_replace: false,
     }));
-    Removal { first: instances.chain(checks).collect(), last }
+    Removal {
+        first: instances.chain(checks).collect(),
+        last,
+    }
 }
 
 #[cfg(test)]
@@ -93,16 +117,37 @@ mod tests {
     }
 
     fn register(registry: &mut Registry, name: &str, of_application: bool) {
-        let node = Node { name: NodeName::parse("host").unwrap(), id: "id".into(), ..Node::default() };
-        let check = CheckRequest { ttl: GoDuration(1_000_000_000), ..CheckRequest::default() };
-        let request = ServiceRequest { name: name.to_owned(), check: Some(check.clone()), ..ServiceRequest::default() };
+        let node = Node {
+            name: NodeName::parse("host").unwrap(),
+            id: "id".into(),
+            ..Node::default()
+        };
+        let check = CheckRequest {
+            ttl: GoDuration(1_000_000_000),
+            ..CheckRequest::default()
+        };
+        let request = ServiceRequest {
+            name: name.to_owned(),
+            check: Some(check.clone()),
+            ..ServiceRequest::default()
+        };
         let (instance, mut checks) = request.validate(&node.name).unwrap();
         let id = format!("{name}-node");
-        checks.push(CheckRequest { id, ..check }.validate(&node.name, InstanceId::none(), None, Some("n")).unwrap());
+        checks.push(
+            CheckRequest { id, ..check }
+                .validate(&node.name, InstanceId::none(), None, Some("n"))
+                .unwrap(),
+        );
         checks.push(alive_check(&node.name));
         let instance = Some(instance);
         let node_update = NodeUpdate::Ensure;
-        let mut registration = Registration { node, node_update, instance, checks, checks_replace: false };
+        let mut registration = Registration {
+            node,
+            node_update,
+            instance,
+            checks,
+            checks_replace: false,
+        };
         if of_application {
             registration.set_of_application();
         }
@@ -113,7 +158,10 @@ mod tests {
     fn after_removal(mut registry: Registry) -> Option<(String, String)> {
         let name = NodeName::parse("host").unwrap();
         let Removal { first, last } = removal(&registry, &name);
-        first.into_iter().chain([last]).for_each(|command| apply(&mut registry, command));
+        first
+            .into_iter()
+            .chain([last])
+            .for_each(|command| apply(&mut registry, command));
         let services = registry.instances_on(&name).map(|row| row.id.to_string());
         let checks = registry.checks_on(&name).map(|row| row.id.to_string());
         let left = services.chain(checks).collect::<Vec<_>>().join(" ");
@@ -126,6 +174,9 @@ mod tests {
         register(&mut registry, "web", false);
         assert_eq!(after_removal(registry.clone()), None);
         register(&mut registry, "app", true);
-        assert_eq!(after_removal(registry), Some((String::new(), "app app-node service:app".to_owned())));
+        assert_eq!(
+            after_removal(registry),
+            Some((String::new(), "app app-node service:app".to_owned()))
+        );
     }
 }

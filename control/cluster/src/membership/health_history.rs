@@ -1,4 +1,5 @@
-//! Since when each server has been healthy or unhealthy. Only the leader records it; a new leader starts again.
+//! Since when each server has been healthy or unhealthy. Only the leader records it; a new leader
+//! starts again.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,12 +15,15 @@ pub(crate) struct HealthHistory {
 }
 
 impl HealthHistory {
-    /// Records the present status of all servers and sets `since` in each row. Servers without a row are dropped.
+    /// Records the present status of all servers and sets `since` in each row. Servers without a
+    /// row are dropped.
     pub(crate) fn record(&self, rows: &mut [ServerHealth], now: Duration) {
         let mut known = self.known.lock();
         let before = std::mem::take(&mut *known);
         for row in rows {
-            let same = before.get(&row.server.raft_id).filter(|(healthy, _)| *healthy == row.healthy);
+            let same = before
+                .get(&row.server.raft_id)
+                .filter(|(healthy, _)| *healthy == row.healthy);
             row.since = same.map_or(now, |(_, since)| *since);
             known.insert(row.server.raft_id, (row.healthy, row.since));
         }
@@ -58,12 +62,18 @@ mod tests {
             };
             let mut rows: Vec<_> = healthy.iter().map(row).collect();
             history.record(&mut rows, Duration::from_secs(now));
-            rows.iter().map(|row| row.since.as_secs()).collect::<Vec<_>>()
+            rows.iter()
+                .map(|row| row.since.as_secs())
+                .collect::<Vec<_>>()
         };
         assert_eq!(record(&[(1, true), (2, false)], 10), [10, 10]);
         assert_eq!(record(&[(1, true), (2, true)], 20), [10, 20]);
         assert_eq!(record(&[(2, true)], 30), [20]);
-        assert_eq!(record(&[(1, true), (2, true)], 40), [40, 20], "a server that returns starts again");
+        assert_eq!(
+            record(&[(1, true), (2, true)], 40),
+            [40, 20],
+            "a server that returns starts again"
+        );
         history.clear();
         assert_eq!(record(&[(2, true)], 50), [50]);
     }

@@ -1,5 +1,5 @@
-//! Joining an existing cluster: by configured addresses, and after a restart by those that the Raft log and the file of known
-//! members contain.
+//! Joining an existing cluster: by configured addresses, and after a restart by those that the Raft
+//! log and the file of known members contain.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,34 +23,68 @@ const RETRY_FIRST: Duration = Duration::from_millis(500);
 /// How many known members are tried at a time.
 const MEMBERS_PER_ROUND: usize = 3;
 
-/// Finds the other members after a restart: asks the peers in the Raft log for their gossip addresses, then tries `members`,
-/// which were known before. Does so again whenever gossip finds no other member up, until stopped. A client agent without a
-/// copy of the registry needs a server.
-pub(crate) async fn rejoin_known_peers(cluster: Cluster, mut members: Vec<SocketAddr>, stop: CancellationToken) {
+/// Finds the other members after a restart: asks the peers in the Raft log for their gossip
+/// addresses, then tries `members`, which were known before. Does so again whenever gossip finds no
+/// other member up, until stopped. A client agent without a copy of the registry needs a server.
+pub(crate) async fn rejoin_known_peers(
+    cluster: Cluster,
+    mut members: Vec<SocketAddr>,
+    stop: CancellationToken,
+) {
     loop {
         let peers: Vec<Peer> = {
             let status = cluster.status.borrow();
-            let others = status.voters.iter().chain(&status.learners).filter(|peer| peer.id != status.node_id);
+            let others = status
+                .voters
+                .iter()
+                .chain(&status.learners)
+                .filter(|peer| peer.id != status.node_id);
             others.cloned().collect()
         };
         for peer in peers.into_iter().filter(|_| is_alone(&cluster)) {
             let client = &cluster.forwarder.client;
-            let Some(address) = client.addresses.of(&peer) else { continue };
-            let response = client.call(address, Lane::General, "/internal/gossip", encode(&()), RESPONSE_MAX).await;
+            let Some(address) = client.addresses.of(&peer) else {
+                continue;
+            };
+            let response = client
+                .call(
+                    address,
+                    Lane::General,
+                    "/internal/gossip",
+                    encode(&()),
+                    RESPONSE_MAX,
+                )
+                .await;
             let Ok(body) = response else { continue };
-            let Ok(gossip) = decode::<SocketAddr>(&body) else { continue };
+            let Ok(gossip) = decode::<SocketAddr>(&body) else {
+                continue;
+            };
             match cluster.gossip.join(&gossip.to_string()).await {
                 Ok(()) => break,
-                Err(error @ JoinError::Duplicate { .. }) => return stop_consensus(&cluster, &error).await,
-                Err(error) => debug!(error = &error as &dyn std::error::Error, "rejoining a member failed; retrying"),
+                Err(error @ JoinError::Duplicate { .. }) => {
+                    return stop_consensus(&cluster, &error).await;
+                }
+                Err(error) => debug!(
+                    error = &error as &dyn std::error::Error,
+                    "rejoining a member failed; retrying"
+                ),
             }
         }
         fastrand::shuffle(&mut members);
-        for address in members.iter().take(MEMBERS_PER_ROUND).filter(|_| is_alone(&cluster)) {
+        for address in members
+            .iter()
+            .take(MEMBERS_PER_ROUND)
+            .filter(|_| is_alone(&cluster))
+        {
             match cluster.gossip.join(&address.to_string()).await {
                 Ok(()) => break,
-                Err(error @ JoinError::Duplicate { .. }) => return stop_consensus(&cluster, &error).await,
-                Err(error) => debug!(error = &error as &dyn std::error::Error, "rejoining a member failed; retrying"),
+                Err(error @ JoinError::Duplicate { .. }) => {
+                    return stop_consensus(&cluster, &error).await;
+                }
+                Err(error) => debug!(
+                    error = &error as &dyn std::error::Error,
+                    "rejoining a member failed; retrying"
+                ),
             }
         }
         tokio::select! {
@@ -62,22 +96,31 @@ pub(crate) async fn rejoin_known_peers(cluster: Cluster, mut members: Vec<Socket
 
 fn is_alone(cluster: &Cluster) -> bool {
     let (own, observes) = (cluster.node_id(), cluster.is_client_agent());
-    let is_of_use = |member: &Member| member.info.raft_id != own && (!observes || member.info.is_server());
-    !cluster.is_leaving() && !cluster.members().iter().any(|member| member.is_up() && is_of_use(member))
+    let is_of_use =
+        |member: &Member| member.info.raft_id != own && (!observes || member.info.is_server());
+    !cluster.is_leaving()
+        && !cluster
+            .members()
+            .iter()
+            .any(|member| member.is_up() && is_of_use(member))
 }
 
 /// Stops this node: with the identity of a running server, it would vote in its name.
 async fn stop_consensus(cluster: &Cluster, reason: &JoinError) {
-    error!(error = reason as &dyn std::error::Error, "another node has the identity of this one; stopping");
+    error!(
+        error = reason as &dyn std::error::Error,
+        "another node has the identity of this one; stopping"
+    );
     let _ = cluster.shared.stop_reason.set(reason.to_string());
     cluster.forwarder.raft.shutdown().await;
 }
 
-/// Joins a cluster at one of several addresses, and retries until it succeeds. Returns false after `attempts_max` failed
-/// attempts.
+/// Joins a cluster at one of several addresses, and retries until it succeeds. Returns false after
+/// `attempts_max` failed attempts.
 ///
-/// Names and members often appear a moment after the start, so the pause grows with the time spent, up to `interval`.
-/// Only one attempt per `interval` counts, so that the early ones do not make the node give up sooner.
+/// Names and members often appear a moment after the start, so the pause grows with the time spent,
+/// up to `interval`. Only one attempt per `interval` counts, so that the early ones do not make the
+/// node give up sooner.
 pub async fn retry_join(
     cluster: Cluster,
     addresses: Vec<String>,
@@ -91,7 +134,9 @@ pub async fn retry_join(
         let joined = join_any(&cluster, &addresses).await;
         let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
         match joined {
-            Ok(()) if cluster.members().iter().count() == 1 && cluster.leader_address().is_empty() => {
+            Ok(())
+                if cluster.members().iter().count() == 1 && cluster.leader_address().is_empty() =>
+            {
                 debug!(retry_in = ?pause, "only this node itself responded to a join");
             }
             Ok(()) => return true,
@@ -100,10 +145,18 @@ pub async fn retry_join(
                 return true;
             }
             Err(error) if counted.is_some_and(|at| at.elapsed() < interval) => {
-                debug!(error = &error as &dyn std::error::Error, retry_in = ?pause, "joining the cluster failed again");
+                debug!(
+                    error = &error as &dyn std::error::Error,
+                    retry_in = ?pause,
+                    "joining the cluster failed again"
+                );
             }
             Err(error) => {
-                warn!(error = &error as &dyn std::error::Error, retry_in = ?pause, "joining the cluster failed");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    retry_in = ?pause,
+                    "joining the cluster failed"
+                );
                 (attempts, counted) = (attempts + 1, Some(Instant::now()));
                 if attempts_max.is_some_and(|max| attempts >= max) {
                     return false;
@@ -122,7 +175,8 @@ async fn join_any(cluster: &Cluster, addresses: &[String]) -> Result<(), JoinErr
     let mut joined = false;
     for address in addresses {
         match cluster.gossip.join(address).await {
-            // A client agent follows the cluster that it finds first; the others may be of another one.
+            // A client agent follows the cluster that it finds first; the others may be of another
+            // one.
             Ok(()) if cluster.is_client_agent() => return Ok(()),
             Ok(()) => joined = true,
             Err(error @ JoinError::Duplicate { .. }) => return Err(error),

@@ -1,4 +1,5 @@
-//! Remembers the gossip addresses of the other members, so that a restarted node finds them at any address of its own.
+//! Remembers the gossip addresses of the other members, so that a restarted node finds them at any
+//! address of its own.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -21,7 +22,9 @@ const COLLECT: Duration = Duration::from_millis(500);
 
 /// The stored addresses; none if there is no file, or if it is damaged.
 pub(crate) fn stored(data_dir: Option<&Path>) -> Vec<SocketAddr> {
-    let text = data_dir.and_then(|folder| std::fs::read(folder.join(FILE)).ok()).unwrap_or_default();
+    let text = data_dir
+        .and_then(|folder| std::fs::read(folder.join(FILE)).ok())
+        .unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or_default()
 }
 
@@ -36,7 +39,11 @@ pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, stop: CancellationT
         if !addresses.is_empty() && addresses != written {
             let text = serde_json::to_vec(&addresses).expect("addresses always encode");
             if let Err(error) = private_files::replace_aside(&path, text).await {
-                warn!(path = %path.display(), error = &error as &dyn std::error::Error, "storing the members failed");
+                warn!(
+                    path = %path.display(),
+                    error = &error as &dyn std::error::Error,
+                    "storing the members failed"
+                );
             }
             written = addresses;
         }
@@ -53,9 +60,16 @@ pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, stop: CancellationT
 
 /// The addresses of other members that are up, those of servers first.
 fn addresses(members: &MemberList, own: u64) -> BTreeSet<SocketAddr> {
-    let up = members.iter().filter(|member| Member::is_up(member) && member.info.raft_id != own);
+    let up = members
+        .iter()
+        .filter(|member| Member::is_up(member) && member.info.raft_id != own);
     let (servers, agents): (Vec<_>, Vec<_>) = up.partition(|member| member.info.is_server());
-    servers.into_iter().chain(agents).take(ADDRESSES_MAX).map(|member| member.info.gossip).collect()
+    servers
+        .into_iter()
+        .chain(agents)
+        .take(ADDRESSES_MAX)
+        .map(|member| member.info.gossip)
+        .collect()
 }
 
 #[cfg(test)]
@@ -67,7 +81,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(stored(Some(folder.path())), []);
         std::fs::write(folder.path().join(FILE), "[\"10.0.0.1:8301\"]").unwrap();
-        assert_eq!(stored(Some(folder.path())), [SocketAddr::from(([10, 0, 0, 1], 8301))]);
+        assert_eq!(
+            stored(Some(folder.path())),
+            [SocketAddr::from(([10, 0, 0, 1], 8301))]
+        );
         std::fs::write(folder.path().join(FILE), "[\"10.0").unwrap();
         assert_eq!(stored(Some(folder.path())), []);
         assert_eq!(stored(None), []);

@@ -1,8 +1,9 @@
 //! Leaving the cluster: this node, gracefully, or another member on an operator's request.
 //!
-//! A leaving node announces it first, so that the leader does not register it again. It then gives up leadership, has
-//! itself removed from the Raft cluster and the catalog, and declares itself down. Each step has a short time limit,
-//! because a process that receives a termination signal must end.
+//! A leaving node announces it first, so that the leader does not register it again. It then gives
+//! up leadership, has itself removed from the Raft cluster and the catalog, and declares itself
+//! down. Each step has a short time limit, because a process that receives a termination signal
+//! must end.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,12 +32,16 @@ pub enum ForceLeaveError {
 }
 
 impl Cluster {
-    /// Leaves the cluster. When this returns, the other members know, or have not responded in time; the process can end.
+    /// Leaves the cluster. When this returns, the other members know, or have not responded in
+    /// time; the process can end.
     pub async fn leave(&self) {
         if self.shared.leaving.swap(true, Ordering::Relaxed) {
             return;
         }
-        let alone = !self.members().iter().any(|member| member.is_up() && member.info.raft_id != self.node_id());
+        let alone = !self
+            .members()
+            .iter()
+            .any(|member| member.is_up() && member.info.raft_id != self.node_id());
         if alone {
             return;
         }
@@ -44,15 +49,25 @@ impl Cluster {
         if let Err(error) = self.gossip.announce_leave().await {
             warn!(
                 error = &error as &dyn std::error::Error,
-                "could not announce leave to the cluster; other members will report this node as failed"
+                "could not announce leave to the cluster; other members will report this node as \
+                 failed"
             );
         }
         if self.is_leader() && !self.transfer_leadership(None).await {
-            warn!("no other voter took over leadership; this node remains a member of the Raft cluster");
+            warn!(
+                "no other voter took over leadership; this node remains a member of the Raft \
+                 cluster"
+            );
         } else {
-            let node = NodeName::parse(&local.name).ok().map(|name| (name, local.node_id.clone()));
-            let removed = self.ask_leader(LeaderRequest::RemoveMember { raft_id: local.raft_id, node });
-            let message = "the leader did not confirm the leave; it will remove this node when gossip reports it";
+            let node = NodeName::parse(&local.name)
+                .ok()
+                .map(|name| (name, local.node_id.clone()));
+            let removed = self.ask_leader(LeaderRequest::RemoveMember {
+                raft_id: local.raft_id,
+                node,
+            });
+            let message = "the leader did not confirm the leave; it will remove this node when \
+                           gossip reports it";
             match tokio::time::timeout(STEP_MAX, removed).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => info!(error = &error as &dyn std::error::Error, "{message}"),
@@ -64,10 +79,13 @@ impl Cluster {
         }
     }
 
-    /// Has the leader remove this node once gossip finds it down. A node that starts again before that keeps its services.
+    /// Has the leader remove this node once gossip finds it down. A node that starts again before
+    /// that keeps its services.
     pub async fn leave_unless_restarted(&self) {
         // Twice, because a datagram may get lost.
-        self.gossip.announce(|stated| stated.terminated = true).await;
+        self.gossip
+            .announce(|stated| stated.terminated = true)
+            .await;
         tokio::time::sleep(LINGER / 2).await;
         self.gossip.repeat_statement().await;
         tokio::time::sleep(LINGER / 2).await;
@@ -85,8 +103,8 @@ impl Cluster {
         }
     }
 
-    /// Transfers leadership to a voter that is up: the given one, or else the one with the most log entries. Returns
-    /// whether another node leads afterwards.
+    /// Transfers leadership to a voter that is up: the given one, or else the one with the most log
+    /// entries. Returns whether another node leads afterwards.
     pub(crate) async fn transfer_leadership(&self, to: Option<u64>) -> bool {
         let members = self.members();
         let target = {
@@ -95,7 +113,9 @@ impl Cluster {
             let wanted = |id: u64| to.is_none_or(|to| to == id);
             let eligible = |id: u64| id != status.node_id && up(id) && wanted(id);
             let voters = status.voters.iter().filter(|voter| eligible(voter.id));
-            voters.max_by_key(|voter| status.matched.get(&voter.id).copied().unwrap_or(0)).map(|voter| voter.id)
+            voters
+                .max_by_key(|voter| status.matched.get(&voter.id).copied().unwrap_or(0))
+                .map(|voter| voter.id)
         };
         let Some(target) = target else { return false };
         if self.forwarder.raft.transfer_leader(target).await.is_err() {
@@ -103,30 +123,42 @@ impl Cluster {
         }
         let mut status = self.status.clone();
         let id = self.node_id();
-        let transferred = status.wait_for(|status| status.leader.as_ref().is_some_and(|leader| leader.id != id));
+        let transferred =
+            status.wait_for(|status| status.leader.as_ref().is_some_and(|leader| leader.id != id));
         matches!(tokio::time::timeout(STEP_MAX, transferred).await, Ok(Ok(_)))
     }
 
-    /// Orders a member to leave. A member that is up announces shortly afterwards that it stays; a failed one counts as
-    /// having left.
+    /// Orders a member to leave. A member that is up announces shortly afterwards that it stays; a
+    /// failed one counts as having left.
     ///
     /// # Errors
     /// [`ForceLeaveError::Unknown`] when no member has the name.
     pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), ForceLeaveError> {
         let members = self.members();
-        let member = members.get(name).ok_or_else(|| ForceLeaveError::Unknown(name.to_owned()))?;
+        let member = members
+            .get(name)
+            .ok_or_else(|| ForceLeaveError::Unknown(name.to_owned()))?;
         let (name, incarnation) = (member.info.name.clone(), member.info.incarnation);
         let mut members = self.gossip.subscribe();
-        self.gossip.broadcast(Broadcast::Leave { name: name.clone(), incarnation, prune }).await?;
+        self.gossip
+            .broadcast(Broadcast::Leave {
+                name: name.clone(),
+                incarnation,
+                prune,
+            })
+            .await?;
         // The caller must see the new status in its next request.
         let updated = members.wait_for(|members| {
-            members.get(&name).is_none_or(|member| !matches!(member.status, MemberStatus::Alive | MemberStatus::Failed))
+            members.get(&name).is_none_or(|member| {
+                !matches!(member.status, MemberStatus::Alive | MemberStatus::Failed)
+            })
         });
         let _ = tokio::time::timeout(STEP_MAX, updated).await;
         Ok(())
     }
 
-    /// Removes a member from the Raft cluster, and its node, given by name and id, from the catalog. On the leader.
+    /// Removes a member from the Raft cluster, and its node, given by name and id, from the
+    /// catalog. On the leader.
     pub(crate) async fn remove_member(
         &self,
         raft_id: u64,
@@ -134,18 +166,30 @@ impl Cluster {
     ) -> Result<(), RequestError> {
         let member = self.members().by_raft_id(raft_id).cloned();
         if let Some(member) = member.filter(|member| member.status == MemberStatus::Alive) {
-            // The member's own announcement may not have arrived; without one, the leader would admit it again.
+            // The member's own announcement may not have arrived; without one, the leader would
+            // admit it again.
             let (name, incarnation) = (member.info.name.clone(), member.info.incarnation);
-            let leave = Broadcast::Leave { name, incarnation, prune: false };
+            let leave = Broadcast::Leave {
+                name,
+                incarnation,
+                prune: false,
+            };
             let mut members = self.gossip.subscribe();
-            self.gossip.broadcast(leave).await.map_err(|error| RequestError::Failed(error.to_string()))?;
+            self.gossip
+                .broadcast(leave)
+                .await
+                .map_err(|error| RequestError::Failed(error.to_string()))?;
             let updated = members.wait_for(|members| {
-                members.by_raft_id(raft_id).is_none_or(|member| member.status != MemberStatus::Alive)
+                members
+                    .by_raft_id(raft_id)
+                    .is_none_or(|member| member.status != MemberStatus::Alive)
             });
             let _ = tokio::time::timeout(STEP_MAX, updated).await;
         }
         self.remove_from_raft(raft_id).await?;
-        let Some((node, id)) = node else { return Ok(()) };
+        let Some((node, id)) = node else {
+            return Ok(());
+        };
         let registry = self.registry();
         // Another node may have taken the name.
         if registry.node(&node).is_some_and(|row| *row.id == *id) {
@@ -158,13 +202,21 @@ impl Cluster {
     pub(crate) async fn remove_from_raft(&self, raft_id: u64) -> Result<(), RequestError> {
         let (known, last) = {
             let status = self.status.borrow();
-            let contains = |peers: &[callboard_consensus::Peer]| peers.iter().any(|peer| peer.id == raft_id);
+            let contains =
+                |peers: &[callboard_consensus::Peer]| peers.iter().any(|peer| peer.id == raft_id);
             let voter = contains(&status.voters);
-            (voter || contains(&status.learners), voter && status.voters.len() == 1)
+            (
+                voter || contains(&status.learners),
+                voter && status.voters.len() == 1,
+            )
         };
         if !known || last {
             return Ok(());
         }
-        self.forwarder.raft.remove(raft_id).await.map_err(|error| RequestError::from(&error))
+        self.forwarder
+            .raft
+            .remove(raft_id)
+            .await
+            .map_err(|error| RequestError::from(&error))
     }
 }

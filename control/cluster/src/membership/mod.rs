@@ -1,6 +1,8 @@
-//! Which nodes belong to the cluster: how it forms, how nodes join and leave, and how healthy its servers are.
+//! Which nodes belong to the cluster: how it forms, how nodes join and leave, and how healthy its
+//! servers are.
 //!
-//! `gossip` finds the members. The leader makes the Raft configuration (`autopilot`) and the catalog (`reconcile`) match them.
+//! `gossip` finds the members. The leader makes the Raft configuration (`autopilot`) and the
+//! catalog (`reconcile`) match them.
 
 pub(crate) mod autopilot;
 pub(crate) mod bootstrap;

@@ -1,8 +1,9 @@
 //! Keeps the Raft cluster and the catalog consistent with the member list, on the leader.
 //!
-//! A member that is up becomes a learner of the Raft cluster and a node with a passing `serfHealth` check. A failed member
-//! keeps both, with a critical check; one that left, or was removed from the list, loses both. Gossip alone never removes
-//! a voter: `autopilot` decides that. The task runs on every node and only acts on the leader.
+//! A member that is up becomes a learner of the Raft cluster and a node with a passing `serfHealth`
+//! check. A failed member keeps both, with a critical check; one that left, or was removed from the
+//! list, loses both. Gossip alone never removes a voter: `autopilot` decides that. The task runs on
+//! every node and only acts on the leader.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -19,7 +20,9 @@ use super::autopilot::{self, Action};
 use crate::error::Error;
 use crate::gossip::{Member, MemberInfo, MemberList, MemberRole, MemberStatus};
 use crate::handle::Cluster;
-use crate::identity::{ALIVE, CONSUL_SERVICE, NOT_LIVE, alive_check, node_row, serf_health, server_instance};
+use crate::identity::{
+    ALIVE, CONSUL_SERVICE, NOT_LIVE, alive_check, node_row, serf_health, server_instance,
+};
 use crate::rpc::PeerAddress;
 
 /// The interval between two rounds when nothing changes.
@@ -34,7 +37,11 @@ const STATEMENT_WAIT: Duration = Duration::from_secs(3);
 const UNLISTED_MAX: Duration = Duration::from_secs(600);
 
 /// Runs until stopped.
-pub(crate) async fn run(cluster: Cluster, initial_autopilot: AutopilotSettings, stop: CancellationToken) {
+pub(crate) async fn run(
+    cluster: Cluster,
+    initial_autopilot: AutopilotSettings,
+    stop: CancellationToken,
+) {
     let mut member_list = cluster.gossip.subscribe();
     let mut status = cluster.status.clone();
     let mut leading_since: Option<Instant> = None;
@@ -49,7 +56,11 @@ pub(crate) async fn run(cluster: Cluster, initial_autopilot: AutopilotSettings, 
         update_addresses(&cluster, &members);
         let leads = {
             let status = status.borrow_and_update();
-            names.extend(members.iter().map(|member| (member.info.raft_id, member.info.folded_name())));
+            names.extend(
+                members
+                    .iter()
+                    .map(|member| (member.info.raft_id, member.info.folded_name())),
+            );
             names.retain(|id, _| status.voters.iter().any(|voter| voter.id == *id));
             status.ready
         };
@@ -61,18 +72,30 @@ pub(crate) async fn run(cluster: Cluster, initial_autopilot: AutopilotSettings, 
         if let Some(since) = leading_since {
             if !cluster.status.borrow().settled {
                 let finished = cluster.forwarder.raft.finish_change().await;
-                complete &= succeeded(finished, "completing a change of the voters failed; retrying");
+                complete &= succeeded(
+                    finished,
+                    "completing a change of the voters failed; retrying",
+                );
             }
             seen.retain(|id, _| members.by_raft_id(*id).is_some());
             for member in members.iter() {
-                let seen_for = seen.entry(member.info.raft_id).or_insert_with(Instant::now).elapsed();
+                let seen_for = seen
+                    .entry(member.info.raft_id)
+                    .or_insert_with(Instant::now)
+                    .elapsed();
                 complete &= reconcile(&cluster, member, seen_for).await;
             }
-            for info in previous.values().filter(|info| members.get(&info.name).is_none()) {
+            for info in previous
+                .values()
+                .filter(|info| members.get(&info.name).is_none())
+            {
                 complete &= remove(&cluster, info).await;
             }
             let written = cluster.write_initial_autopilot(&initial_autopilot).await;
-            complete &= succeeded(written, "writing the initial autopilot settings failed; retrying");
+            complete &= succeeded(
+                written,
+                "writing the initial autopilot settings failed; retrying",
+            );
             complete &= run_autopilot(&cluster, &members, &names).await;
             if since.elapsed() > GRACE {
                 complete &= fail_unlisted_nodes(&cluster, &members).await;
@@ -82,7 +105,10 @@ pub(crate) async fn run(cluster: Cluster, initial_autopilot: AutopilotSettings, 
             }
         }
         if complete {
-            previous = members.iter().map(|member| (member.info.folded_name(), member.info.clone())).collect();
+            previous = members
+                .iter()
+                .map(|member| (member.info.folded_name(), member.info.clone()))
+                .collect();
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -94,27 +120,51 @@ pub(crate) async fn run(cluster: Cluster, initial_autopilot: AutopilotSettings, 
 }
 
 /// Promotes or removes a server if `autopilot` says so. Returns whether nothing is left to do now.
-async fn run_autopilot(cluster: &Cluster, members: &MemberList, names: &HashMap<u64, String>) -> bool {
+async fn run_autopilot(
+    cluster: &Cluster,
+    members: &MemberList,
+    names: &HashMap<u64, String>,
+) -> bool {
     let registry = cluster.registry();
-    let Some(row) = registry.autopilot() else { return false };
+    let Some(row) = registry.autopilot() else {
+        return false;
+    };
     // Records since when each server has had its status, also when no operator asks for it.
     if cluster.local_health().is_err() {
         return false;
     }
     let status = cluster.status();
     let replaced = autopilot::replaced_voters(&status, members, names);
-    let name = |id| members.by_raft_id(id).map(|member| member.info.name.clone()).or_else(|| names.get(&id).cloned());
+    let name = |id| {
+        members
+            .by_raft_id(id)
+            .map(|member| member.info.name.clone())
+            .or_else(|| names.get(&id).cloned())
+    };
     match autopilot::next_action(&status, members, &row.settings, &replaced, Instant::now()) {
         None => true,
         Some(Action::Promote(id)) => {
             info!(server = name(id), "promoting a server to voter");
-            succeeded(cluster.forwarder.raft.promote(id).await, "promoting a server failed; retrying");
+            succeeded(
+                cluster.forwarder.raft.promote(id).await,
+                "promoting a server failed; retrying",
+            );
             false
         }
         Some(Action::Remove(id)) => {
-            let reason = if replaced.contains(&id) { "it returned without its data" } else { "it failed" };
-            warn!(server = name(id), reason, "removing a server from the voters");
-            succeeded(cluster.remove_from_raft(id).await, "removing a failed server failed; retrying");
+            let reason = if replaced.contains(&id) {
+                "it returned without its data"
+            } else {
+                "it failed"
+            };
+            warn!(
+                server = name(id),
+                reason, "removing a server from the voters"
+            );
+            succeeded(
+                cluster.remove_from_raft(id).await,
+                "removing a failed server failed; retrying",
+            );
             false
         }
     }
@@ -131,7 +181,9 @@ fn update_addresses(cluster: &Cluster, members: &MemberList) {
         .map(|member| {
             let id = member.info.raft_id;
             // A member that gossip cannot reach may have moved; then the log has its new address.
-            let logged = find_peer(&status, id).filter(|_| !member.is_up()).and_then(|peer| peer.address.parse().ok());
+            let logged = find_peer(&status, id)
+                .filter(|_| !member.is_up())
+                .and_then(|peer| peer.address.parse().ok());
             (
                 id,
                 PeerAddress {
@@ -158,9 +210,15 @@ async fn reconcile(cluster: &Cluster, member: &Member, seen_for: Duration) -> bo
         MemberStatus::Leaving => true,
         MemberStatus::Failed | MemberStatus::Left if local => true,
         MemberStatus::Failed
-            if cluster.gossip.statement(member.info.raft_id).is_some_and(|stated| stated.terminated) =>
+            if cluster
+                .gossip
+                .statement(member.info.raft_id)
+                .is_some_and(|stated| stated.terminated) =>
         {
-            succeeded(cluster.force_leave(&member.info.name, false).await, "removing a stopped member failed; retrying")
+            succeeded(
+                cluster.force_leave(&member.info.name, false).await,
+                "removing a stopped member failed; retrying",
+            )
         }
         MemberStatus::Failed => fail(cluster, &member.name).await,
         MemberStatus::Left => remove(cluster, &member.info).await,
@@ -174,7 +232,10 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
     if stated.as_ref().is_some_and(|statement| statement.observes) {
         // The member was a learner before its upgrade.
         let removed = cluster.remove_from_raft(info.raft_id).await;
-        return succeeded(removed, "removing a client agent from the Raft cluster failed; retrying");
+        return succeeded(
+            removed,
+            "removing a client agent from the Raft cluster failed; retrying",
+        );
     }
     // The statement may arrive after gossip reports the member. Release 0.3.0 sends none.
     if stated.is_none() && !info.is_server() && seen_for < STATEMENT_WAIT {
@@ -184,16 +245,27 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         return update_address(cluster, info).await;
     }
     let own_role = cluster.local_member().role;
-    if let (MemberRole::Server { bootstrap: true, .. }, MemberRole::Server { bootstrap: true, .. }) =
-        (own_role, info.role)
+    if let (
+        MemberRole::Server {
+            bootstrap: true, ..
+        },
+        MemberRole::Server {
+            bootstrap: true, ..
+        },
+    ) = (own_role, info.role)
     {
         warn!(
             server = info.name,
-            "not adding a server to the Raft cluster: it is configured to start its own cluster, as this one is"
+            "not adding a server to the Raft cluster: it is configured to start its own cluster, \
+             as this one is"
         );
         return true;
     }
-    let theirs = cluster.gossip.statement(info.raft_id).map(|statement| statement.cluster).unwrap_or_default();
+    let theirs = cluster
+        .gossip
+        .statement(info.raft_id)
+        .map(|statement| statement.cluster)
+        .unwrap_or_default();
     if !theirs.is_empty() && theirs != cluster.id() {
         warn!(
             member = info.name,
@@ -203,8 +275,14 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
         return true;
     }
     info!(member = info.name, address = %info.rpc, "adding a member to the Raft cluster");
-    let peer = Peer { id: info.raft_id, address: info.rpc.to_string() };
-    succeeded(cluster.forwarder.raft.admit(peer).await, "adding a member to the Raft cluster failed; retrying")
+    let peer = Peer {
+        id: info.raft_id,
+        address: info.rpc.to_string(),
+    };
+    succeeded(
+        cluster.forwarder.raft.admit(peer).await,
+        "adding a member to the Raft cluster failed; retrying",
+    )
 }
 
 /// Corrects the address of a member in the Raft cluster.
@@ -212,15 +290,25 @@ async fn update_address(cluster: &Cluster, info: &MemberInfo) -> bool {
     let address = info.rpc.to_string();
     match find_peer(&cluster.status(), info.raft_id) {
         Some(known) if known.address != address => {
-            let peer = Peer { id: info.raft_id, address };
-            succeeded(cluster.forwarder.raft.readdress(peer).await, "updating a member's address failed; retrying")
+            let peer = Peer {
+                id: info.raft_id,
+                address,
+            };
+            succeeded(
+                cluster.forwarder.raft.readdress(peer).await,
+                "updating a member's address failed; retrying",
+            )
         }
         _ => true,
     }
 }
 
 fn find_peer(status: &Status, id: u64) -> Option<&Peer> {
-    status.voters.iter().chain(&status.learners).find(|peer| peer.id == id)
+    status
+        .voters
+        .iter()
+        .chain(&status.learners)
+        .find(|peer| peer.id == id)
 }
 
 /// Logs a failure. Returns whether there was none.
@@ -260,23 +348,36 @@ async fn register(cluster: &Cluster, member: &Member) -> bool {
         }
     }
     let registry = cluster.registry();
-    let node_fits = registry.node(name).is_some_and(|known| known.id == node.id && known.address == node.address);
+    let node_fits = registry
+        .node(name)
+        .is_some_and(|known| known.id == node.id && known.address == node.address);
     let check = registry.check(name, SERF_HEALTH);
-    let check_fits = check.is_some_and(|check| check.status == CheckStatus::Passing && &*check.output == ALIVE);
+    let check_fits =
+        check.is_some_and(|check| check.status == CheckStatus::Passing && &*check.output == ALIVE);
     let instance = info.is_server().then(|| server_instance(info.rpc.port()));
     let known = registry.instance(name, CONSUL_SERVICE);
     let instance_fits = match &instance {
         None => true,
-        Some(wanted) => known.is_some_and(|known| known.port == wanted.port && known.meta == wanted.meta),
+        Some(wanted) => {
+            known.is_some_and(|known| known.port == wanted.port && known.meta == wanted.meta)
+        }
     };
     if node_fits && check_fits && instance_fits {
         return true;
     }
     let registration = Registration {
         node,
-        node_update: if node_fits { NodeUpdate::Skip } else { NodeUpdate::Put },
+        node_update: if node_fits {
+            NodeUpdate::Skip
+        } else {
+            NodeUpdate::Put
+        },
         instance: instance.filter(|_| !instance_fits),
-        checks: if check_fits { Vec::new() } else { vec![alive_check(name)] },
+        checks: if check_fits {
+            Vec::new()
+        } else {
+            vec![alive_check(name)]
+        },
         checks_replace: false,
     };
     propose(cluster, Command::Register(Box::new(registration))).await
@@ -285,12 +386,23 @@ async fn register(cluster: &Cluster, member: &Member) -> bool {
 /// Sets the `serfHealth` check of a node to critical.
 async fn fail(cluster: &Cluster, node: &NodeName) -> bool {
     let registry = cluster.registry();
-    let Some(check) = registry.check(node, SERF_HEALTH) else { return true };
+    let Some(check) = registry.check(node, SERF_HEALTH) else {
+        return true;
+    };
     if check.status == CheckStatus::Critical {
         return true;
     }
     let (status, output) = (CheckStatus::Critical, NOT_LIVE.into());
-    propose(cluster, Command::UpdateCheck { node: node.clone(), id: serf_health(), status, output }).await
+    propose(
+        cluster,
+        Command::UpdateCheck {
+            node: node.clone(),
+            id: serf_health(),
+            status,
+            output,
+        },
+    )
+    .await
 }
 
 /// Removes a member that left from the Raft cluster and the catalog.
@@ -305,8 +417,13 @@ async fn remove(cluster: &Cluster, info: &MemberInfo) -> bool {
     if !registered && find_peer(&cluster.status(), info.raft_id).is_none() {
         return true;
     }
-    info!(member = info.name, "removing a member that left from the Raft cluster and the catalog");
-    let removed = cluster.remove_member(info.raft_id, name.map(|name| (name, info.node_id.clone()))).await;
+    info!(
+        member = info.name,
+        "removing a member that left from the Raft cluster and the catalog"
+    );
+    let removed = cluster
+        .remove_member(info.raft_id, name.map(|name| (name, info.node_id.clone())))
+        .await;
     succeeded(removed, "removing a member that left failed; retrying")
 }
 
@@ -316,22 +433,29 @@ async fn fail_unlisted_nodes(cluster: &Cluster, members: &MemberList) -> bool {
     let own = &cluster.local_member().name;
     let mut complete = true;
     for node in registry.nodes() {
-        if members.get(node.name.as_str()).is_none() && !node.name.as_str().eq_ignore_ascii_case(own) {
+        if members.get(node.name.as_str()).is_none()
+            && !node.name.as_str().eq_ignore_ascii_case(own)
+        {
             complete &= fail(cluster, &node.name).await;
         }
     }
     complete
 }
 
-/// Removes learners that no member has as its identity. This happens when a node loses its disk: it returns with the same
-/// name and a new identity.
+/// Removes learners that no member has as its identity. This happens when a node loses its disk: it
+/// returns with the same name and a new identity.
 async fn remove_unlisted_learners(cluster: &Cluster, members: &MemberList) {
     let unlisted: Vec<u64> = {
         let status = cluster.status.borrow();
         let learners = status.learners.iter().map(|peer| peer.id);
-        learners.filter(|id| members.by_raft_id(*id).is_none()).collect()
+        learners
+            .filter(|id| members.by_raft_id(*id).is_none())
+            .collect()
     };
     for id in unlisted {
-        succeeded(cluster.remove_from_raft(id).await, "removing an unlisted learner failed; retrying");
+        succeeded(
+            cluster.remove_from_raft(id).await,
+            "removing an unlisted learner failed; retrying",
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! Recovery of a cluster that lost its majority for good, by a file that names the servers that remain.
+//! Recovery of a cluster that lost its majority for good, by a file that names the servers that
+//! remain.
 //!
-//! The file is Consul's `raft/peers.json` in the data directory. It is read at the start, and deleted when it has taken
-//! effect.
+//! The file is Consul's `raft/peers.json` in the data directory. It is read at the start, and
+//! deleted when it has taken effect.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -37,7 +38,9 @@ enum Row {
 /// When the file is wrong, with the reason. Nothing was changed.
 pub(crate) async fn recover(options: &Options, machine: RegistryMachine) -> Result<(), Error> {
     let simulated = options.folder.as_deref();
-    let Some(folder) = simulated.map(Folder::path).or(options.data_dir.as_deref()) else { return Ok(()) };
+    let Some(folder) = simulated.map(Folder::path).or(options.data_dir.as_deref()) else {
+        return Ok(());
+    };
     let path = folder.join(FILE);
     let text = match read(simulated, &path) {
         Ok(text) => text,
@@ -46,17 +49,28 @@ pub(crate) async fn recover(options: &Options, machine: RegistryMachine) -> Resu
     };
     let choose = {
         let path = path.clone();
-        move |own, known: &[Peer]| voters(&text, own, known).map_err(|reason| format!("{}: {reason}", path.display()))
+        move |own, known: &[Peer]| {
+            voters(&text, own, known).map_err(|reason| format!("{}: {reason}", path.display()))
+        }
     };
     let voters = Raft::recover(options.clone(), machine, choose).await?;
     let servers: Vec<&str> = voters.iter().map(|voter| voter.address.as_str()).collect();
-    warn!(servers = servers.join(", "), "recovered the cluster with the servers of raft/peers.json");
-    delete(simulated, &path).map_err(|error| refused(&path, &format!("deleting the file failed: {error}")))
+    warn!(
+        servers = servers.join(", "),
+        "recovered the cluster with the servers of raft/peers.json"
+    );
+    delete(simulated, &path)
+        .map_err(|error| refused(&path, &format!("deleting the file failed: {error}")))
 }
 
 fn read(simulated: Option<&dyn Folder>, path: &Path) -> io::Result<String> {
-    let Some(folder) = simulated else { return fs::read_to_string(path) };
-    io::read_to_string(Cursor { file: folder.open(FILE)?, offset: 0 })
+    let Some(folder) = simulated else {
+        return fs::read_to_string(path);
+    };
+    io::read_to_string(Cursor {
+        file: folder.open(FILE)?,
+        offset: 0,
+    })
 }
 
 /// Deletes the file durably: after a power failure it would replace the voters a second time.
@@ -65,46 +79,69 @@ fn delete(simulated: Option<&dyn Folder>, path: &Path) -> io::Result<()> {
         return folder.remove(FILE).and_then(|()| folder.sync());
     }
     fs::remove_file(path)?;
-    path.parent().map_or(Ok(()), |parent| fs::File::open(parent)?.sync_all())
+    path.parent()
+        .map_or(Ok(()), |parent| fs::File::open(parent)?.sync_all())
 }
 
 fn refused(path: &Path, reason: &str) -> Error {
-    Error::Recovery { reason: format!("{}: {reason}", PathBuf::from(path).display()) }
+    Error::Recovery {
+        reason: format!("{}: {reason}", PathBuf::from(path).display()),
+    }
 }
 
-/// The voters that a file names. `own` is the identity of this node, `known` are the members in its log.
+/// The voters that a file names. `own` is the identity of this node, `known` are the members in its
+/// log.
 fn voters(text: &str, own: u64, known: &[Peer]) -> Result<Vec<Peer>, String> {
-    let rows: Vec<Row> = serde_json::from_str(text)
-        .map_err(|error| format!("expected a list of servers, each with \"id\" and \"address\": {error}"))?;
+    let rows: Vec<Row> = serde_json::from_str(text).map_err(|error| {
+        format!("expected a list of servers, each with \"id\" and \"address\": {error}")
+    })?;
     let mut voters: Vec<Peer> = Vec::new();
     for row in rows {
         let (id, address, non_voter) = match row {
             Row::Address(address) => (String::new(), address, false),
-            Row::Server { id, address, non_voter } => (id, address, non_voter),
+            Row::Server {
+                id,
+                address,
+                non_voter,
+            } => (id, address, non_voter),
         };
         if address.parse::<std::net::SocketAddr>().is_err() {
             return Err(format!(
-                "the address {address:?} is not an IP address with the server port, such as 10.0.0.1:8300"
+                "the address {address:?} is not an IP address with the server port, such as \
+                 10.0.0.1:8300"
             ));
         }
         // A configured node id is not in the log, so such a server is found by its address.
-        let by_id = known.iter().find(|peer| id.eq_ignore_ascii_case(&node_uuid(peer.id)));
+        let by_id = known
+            .iter()
+            .find(|peer| id.eq_ignore_ascii_case(&node_uuid(peer.id)));
         let Some(peer) = by_id.or_else(|| known.iter().find(|peer| peer.address == address)) else {
-            let list: Vec<String> =
-                known.iter().map(|peer| format!("{} at {}", node_uuid(peer.id), peer.address)).collect();
-            return Err(format!("no server {id:?} at {address} is in the log, which contains {}", list.join(", ")));
+            let list: Vec<String> = known
+                .iter()
+                .map(|peer| format!("{} at {}", node_uuid(peer.id), peer.address))
+                .collect();
+            return Err(format!(
+                "no server {id:?} at {address} is in the log, which contains {}",
+                list.join(", ")
+            ));
         };
         if voters.iter().any(|voter| voter.id == peer.id) {
             return Err(format!("the server at {address} is in the list twice"));
         }
         // A server that does not vote joins again by itself.
         if !non_voter {
-            voters.push(Peer { id: peer.id, address });
+            voters.push(Peer {
+                id: peer.id,
+                address,
+            });
         }
     }
     match voters.iter().any(|voter| voter.id == own) {
         true => Ok(voters),
-        false => Err(format!("this server, {}, is not among the voters of the list", node_uuid(own))),
+        false => Err(format!(
+            "this server, {}, is not among the voters of the list",
+            node_uuid(own)
+        )),
     }
 }
 
@@ -114,25 +151,50 @@ mod tests {
 
     #[test]
     fn a_file_names_servers_by_id_or_address_and_a_wrong_one_is_refused_with_the_reason() {
-        let peer = |id| Peer { id, address: format!("10.0.0.{id}:8300") };
-        let known = [1, 2, 3].map(peer);
-        let ids =
-            |text: &str| voters(text, 1, &known).map(|voters| voters.iter().map(|voter| voter.id).collect::<Vec<_>>());
-        let row = |id: u64, address: &str| {
-            format!(r#"{{"id": "{}", "address": "{address}", "non_voter": false}}"#, node_uuid(id))
+        let peer = |id| Peer {
+            id,
+            address: format!("10.0.0.{id}:8300"),
         };
-        assert_eq!(ids(&format!("[{}, {}]", row(1, "10.0.0.1:8300"), row(2, "10.0.0.9:8300"))), Ok(vec![1, 2]));
+        let known = [1, 2, 3].map(peer);
+        let ids = |text: &str| {
+            voters(text, 1, &known)
+                .map(|voters| voters.iter().map(|voter| voter.id).collect::<Vec<_>>())
+        };
+        let row = |id: u64, address: &str| {
+            format!(
+                r#"{{"id": "{}", "address": "{address}", "non_voter": false}}"#,
+                node_uuid(id)
+            )
+        };
+        assert_eq!(
+            ids(&format!(
+                "[{}, {}]",
+                row(1, "10.0.0.1:8300"),
+                row(2, "10.0.0.9:8300")
+            )),
+            Ok(vec![1, 2])
+        );
         assert_eq!(ids(r#"["10.0.0.1:8300"]"#), Ok(vec![1]));
-        assert_eq!(ids(r#"[{"id": "configured", "address": "10.0.0.1:8300"}]"#), Ok(vec![1]));
+        assert_eq!(
+            ids(r#"[{"id": "configured", "address": "10.0.0.1:8300"}]"#),
+            Ok(vec![1])
+        );
         for (text, reason) in [
             ("{}", "expected a list"),
             ("[]", "not among the voters"),
             (r#"["10.0.0.2:8300"]"#, "not among the voters"),
             (r#"["10.0.0.1:8300", "10.0.0.1:8300"]"#, "twice"),
-            (r#"["10.0.0.1:8300", "10.0.0.7:8300"]"#, "is in the log, which contains"),
+            (
+                r#"["10.0.0.1:8300", "10.0.0.7:8300"]"#,
+                "is in the log, which contains",
+            ),
             (r#"["s1"]"#, "not an IP address"),
         ] {
-            assert!(ids(text).is_err_and(|found| found.contains(reason)), "{text}: {:?}", ids(text));
+            assert!(
+                ids(text).is_err_and(|found| found.contains(reason)),
+                "{text}: {:?}",
+                ids(text)
+            );
         }
     }
 }

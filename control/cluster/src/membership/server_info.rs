@@ -62,7 +62,15 @@ impl Health {
     #[must_use]
     pub fn tolerance(&self) -> u64 {
         let voters = self.servers.iter().filter(|row| row.server.voter).count();
-        let healthy = self.servers.iter().filter(|row| row.server.voter && row.healthy).count();
-        if self.settled { healthy.saturating_sub(voters / 2 + 1) as u64 } else { 0 }
+        let healthy = self
+            .servers
+            .iter()
+            .filter(|row| row.server.voter && row.healthy)
+            .count();
+        if self.settled {
+            healthy.saturating_sub(voters / 2 + 1) as u64
+        } else {
+            0
+        }
     }
 }

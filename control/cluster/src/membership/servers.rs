@@ -23,14 +23,25 @@ impl Cluster {
                 id: info.map_or_else(|| node_uuid(peer.id), |info| info.node_id.clone()),
                 name: info.map(|info| info.name.clone()).unwrap_or_default(),
                 address: self.address_of(peer),
-                leader: status.leader.as_ref().is_some_and(|leader| leader.id == peer.id),
+                leader: status
+                    .leader
+                    .as_ref()
+                    .is_some_and(|leader| leader.id == peer.id),
                 voter,
                 last_index,
             }
         };
-        let is_server = |id| members.by_raft_id(id).is_some_and(|member| member.info.is_server());
+        let is_server = |id| {
+            members
+                .by_raft_id(id)
+                .is_some_and(|member| member.info.is_server())
+        };
         let voters = status.voters.iter().map(|peer| row(peer, true));
-        let learners = status.learners.iter().filter(|peer| is_server(peer.id)).map(|peer| row(peer, false));
+        let learners = status
+            .learners
+            .iter()
+            .filter(|peer| is_server(peer.id))
+            .map(|peer| row(peer, false));
         voters.chain(learners).collect()
     }
 
@@ -39,21 +50,34 @@ impl Cluster {
     /// # Errors
     /// See [`Error`] for whether the removal took effect.
     pub async fn remove_server(&self, raft_id: u64) -> Result<(), Error> {
-        self.ask_leader(LeaderRequest::RemoveMember { raft_id, node: None }).await.map(|_| ())
+        self.ask_leader(LeaderRequest::RemoveMember {
+            raft_id,
+            node: None,
+        })
+        .await
+        .map(|_| ())
     }
 
-    /// Transfers leadership to a voter: the given one, or else the one with the most log entries. Returns whether there is
-    /// such a voter.
+    /// Transfers leadership to a voter: the given one, or else the one with the most log entries.
+    /// Returns whether there is such a voter.
     ///
     /// # Errors
     /// See [`Error`] for whether the transfer took effect.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<bool, Error> {
         let leader = || self.forwarder.leader_id();
         let before = leader();
-        match self.ask_leader(LeaderRequest::TransferLeadership { to }).await {
+        match self
+            .ask_leader(LeaderRequest::TransferLeadership { to })
+            .await
+        {
             Ok(result) => Ok(result == LeaderResult::Confirmed(true)),
             // This node may learn of the new leader before the old one responds.
-            Err(_) if leader().is_some_and(|now| before != Some(now) && to.is_none_or(|to| to == now)) => Ok(true),
+            Err(_)
+                if leader()
+                    .is_some_and(|now| before != Some(now) && to.is_none_or(|to| to == now)) =>
+            {
+                Ok(true)
+            }
             Err(error) => Err(error),
         }
     }

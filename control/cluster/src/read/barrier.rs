@@ -1,7 +1,8 @@
-//! Read barriers: a read waits until this node has applied every write that was acknowledged before the read started.
+//! Read barriers: a read waits until this node has applied every write that was acknowledged before
+//! the read started.
 //!
-//! A follower asks the leader for the log index to wait for. Reads that arrive while a request is in flight share the
-//! next one.
+//! A follower asks the leader for the log index to wait for. Reads that arrive while a request is
+//! in flight share the next one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,21 +34,35 @@ impl ReadBarriers {
             tokio::spawn(ask_for_all(forwarder.clone(), guarantee, waiting));
             (guarantee, queue)
         };
-        let queues = [ReadGuarantee::Lease, ReadGuarantee::Quorum].into_iter().map(queue).collect();
-        ReadBarriers { forwarder: forwarder.clone(), queues: Arc::new(queues) }
+        let queues = [ReadGuarantee::Lease, ReadGuarantee::Quorum]
+            .into_iter()
+            .map(queue)
+            .collect();
+        ReadBarriers {
+            forwarder: forwarder.clone(),
+            queues: Arc::new(queues),
+        }
     }
 
     /// Waits until this node shows every write that was acknowledged before the call.
     pub(crate) async fn wait(&self, guarantee: ReadGuarantee) -> Result<(), Error> {
         #[cfg(feature = "bugs")]
-        if callboard_consensus::bugs::Bug::StaleRead.is_on() && self.forwarder.raft.quorum_silence().is_some() {
+        if callboard_consensus::bugs::Bug::StaleRead.is_on()
+            && self.forwarder.raft.quorum_silence().is_some()
+        {
             return Ok(());
         }
         let deadline = self.forwarder.deadline();
         loop {
             match self.forwarder.leader() {
                 Leader::Local(_) => {
-                    if self.forwarder.raft.read_barrier(guarantee.into()).await.is_ok() {
+                    if self
+                        .forwarder
+                        .raft
+                        .read_barrier(guarantee.into())
+                        .await
+                        .is_ok()
+                    {
                         return Ok(());
                     }
                 }
@@ -69,7 +84,11 @@ impl ReadBarriers {
     }
 }
 
-async fn ask_for_all(forwarder: Forwarder, guarantee: ReadGuarantee, mut waiting: mpsc::Receiver<Waiting>) {
+async fn ask_for_all(
+    forwarder: Forwarder,
+    guarantee: ReadGuarantee,
+    mut waiting: mpsc::Receiver<Waiting>,
+) {
     let mut reads = Vec::new();
     while waiting.recv_many(&mut reads, READS_MAX).await > 0 {
         let index = forwarder.confirm_leader(guarantee).await;

@@ -1,7 +1,8 @@
-//! Notices that this node has had no leader for longer than an election takes, so that its clients can move on.
+//! Notices that this node has had no leader for longer than an election takes, so that its clients
+//! can move on.
 //!
-//! The node cannot know whether the other servers have a leader. It only wakes its blocked readers, which report the
-//! missing leader; the clients then look for a better server.
+//! The node cannot know whether the other servers have a leader. It only wakes its blocked readers,
+//! which report the missing leader; the clients then look for a better server.
 
 use std::time::Duration;
 
@@ -17,8 +18,9 @@ pub(crate) const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_millis(250);
 
 impl Cluster {
-    /// Whether this node has had no leader for longer than an election takes. Every subscription of the hub wakes when
-    /// this becomes true. Always false on a client agent without a copy of the registry, which changes its server instead.
+    /// Whether this node has had no leader for longer than an election takes. Every subscription of
+    /// the hub wakes when this becomes true. Always false on a client agent without a copy of
+    /// the registry, which changes its server instead.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         // The flag is cleared a little after the return of a leader.
@@ -38,16 +40,25 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     // When a leader was last known, and for how long it had been silent by then.
     let (mut known_at, mut silent_for) = (Instant::now(), Duration::ZERO);
     let mut changes = cluster.forwarder.raft.subscribe_changes();
-    while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+    while stop
+        .run_until_cancelled(tokio::time::sleep(INTERVAL))
+        .await
+        .is_some()
+    {
         let (is_known, silence) = cluster.forwarder.last_contact();
         if is_known {
             (known_at, silent_for) = (Instant::now(), silence);
         }
         let is_cut_off = !is_known && known_at.elapsed() + silent_for >= CUT_OFF_AFTER;
-        let has_changed =
-            cluster.shared.cut_off.send_if_modified(|was| std::mem::replace(was, is_cut_off) != is_cut_off);
+        let has_changed = cluster
+            .shared
+            .cut_off
+            .send_if_modified(|was| std::mem::replace(was, is_cut_off) != is_cut_off);
         if has_changed && is_cut_off {
-            info!("no leader; blocked reads return early and gRPC connections are closed until there is one");
+            info!(
+                "no leader; blocked reads return early and gRPC connections are closed until \
+                 there is one"
+            );
             cluster.hub.abandon();
         }
         // The only voter cannot be cut off, so it sleeps until its status changes.

@@ -1,6 +1,7 @@
 //! Responds to the internal requests of other control nodes, as far as the caller's role allows.
 //!
-//! Bodies, their pauses and their times are bounded. A malformed message gets an error response; no input stops the node.
+//! Bodies, their pauses and their times are bounded. A malformed message gets an error response; no
+//! input stops the node.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use super::caller::{Caller, Role};
 use super::handlers::{NOT_SERVED, RpcHandlers};
 use super::refusals::Refusals;
 use super::wire::{
-    AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties, ReadGuarantee,
-    RequestError, TOKEN, decode, encode,
+    AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties,
+    ReadGuarantee, RequestError, TOKEN, decode, encode,
 };
 use crate::acl::Secret;
 use crate::agent::access_control::Agent;
@@ -58,7 +59,10 @@ pub(super) async fn handle(
 ) -> Response<Body> {
     let path = request.uri().path().to_owned();
     // The log index that a client agent has already shown to its clients.
-    let shown = request.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
+    let shown = request
+        .headers()
+        .get(LOG_INDEX)
+        .and_then(|index| index.to_str().ok()?.parse().ok());
     if let Some(shown) = shown
         && !cluster.forwarder.catches_up(shown).await
     {
@@ -84,7 +88,10 @@ pub(super) async fn handle(
     let mut response = Response::new(Either::Left(Full::new(Bytes::from(body))));
     *response.status_mut() = status;
     if shown.is_some() {
-        response.headers_mut().insert(LOG_INDEX, HeaderValue::from(cluster.status.borrow().applied));
+        response.headers_mut().insert(
+            LOG_INDEX,
+            HeaderValue::from(cluster.status.borrow().applied),
+        );
     }
     response
 }
@@ -103,34 +110,59 @@ async fn answer_http(
     };
     let agent = agent_of(caller, request.headers()).unwrap_or_default();
     if cluster.is_diverged() {
-        let mut response = Response::new(Full::from("the registry of this server differs from the others"));
+        let mut response = Response::new(Full::from(
+            "the registry of this server differs from the others",
+        ));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         return response.map(Either::Left);
     }
     let mut response = access.answer(agent, request).await;
     // The leader's own log index is newer than its status; a follower has waited for its effect.
-    let index = cluster.log_index().await.unwrap_or(0).max(cluster.status().applied);
-    response.headers_mut().insert(LOG_INDEX, HeaderValue::from(index));
+    let index = cluster
+        .log_index()
+        .await
+        .unwrap_or(0)
+        .max(cluster.status().applied);
+    response
+        .headers_mut()
+        .insert(LOG_INDEX, HeaderValue::from(index));
     response.map(|body| Either::Right(tonic::body::Body::new(body)))
 }
 
 /// The client agent that sent a request; `None` for a server.
 pub(super) fn agent_of(caller: &Caller, headers: &HeaderMap) -> Option<Agent> {
-    let text =
-        |name| headers.get(name).map(|value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned());
+    let text = |name| {
+        headers
+            .get(name)
+            .map(|value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned())
+    };
     let name = text(AGENT);
     let is_agent = name.is_some() || caller.role == Role::Agent;
-    is_agent.then(|| Agent { name: name.unwrap_or_default(), token: text(TOKEN).map(|token| Secret::new(&token)) })
+    is_agent.then(|| Agent {
+        name: name.unwrap_or_default(),
+        token: text(TOKEN).map(|token| Secret::new(&token)),
+    })
 }
 
-async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, request: Request<Incoming>) -> Answer {
+async fn answer(
+    cluster: &Cluster,
+    handlers: &RpcHandlers,
+    caller: &Caller,
+    request: Request<Incoming>,
+) -> Answer {
     if request.method() != Method::POST {
-        return Err((StatusCode::METHOD_NOT_ALLOWED, "the method must be POST".to_owned()));
+        return Err((
+            StatusCode::METHOD_NOT_ALLOWED,
+            "the method must be POST".to_owned(),
+        ));
     }
     let agent = agent_of(caller, request.headers());
     if is_for_servers(request.uri().path()) {
         if cluster.is_client_agent() {
-            return Err((StatusCode::CONFLICT, "this client agent keeps no copy of the log".to_owned()));
+            return Err((
+                StatusCode::CONFLICT,
+                "this client agent keeps no copy of the log".to_owned(),
+            ));
         }
         check_parties(cluster, request.headers())?;
     }
@@ -146,14 +178,26 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
     let body = read_body(body).await?;
     if let Some(name) = path.strip_prefix("/internal/raft/") {
         let rpc = Rpc::ALL.into_iter().find(|rpc| rpc.name() == name);
-        let rpc = rpc.ok_or_else(|| (StatusCode::NOT_FOUND, format!("unknown Raft message {name:?}")))?;
+        let rpc = rpc.ok_or_else(|| {
+            (
+                StatusCode::NOT_FOUND,
+                format!("unknown Raft message {name:?}"),
+            )
+        })?;
         if matches!(rpc, Rpc::Append | Rpc::Heartbeat) && has_quorum {
             cluster.forwarder.contact.record();
         }
-        return cluster.forwarder.raft.answer(rpc, &body).await.map_err(|error| failed(&error));
+        return cluster
+            .forwarder
+            .raft
+            .answer(rpc, &body)
+            .await
+            .map_err(|error| failed(&error));
     }
     if let Some(term) = path.strip_prefix("/internal/write/") {
-        let term = term.parse().map_err(|_| malformed(format!("the term {term:?} is not a number")))?;
+        let term = term
+            .parse()
+            .map_err(|_| malformed(format!("the term {term:?} is not a number")))?;
         return write(cluster, handlers, agent, body, Some(term)).await;
     }
     match path {
@@ -179,7 +223,9 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
             }
             Ok(encode(&cluster.execute(handlers.memory(), request).await))
         }
-        member::PATH => Ok(encode(&member::answer(cluster, decode(&body).map_err(malformed)?).await)),
+        member::PATH => Ok(encode(
+            &member::answer(cluster, decode(&body).map_err(malformed)?).await,
+        )),
         "/internal/excerpt" | "/internal/lookup" if cluster.is_diverged() => {
             Err((StatusCode::SERVICE_UNAVAILABLE, Error::Diverged.to_string()))
         }
@@ -193,19 +239,30 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
             let members = cluster.members();
             let member = members.get(&name).filter(|member| !member.info.is_server());
             let Some(member) = member else {
-                let unknown = RequestError::Retry(format!("no client agent {name:?} is a member yet"));
+                let unknown =
+                    RequestError::Retry(format!("no client agent {name:?} is a member yet"));
                 return Ok(encode(&Err::<Vec<u8>, _>(unknown)));
             };
-            Ok(encode(&observer::answer(cluster, &member.name, request).await))
+            Ok(encode(
+                &observer::answer(cluster, &member.name, request).await,
+            ))
         }
         "/internal/lookup" => {
             let look_up = handlers.name_lookup.as_ref().ok_or_else(not_served)?;
             let question: Vec<u8> = decode(&body).map_err(malformed)?;
-            look_up(agent.unwrap_or_default(), question).await.map_err(malformed)
+            look_up(agent.unwrap_or_default(), question)
+                .await
+                .map_err(malformed)
         }
         "/internal/access" => {
             decode::<()>(&body).map_err(malformed)?;
-            Ok(encode(&handlers.access_control.as_ref().ok_or_else(not_served)?.rules()))
+            Ok(encode(
+                &handlers
+                    .access_control
+                    .as_ref()
+                    .ok_or_else(not_served)?
+                    .rules(),
+            ))
         }
         "/internal/gossip" => {
             decode::<()>(&body).map_err(malformed)?;
@@ -215,24 +272,44 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
     }
 }
 
-/// Refuses a Raft message for another server, from another cluster, or from or to a server whose data is outdated. The
-/// members in the log of this node belong to its cluster, whatever id they state.
+/// Refuses a Raft message for another server, from another cluster, or from or to a server whose
+/// data is outdated. The members in the log of this node belong to its cluster, whatever id they
+/// state.
 fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
-    let Some(parties) = headers.get(PARTIES).and_then(Parties::read) else { return Ok(()) };
+    let Some(parties) = headers.get(PARTIES).and_then(Parties::read) else {
+        return Ok(());
+    };
     if parties.to != cluster.node_id() {
         let (wanted, own) = (node_uuid(parties.to), node_uuid(cluster.node_id()));
-        let reason = format!("the message is for server {wanted}, which had this address; this one is {own}");
+        let reason = format!(
+            "the message is for server {wanted}, which had this address; this one is {own}"
+        );
         return Err((StatusCode::MISDIRECTED_REQUEST, reason));
     }
-    cluster.check_data(&parties).map_err(|reason| (StatusCode::CONFLICT, reason))?;
+    cluster
+        .check_data(&parties)
+        .map_err(|reason| (StatusCode::CONFLICT, reason))?;
     let own = cluster.id();
     if own.is_empty() || parties.cluster.is_empty() || own == parties.cluster {
         return Ok(());
     }
     let status = cluster.status.borrow();
-    let is_member = status.voters.iter().chain(&status.learners).any(|peer| peer.id == parties.from);
-    let reason = || format!("the sender belongs to the cluster {}, this server to {own}", parties.cluster);
-    if is_member { Ok(()) } else { Err((StatusCode::CONFLICT, reason())) }
+    let is_member = status
+        .voters
+        .iter()
+        .chain(&status.learners)
+        .any(|peer| peer.id == parties.from);
+    let reason = || {
+        format!(
+            "the sender belongs to the cluster {}, this server to {own}",
+            parties.cluster
+        )
+    };
+    if is_member {
+        Ok(())
+    } else {
+        Err((StatusCode::CONFLICT, reason()))
+    }
 }
 
 fn not_served() -> (StatusCode, String) {
@@ -252,7 +329,8 @@ async fn write(
     term: Option<u64>,
 ) -> Answer {
     // Bytes that this node cannot apply would have no effect, or would stop it.
-    let (batch, suffix) = log_entry::decode_with_suffix(&entry).map_err(|error| malformed(error.to_string()))?;
+    let (batch, suffix) =
+        log_entry::decode_with_suffix(&entry).map_err(|error| malformed(error.to_string()))?;
     if let Some(Err(error)) = agent.map(|agent| handlers.permit(&agent, &batch)) {
         return Ok(encode(&Err::<CommittedWrite, _>(error)));
     }
@@ -261,26 +339,41 @@ async fn write(
     }
     let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {
         let batch: Vec<Command> = batch.into_iter().map(Command::keeping_addresses).collect();
-        [&log_entry::encode(&batch).expect("commands are plain data and always encode"), suffix].concat()
+        [
+            &log_entry::encode(&batch).expect("commands are plain data and always encode"),
+            suffix,
+        ]
+        .concat()
     } else {
         entry.to_vec()
     };
     let written = match cluster.forwarder.leader() {
-        Leader::Local(now) if term.is_none_or(|term| term == now) => {
-            cluster.forwarder.propose(entry, now).await.map_err(|error| RequestError::from(&error))
-        }
-        _ => Err(RequestError::Retry("this node is not the leader".to_owned())),
+        Leader::Local(now) if term.is_none_or(|term| term == now) => cluster
+            .forwarder
+            .propose(entry, now)
+            .await
+            .map_err(|error| RequestError::from(&error)),
+        _ => Err(RequestError::Retry(
+            "this node is not the leader".to_owned(),
+        )),
     };
     Ok(encode(&written))
 }
 
 /// Whether only servers may send a message: those that decide what is in the log.
 fn is_for_servers(path: &str) -> bool {
-    path.starts_with("/internal/raft/") || matches!(path, "/internal/checkpoint" | "/internal/begin" | member::PATH)
+    path.starts_with("/internal/raft/")
+        || matches!(
+            path,
+            "/internal/checkpoint" | "/internal/begin" | member::PATH
+        )
 }
 
 fn servers_only(what: &str) -> (StatusCode, String) {
-    (StatusCode::FORBIDDEN, format!("{what} is for servers, and the caller's certificate is not that of a server"))
+    (
+        StatusCode::FORBIDDEN,
+        format!("{what} is for servers, and the caller's certificate is not that of a server"),
+    )
 }
 
 fn failed(error: &callboard_consensus::Error) -> (StatusCode, String) {
@@ -295,7 +388,12 @@ fn failed(error: &callboard_consensus::Error) -> (StatusCode, String) {
 /// Reads a whole body, within limits on its size, its pauses and its time.
 async fn read_body(body: Incoming) -> Result<Bytes, (StatusCode, String)> {
     let whole = tokio::time::timeout(BODY_TIME_MAX, read_frames(body)).await;
-    whole.unwrap_or_else(|_| Err((StatusCode::REQUEST_TIMEOUT, format!("the body took more than {BODY_TIME_MAX:?}"))))
+    whole.unwrap_or_else(|_| {
+        Err((
+            StatusCode::REQUEST_TIMEOUT,
+            format!("the body took more than {BODY_TIME_MAX:?}"),
+        ))
+    })
 }
 
 async fn read_frames(body: Incoming) -> Result<Bytes, (StatusCode, String)> {
@@ -303,10 +401,18 @@ async fn read_frames(body: Incoming) -> Result<Bytes, (StatusCode, String)> {
     let mut bytes = BytesMut::new();
     loop {
         match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
-            Err(_) => return Err((StatusCode::REQUEST_TIMEOUT, "the body stopped arriving".to_owned())),
+            Err(_) => {
+                return Err((
+                    StatusCode::REQUEST_TIMEOUT,
+                    "the body stopped arriving".to_owned(),
+                ));
+            }
             Ok(None) => return Ok(bytes.freeze()),
             Ok(Some(Err(error))) if error.is::<LengthLimitError>() => {
-                return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {BODY_MAX} bytes")));
+                return Err((
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    format!("the body has more than {BODY_MAX} bytes"),
+                ));
             }
             Ok(Some(Err(error))) => return Err((StatusCode::BAD_REQUEST, error.to_string())),
             Ok(Some(Ok(frame))) => {
@@ -338,24 +444,40 @@ async fn receive_checkpoint(raft: &Raft, mut body: Incoming) -> Answer {
         first.extend_from_slice(&next_data(&mut body).await?.ok_or_else(truncated)?);
     };
     let total = first.get_u64();
-    let mut receiver = raft.receive_checkpoint(&head, total).map_err(|error| failed(&error))?;
+    let mut receiver = raft
+        .receive_checkpoint(&head, total)
+        .map_err(|error| failed(&error))?;
     if !first.is_empty() {
-        receiver = receiver.write(first.freeze()).await.map_err(|error| failed(&error))?;
+        receiver = receiver
+            .write(first.freeze())
+            .await
+            .map_err(|error| failed(&error))?;
     }
     while let Some(bytes) = next_data(&mut body).await? {
-        receiver = receiver.write(bytes).await.map_err(|error| failed(&error))?;
+        receiver = receiver
+            .write(bytes)
+            .await
+            .map_err(|error| failed(&error))?;
     }
     receiver.finish().await.map_err(|error| failed(&error))
 }
 
 fn truncated() -> (StatusCode, String) {
-    (StatusCode::BAD_REQUEST, "the checkpoint ends within its header".to_owned())
+    (
+        StatusCode::BAD_REQUEST,
+        "the checkpoint ends within its header".to_owned(),
+    )
 }
 
 async fn next_data(body: &mut Incoming) -> Result<Option<Bytes>, (StatusCode, String)> {
     loop {
         match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
-            Err(_) => return Err((StatusCode::REQUEST_TIMEOUT, "the checkpoint stopped arriving".to_owned())),
+            Err(_) => {
+                return Err((
+                    StatusCode::REQUEST_TIMEOUT,
+                    "the checkpoint stopped arriving".to_owned(),
+                ));
+            }
             Ok(None) => return Ok(None),
             Ok(Some(Err(error))) => return Err((StatusCode::BAD_REQUEST, error.to_string())),
             Ok(Some(Ok(frame))) => {

@@ -1,4 +1,5 @@
-//! Serves a caller that has no certificate yet. It may send one request, and only for a certificate.
+//! Serves a caller that has no certificate yet. It may send one request, and only for a
+//! certificate.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -51,7 +52,9 @@ impl Applicant<'_> {
             *response.status_mut() = status;
             Ok::<_, Infallible>(response)
         });
-        let served = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), respond);
+        let served = http1::Builder::new()
+            .keep_alive(false)
+            .serve_connection(TokioIo::new(stream), respond);
         let error = match tokio::time::timeout(TIMEOUT, served).await {
             Ok(served) => served.err().map(|error| error.to_string()),
             Err(elapsed) => Some(elapsed.to_string()),
@@ -63,18 +66,37 @@ impl Applicant<'_> {
         if request.uri().path() != PATH {
             return Err("a caller without a certificate may only ask for one".to_owned());
         }
-        let agent = agent_of(&Caller { address: self.address, role: Role::Agent }, request.headers());
-        let body = Limited::new(request.into_body(), REQUEST_MAX).collect().await;
-        let body =
-            body.map_err(|error| format!("reading a request of at most {REQUEST_MAX} bytes: {error}"))?.to_bytes();
-        let plain =
-            self.keyring.decrypt(&body).filter(|_| Keyring::is_encrypted(&body) || !self.keyring.is_encrypting());
-        let request = decode(&plain.ok_or("a request for a certificate needs the gossip key (encrypt)")?)?;
-        let issued = self.issuer.issue(agent.unwrap_or_default(), request).await?;
+        let agent = agent_of(
+            &Caller {
+                address: self.address,
+                role: Role::Agent,
+            },
+            request.headers(),
+        );
+        let body = Limited::new(request.into_body(), REQUEST_MAX)
+            .collect()
+            .await;
+        let body = body
+            .map_err(|error| format!("reading a request of at most {REQUEST_MAX} bytes: {error}"))?
+            .to_bytes();
+        let plain = self
+            .keyring
+            .decrypt(&body)
+            .filter(|_| Keyring::is_encrypted(&body) || !self.keyring.is_encrypting());
+        let request =
+            decode(&plain.ok_or("a request for a certificate needs the gossip key (encrypt)")?)?;
+        let issued = self
+            .issuer
+            .issue(agent.unwrap_or_default(), request)
+            .await?;
         // The root of the mesh may also be in `ca_file`.
-        let leaf = issued.as_ref().and_then(|issued| CertificateDer::from_pem_slice(issued.chain.as_bytes()).ok());
+        let leaf = issued
+            .as_ref()
+            .and_then(|issued| CertificateDer::from_pem_slice(issued.chain.as_bytes()).ok());
         if Role::of(leaf.as_ref(), &self.tls.name) == Role::Server {
-            return Err("auto_encrypt.dns_san and ip_san must not match the name of the servers".to_owned());
+            return Err(
+                "auto_encrypt.dns_san and ip_san must not match the name of the servers".to_owned(),
+            );
         }
         Ok(encode(&issued))
     }

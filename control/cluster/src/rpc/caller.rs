@@ -28,6 +28,10 @@ impl Role {
             let parsed = ParsedCertificate::try_from(certificate);
             parsed.is_ok_and(|parsed| rustls::client::verify_server_name(&parsed, server).is_ok())
         };
-        if certificate.is_some_and(is_server) { Role::Server } else { Role::Agent }
+        if certificate.is_some_and(is_server) {
+            Role::Server
+        } else {
+            Role::Agent
+        }
     }
 }

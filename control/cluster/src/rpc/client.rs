@@ -1,8 +1,10 @@
-//! Sends internal requests to other control nodes over pooled HTTP/1.1 connections, each with a deadline.
+//! Sends internal requests to other control nodes over pooled HTTP/1.1 connections, each with a
+//! deadline.
 //!
-//! The pool is separate per address and lane, so that Raft heartbeats never wait behind log entries. A request that was
-//! not sent because a pooled connection had been closed is sent again on a new one. Nothing else is retried here,
-//! because only the caller knows which requests are safe to repeat.
+//! The pool is separate per address and lane, so that Raft heartbeats never wait behind log
+//! entries. A request that was not sent because a pooled connection had been closed is sent again
+//! on a new one. Nothing else is retried here, because only the caller knows which requests are
+//! safe to repeat.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -12,7 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_consensus::transport::BoxFuture;
-use callboard_consensus::{CheckpointReader, Leadership, Peer, Role, Rpc, Status, Transport, Unreachable};
+use callboard_consensus::{
+    CheckpointReader, Leadership, Peer, Role, Rpc, Status, Transport, Unreachable,
+};
 use callboard_proto::NodeName;
 use http::header::HOST;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
@@ -87,7 +91,8 @@ pub(crate) struct PeerAddress {
     pub(crate) is_agent: bool,
 }
 
-/// The addresses of the Raft members according to gossip, which are newer than those in the Raft log.
+/// The addresses of the Raft members according to gossip, which are newer than those in the Raft
+/// log.
 #[derive(Clone, Default)]
 pub(crate) struct PeerAddresses {
     by_id: Arc<RwLock<HashMap<u64, PeerAddress>>>,
@@ -105,9 +110,13 @@ impl PeerAddresses {
         known.or_else(|| peer.address.parse().ok())
     }
 
-    /// Whether a member is a client agent. An unknown one counts as a server, whose certificate is verified fully.
+    /// Whether a member is a client agent. An unknown one counts as a server, whose certificate is
+    /// verified fully.
     fn is_agent(&self, peer: &Peer) -> bool {
-        self.by_id.read().get(&peer.id).is_some_and(|known| known.is_agent)
+        self.by_id
+            .read()
+            .get(&peer.id)
+            .is_some_and(|known| known.is_agent)
     }
 }
 
@@ -147,10 +156,14 @@ impl RpcClient {
     /// States in every request that it comes from a client agent.
     pub(crate) fn of_agent(self, name: &NodeName) -> RpcClient {
         // A name has no control characters, so it fits into a header.
-        RpcClient { agent: HeaderValue::from_bytes(name.as_str().as_bytes()).ok(), ..self }
+        RpcClient {
+            agent: HeaderValue::from_bytes(name.as_str().as_bytes()).ok(),
+            ..self
+        }
     }
 
-    /// States from now on in Raft messages whether this node leads without contact to a quorum. Called once.
+    /// States from now on in Raft messages whether this node leads without contact to a quorum.
+    /// Called once.
     pub(crate) fn state_quorum(&self, leadership: watch::Receiver<Leadership>) {
         let _ = self.leadership.set(leadership);
     }
@@ -168,16 +181,33 @@ impl RpcClient {
 
     /// Names the sender, the receiver and the cluster of a Raft message.
     fn address<B>(&self, request: &mut Request<B>, to: &Peer) {
-        let Some((status, gossip)) = self.identity.get() else { return };
+        let Some((status, gossip)) = self.identity.get() else {
+            return;
+        };
         let (from, last, acknowledged) = {
             let status = status.borrow();
             // A committed entry is never truncated from a log that contains it.
-            let acknowledged = status.matched.get(&to.id).map_or(0, |matched| status.committed.min(*matched));
+            let acknowledged = status
+                .matched
+                .get(&to.id)
+                .map_or(0, |matched| status.committed.min(*matched));
             (status.node_id, status.last_index(), acknowledged)
         };
-        let cluster = gossip.statement(from).map(|statement| statement.cluster).unwrap_or_default();
-        let receiver_kept = gossip.statement(to.id).map_or(0, |statement| statement.kept).max(acknowledged);
-        let parties = Parties { from, to: to.id, cluster, last, receiver_kept };
+        let cluster = gossip
+            .statement(from)
+            .map(|statement| statement.cluster)
+            .unwrap_or_default();
+        let receiver_kept = gossip
+            .statement(to.id)
+            .map_or(0, |statement| statement.kept)
+            .max(acknowledged);
+        let parties = Parties {
+            from,
+            to: to.id,
+            cluster,
+            last,
+            receiver_kept,
+        };
         if let Some(parties) = parties.header() {
             request.headers_mut().insert(PARTIES, parties);
         }
@@ -191,10 +221,15 @@ impl RpcClient {
         Unreachable(error.to_string())
     }
 
-    /// The engine remains leader without a quorum; the node's leadership then says that it stands for election.
+    /// The engine remains leader without a quorum; the node's leadership then says that it stands
+    /// for election.
     fn lacks_quorum(&self, rpc: Rpc) -> bool {
         let leads = matches!(rpc, Rpc::Append | Rpc::Heartbeat);
-        leads && self.leadership.get().is_some_and(|now| now.borrow().role == Role::Candidate)
+        leads
+            && self
+                .leadership
+                .get()
+                .is_some_and(|now| now.borrow().role == Role::Candidate)
     }
 
     /// Sends a message and returns the body of a successful response.
@@ -219,11 +254,18 @@ impl RpcClient {
         timeout: Duration,
     ) -> Result<Bytes, Unreachable> {
         let address = self.addresses.of(to).ok_or_else(|| no_address(to))?;
-        let lane = if self.addresses.is_agent(to) { Lane::CheckpointToAgent } else { Lane::General };
+        let lane = if self.addresses.is_agent(to) {
+            Lane::CheckpointToAgent
+        } else {
+            Lane::General
+        };
         let sent = async {
             let mut request = message(address, path, Bytes::from(body))?;
             self.address(&mut request, to);
-            successful(address, self.request(address, lane, request, timeout).await?)
+            successful(
+                address,
+                self.request(address, lane, request, timeout).await?,
+            )
         };
         sent.await.map_err(|error| self.refused(&error))
     }
@@ -253,14 +295,24 @@ impl RpcClient {
         let deadline = Instant::now() + timeout;
         let reused = self.idle.lock().get_mut(&(to, lane)).and_then(Vec::pop);
         if let Some(connection) = reused {
-            match self.exchange(connection, to, lane, request.clone().map(whole_body), deadline).await {
+            match self
+                .exchange(
+                    connection,
+                    to,
+                    lane,
+                    request.clone().map(whole_body),
+                    deadline,
+                )
+                .await
+            {
                 // The other node had closed the idle connection.
                 Err(RpcError::NotSent { .. }) => {}
                 result => return result,
             }
         }
         let connection = self.connect(to, lane, deadline).await?;
-        self.exchange(connection, to, lane, request.map(whole_body), deadline).await
+        self.exchange(connection, to, lane, request.map(whole_body), deadline)
+            .await
     }
 
     async fn exchange(
@@ -278,17 +330,25 @@ impl RpcClient {
         self.name_agent(&mut request);
         let PooledConnection { sender, socket } = &mut connection;
         let exchange = socket.during(async {
-            let response = sender.try_send_request(request).await.map_err(|mut error| {
-                let reason = error.error().to_string();
-                match error.take_message() {
-                    Some(_) => RpcError::NotSent { to, reason },
-                    None => no_response(reason),
-                }
-            })?;
+            let response = sender
+                .try_send_request(request)
+                .await
+                .map_err(|mut error| {
+                    let reason = error.error().to_string();
+                    match error.take_message() {
+                        Some(_) => RpcError::NotSent { to, reason },
+                        None => no_response(reason),
+                    }
+                })?;
             let (head, body) = response.into_parts();
             let body = Limited::new(body, RESPONSE_MAX).collect().await;
-            let body = body.map_err(|error| no_response(error.to_string()))?.to_bytes();
-            Ok((Response::from_parts(head, body), sender.ready().await.is_ok()))
+            let body = body
+                .map_err(|error| no_response(error.to_string()))?
+                .to_bytes();
+            Ok((
+                Response::from_parts(head, body),
+                sender.ready().await.is_ok(),
+            ))
         });
         let (response, is_open) = match tokio::time::timeout_at(deadline, exchange).await {
             Ok(exchanged) => exchanged?,
@@ -323,14 +383,26 @@ impl RpcClient {
         }
     }
 
-    async fn connect(&self, to: SocketAddr, lane: Lane, deadline: Instant) -> Result<PooledConnection, RpcError> {
+    async fn connect(
+        &self,
+        to: SocketAddr,
+        lane: Lane,
+        deadline: Instant,
+    ) -> Result<PooledConnection, RpcError> {
         let stream = self.stream(to, lane, deadline).await?;
-        PooledConnection::over(stream, to).await.map_err(|error| RpcError::NotSent { to, reason: error.to_string() })
+        PooledConnection::over(stream, to)
+            .await
+            .map_err(|error| RpcError::NotSent {
+                to,
+                reason: error.to_string(),
+            })
     }
 
     /// Closes the idle connections to all other addresses.
     pub(crate) fn close_idle_except(&self, addresses: &[SocketAddr]) {
-        self.idle.lock().retain(|(address, _), _| addresses.contains(address));
+        self.idle
+            .lock()
+            .retain(|(address, _), _| addresses.contains(address));
     }
 
     async fn send_stream(
@@ -348,18 +420,22 @@ impl RpcClient {
         first.extend_from_slice(&head);
         first.extend_from_slice(&body.total().to_be_bytes());
         let counted = pieces.clone();
-        let rest = futures_util::stream::try_unfold((Some(Bytes::from(first)), body), move |(first, mut body)| {
-            counted.fetch_add(1, Ordering::Relaxed);
-            async move {
-                let piece = match first {
-                    Some(first) => Some(first),
-                    None => body.next().await?,
-                };
-                Ok(piece.map(|piece| (Frame::data(piece), (None, body))))
-            }
-        });
+        let rest = futures_util::stream::try_unfold(
+            (Some(Bytes::from(first)), body),
+            move |(first, mut body)| {
+                counted.fetch_add(1, Ordering::Relaxed);
+                async move {
+                    let piece = match first {
+                        Some(first) => Some(first),
+                        None => body.next().await?,
+                    };
+                    Ok(piece.map(|piece| (Frame::data(piece), (None, body))))
+                }
+            },
+        );
         let body = BodyExt::boxed_unsync(StreamBody::new(rest));
-        // The time limit is on progress: it restarts with every piece that is sent, and once more for the response.
+        // The time limit is on progress: it restarts with every piece that is sent, and once more
+        // for the response.
         let unlimited = Instant::now() + Duration::from_secs(24 * 3600);
         let mut request = message(to, "/internal/checkpoint", body)?;
         self.address(&mut request, peer);
@@ -371,7 +447,10 @@ impl RpcClient {
                 Err(_) => {
                     let now = pieces.load(Ordering::Relaxed);
                     if now == seen {
-                        return Err(RpcError::NoResponse { to, reason: format!("no progress for {STALL_MAX:?}") });
+                        return Err(RpcError::NoResponse {
+                            to,
+                            reason: format!("no progress for {STALL_MAX:?}"),
+                        });
                     }
                     seen = now;
                 }
@@ -381,17 +460,27 @@ impl RpcClient {
 }
 
 /// Adds the token that the other node checks.
-pub(super) fn add_token(to: SocketAddr, token: Option<&Secret>, headers: &mut HeaderMap) -> Result<(), RpcError> {
+pub(super) fn add_token(
+    to: SocketAddr,
+    token: Option<&Secret>,
+    headers: &mut HeaderMap,
+) -> Result<(), RpcError> {
     let Some(token) = token else { return Ok(()) };
     let token = HeaderValue::from_bytes(token.reveal().as_bytes());
-    let token = token.map_err(|error| RpcError::NotSent { to, reason: format!("the token: {error}") })?;
+    let token = token.map_err(|error| RpcError::NotSent {
+        to,
+        reason: format!("the token: {error}"),
+    })?;
     headers.insert(TOKEN, token);
     Ok(())
 }
 
 pub(super) fn message<B>(to: SocketAddr, path: &str, body: B) -> Result<Request<B>, RpcError> {
     let request = Request::builder().method(Method::POST).uri(path).body(body);
-    request.map_err(|error| RpcError::NotSent { to, reason: error.to_string() })
+    request.map_err(|error| RpcError::NotSent {
+        to,
+        reason: error.to_string(),
+    })
 }
 
 /// The body of a successful response.
@@ -401,9 +490,16 @@ pub(super) fn successful(to: SocketAddr, response: Response<Bytes>) -> Result<By
         StatusCode::OK => Ok(body),
         StatusCode::NOT_FOUND => Err(RpcError::UnknownPath { to }),
         status => {
-            let reason = format!("{status} {}", String::from_utf8_lossy(&body[..body.len().min(512)]));
+            let reason = format!(
+                "{status} {}",
+                String::from_utf8_lossy(&body[..body.len().min(512)])
+            );
             let refused = status.is_client_error();
-            Err(if refused { RpcError::Refused { to, reason } } else { RpcError::NoResponse { to, reason } })
+            Err(if refused {
+                RpcError::Refused { to, reason }
+            } else {
+                RpcError::NoResponse { to, reason }
+            })
         }
     }
 }
@@ -419,16 +515,27 @@ impl Transport for RpcClient {
         Box::pin(async move {
             let address = self.addresses.of(to).ok_or_else(|| no_address(to))?;
             let path = format!("/internal/raft/{}", rpc.name());
-            let lane = if self.addresses.is_agent(to) { Lane::RaftToAgent(rpc) } else { Lane::Raft(rpc) };
+            let lane = if self.addresses.is_agent(to) {
+                Lane::RaftToAgent(rpc)
+            } else {
+                Lane::Raft(rpc)
+            };
             let sent = async {
                 let mut request = message(address, &path, Bytes::from(body))?;
                 self.address(&mut request, to);
                 if self.lacks_quorum(rpc) {
-                    request.headers_mut().insert(NO_QUORUM, HeaderValue::from_static("true"));
+                    request
+                        .headers_mut()
+                        .insert(NO_QUORUM, HeaderValue::from_static("true"));
                 }
-                successful(address, self.request(address, lane, request, timeout).await?)
+                successful(
+                    address,
+                    self.request(address, lane, request, timeout).await?,
+                )
             };
-            sent.await.map(|body| body.to_vec()).map_err(|error: RpcError| self.refused(&error))
+            sent.await
+                .map(|body| body.to_vec())
+                .map_err(|error: RpcError| self.refused(&error))
         })
     }
 
@@ -440,13 +547,22 @@ impl Transport for RpcClient {
     ) -> BoxFuture<'a, Result<Vec<u8>, Unreachable>> {
         Box::pin(async move {
             let address = self.addresses.of(to).ok_or_else(|| no_address(to))?;
-            let lane = if self.addresses.is_agent(to) { Lane::CheckpointToAgent } else { Lane::General };
+            let lane = if self.addresses.is_agent(to) {
+                Lane::CheckpointToAgent
+            } else {
+                Lane::General
+            };
             let response = self.send_stream(to, address, lane, head, body).await;
-            response.map(|body| body.to_vec()).map_err(|error| self.refused(&error))
+            response
+                .map(|body| body.to_vec())
+                .map_err(|error| self.refused(&error))
         })
     }
 }
 
 fn no_address(peer: &Peer) -> Unreachable {
-    Unreachable(format!("invalid address {:?} of node {:016x}", peer.address, peer.id))
+    Unreachable(format!(
+        "invalid address {:?} of node {:016x}",
+        peer.address, peer.id
+    ))
 }

@@ -10,8 +10,12 @@ impl From<&callboard_consensus::Error> for RequestError {
     fn from(error: &callboard_consensus::Error) -> RequestError {
         use callboard_consensus::Error;
         match error {
-            Error::NotLeader { .. } | Error::NoQuorum | Error::Busy { .. } => RequestError::Retry(error.to_string()),
-            Error::OutcomeUnknown { .. } | Error::Fatal { .. } => RequestError::OutcomeUnknown(error.to_string()),
+            Error::NotLeader { .. } | Error::NoQuorum | Error::Busy { .. } => {
+                RequestError::Retry(error.to_string())
+            }
+            Error::OutcomeUnknown { .. } | Error::Fatal { .. } => {
+                RequestError::OutcomeUnknown(error.to_string())
+            }
             _ => RequestError::Failed(error.to_string()),
         }
     }
@@ -41,6 +45,9 @@ impl From<ReadGuarantee> for Barrier {
 
 impl From<&InitialVoter> for Peer {
     fn from(voter: &InitialVoter) -> Peer {
-        Peer { id: voter.id, address: voter.address.clone() }
+        Peer {
+            id: voter.id,
+            address: voter.address.clone(),
+        }
     }
 }

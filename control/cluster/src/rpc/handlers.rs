@@ -1,4 +1,5 @@
-//! The parts of a node that the RPC server calls. They are built from the cluster, so the server starts after them.
+//! The parts of a node that the RPC server calls. They are built from the cluster, so the server
+//! starts after them.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use crate::write::leader_memory::{CheckTimers, LeaderMemory, SessionTimers};
 /// The reason for refusing a request without a handler.
 pub(super) const NOT_SERVED: &str = "this node does not serve client agents";
 
-/// Handlers for the requests that the cluster cannot execute by itself. A request whose handler is `None` is refused.
+/// Handlers for the requests that the cluster cannot execute by itself. A request whose handler is
+/// `None` is refused.
 #[derive(Default)]
 pub struct RpcHandlers {
     /// Renews sessions.
@@ -31,15 +33,37 @@ pub struct RpcHandlers {
 
 impl RpcHandlers {
     pub(super) fn memory(&self) -> LeaderMemory<'_> {
-        LeaderMemory { sessions: self.sessions.as_deref(), checks: self.checks.as_deref() }
+        LeaderMemory {
+            sessions: self.sessions.as_deref(),
+            checks: self.checks.as_deref(),
+        }
     }
 
     /// Checks the permissions of a client agent for a request.
-    pub(super) fn permit_request(&self, agent: &Agent, request: &LeaderRequest) -> Result<(), RequestError> {
+    pub(super) fn permit_request(
+        &self,
+        agent: &Agent,
+        request: &LeaderRequest,
+    ) -> Result<(), RequestError> {
         match request {
-            LeaderRequest::Acquire { key, value, flags, author, .. } => {
+            LeaderRequest::Acquire {
+                key,
+                value,
+                flags,
+                author,
+                ..
+            } => {
                 let (key, value, condition) = (key.clone(), value.clone(), KvCondition::Always);
-                self.permit(agent, &[Command::KvSet { key, value, flags: *flags, condition }.by(author.clone())])
+                self.permit(
+                    agent,
+                    &[Command::KvSet {
+                        key,
+                        value,
+                        flags: *flags,
+                        condition,
+                    }
+                    .by(author.clone())],
+                )
             }
             LeaderRequest::Transact { ops, .. } => self.permit(agent, &[Command::Txn(ops.clone())]),
             _ => Ok(()),
@@ -48,7 +72,10 @@ impl RpcHandlers {
 
     /// Checks the permissions of a client agent for writes.
     pub(super) fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), RequestError> {
-        let access = self.access_control.as_ref().ok_or_else(|| RequestError::Failed(NOT_SERVED.to_owned()))?;
+        let access = self
+            .access_control
+            .as_ref()
+            .ok_or_else(|| RequestError::Failed(NOT_SERVED.to_owned()))?;
         access.permit(agent, commands).map_err(RequestError::Failed)
     }
 }

@@ -1,5 +1,6 @@
-//! Internal requests between control nodes: HTTP with postcard bodies, on a port of their own. Servers use HTTP/1.1, so that
-//! heartbeats never wait behind log entries; client agents HTTP/2, so that many requests share a connection.
+//! Internal requests between control nodes: HTTP with postcard bodies, on a port of their own.
+//! Servers use HTTP/1.1, so that heartbeats never wait behind log entries; client agents HTTP/2, so
+//! that many requests share a connection.
 //!
 //! | Path | Content | Who may send it |
 //! | --- | --- | --- |
@@ -20,9 +21,10 @@
 //! | `/internal/certificate` | a request for the certificate of a client agent | callers with the gossip key and `node:write` |
 //! | `/internal/gossip` | the gossip address of a node | servers and client agents |
 //!
-//! With TLS and `verify_server_hostname`, a server is a caller whose certificate has the servers' name. Otherwise nothing
-//! tells servers and client agents apart, except that a client agent says what it is. With access control, the writes of
-//! client agents are checked by the token that comes with them.
+//! With TLS and `verify_server_hostname`, a server is a caller whose certificate has the servers'
+//! name. Otherwise nothing tells servers and client agents apart, except that a client agent says
+//! what it is. With access control, the writes of client agents are checked by the token that comes
+//! with them.
 
 mod answer;
 mod applicant;
@@ -44,6 +46,6 @@ pub(crate) use refusals::Refusals;
 pub use serve::RpcServer;
 pub use tls::RpcTls;
 pub(crate) use wire::{
-    CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult, Parties, ReadGuarantee,
-    RequestError, TOKEN, decode, encode,
+    CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult, Parties,
+    ReadGuarantee, RequestError, TOKEN, decode, encode,
 };

@@ -1,5 +1,5 @@
-//! The connections of a client agent to servers: one HTTP/2 connection per server for all its requests, so that blocked
-//! reads need none of their own.
+//! The connections of a client agent to servers: one HTTP/2 connection per server for all its
+//! requests, so that blocked reads need none of their own.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -37,12 +37,18 @@ impl RpcClient {
         self.name_agent(&mut request);
         let exchange = async {
             let sender = self.connection(to, deadline).await?;
-            sender.fetch(request.map(whole_body), RESPONSE_MAX).await.map_err(|error| no_response(error.to_string()))
+            sender
+                .fetch(request.map(whole_body), RESPONSE_MAX)
+                .await
+                .map_err(|error| no_response(error.to_string()))
         };
-        tokio::time::timeout_at(deadline, exchange).await.unwrap_or_else(|_| Err(no_response("timed out".to_owned())))
+        tokio::time::timeout_at(deadline, exchange)
+            .await
+            .unwrap_or_else(|_| Err(no_response("timed out".to_owned())))
     }
 
-    /// Closes the connection to a server that does not respond. Its requests fail, so that another server can be asked.
+    /// Closes the connection to a server that does not respond. Its requests fail, so that another
+    /// server can be asked.
     pub(crate) fn disconnect(&self, from: SocketAddr) {
         if let Some(connection) = self.multiplexed.lock().remove(&from) {
             connection.abort();
@@ -57,13 +63,25 @@ impl RpcClient {
         deadline: Instant,
     ) -> Result<Sender, RpcError> {
         let stream = self.stream(to, Lane::General, deadline).await?;
-        let settings = Settings { stream_window: 1 << 20, connection_window: 8 << 20, ping };
-        Sender::open(stream, to, &settings).await.map_err(|error| RpcError::NotSent { to, reason: error.to_string() })
+        let settings = Settings {
+            stream_window: 1 << 20,
+            connection_window: 8 << 20,
+            ping,
+        };
+        Sender::open(stream, to, &settings)
+            .await
+            .map_err(|error| RpcError::NotSent {
+                to,
+                reason: error.to_string(),
+            })
     }
 
     async fn connection(&self, to: SocketAddr, deadline: Instant) -> Result<Sender, RpcError> {
         let open = |connections: &HashMap<SocketAddr, Sender>| {
-            connections.get(&to).filter(|connection| !connection.closed.is_cancelled()).cloned()
+            connections
+                .get(&to)
+                .filter(|connection| !connection.closed.is_cancelled())
+                .cloned()
         };
         if let Some(connection) = open(&self.multiplexed.lock()) {
             return Ok(connection);

@@ -30,15 +30,24 @@ pub(super) struct Socket {
 }
 
 impl PooledConnection {
-    pub(super) async fn over(stream: Box<dyn Stream>, to: SocketAddr) -> hyper::Result<PooledConnection> {
+    pub(super) async fn over(
+        stream: Box<dyn Stream>,
+        to: SocketAddr,
+    ) -> hyper::Result<PooledConnection> {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        Ok(PooledConnection { sender, socket: Socket { to, connection: Some(Box::pin(connection)) } })
+        Ok(PooledConnection {
+            sender,
+            socket: Socket {
+                to,
+                connection: Some(Box::pin(connection)),
+            },
+        })
     }
 }
 
 impl Socket {
-    /// Reads and writes until an exchange ends. It reads first, so that nothing is sent if the other node has closed the
-    /// connection while it was idle.
+    /// Reads and writes until an exchange ends. It reads first, so that nothing is sent if the
+    /// other node has closed the connection while it was idle.
     pub(super) async fn during<T>(&mut self, exchange: impl Future<Output = T>) -> T {
         let mut exchange = pin!(exchange);
         poll_fn(|context| {
@@ -49,12 +58,20 @@ impl Socket {
     }
 
     fn poll(&mut self, context: &mut Context<'_>) {
-        let Some(Poll::Ready(closed)) = self.connection.as_mut().map(|open| open.as_mut().poll(context)) else {
+        let Some(Poll::Ready(closed)) = self
+            .connection
+            .as_mut()
+            .map(|open| open.as_mut().poll(context))
+        else {
             return;
         };
         self.connection = None;
         if let Err(error) = closed {
-            debug!(error = &error as &dyn std::error::Error, to = %self.to, "connection to another node closed");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                to = %self.to,
+                "connection to another node closed"
+            );
         }
     }
 }
@@ -70,11 +87,16 @@ mod tests {
     async fn a_request_comes_back_unsent_if_the_idle_connection_was_closed() {
         let (ours, mut theirs) = tokio::io::duplex(1024);
         let to = SocketAddr::from(([127, 0, 0, 1], 0));
-        let PooledConnection { mut sender, mut socket } = PooledConnection::over(Box::new(ours), to).await.unwrap();
+        let PooledConnection {
+            mut sender,
+            mut socket,
+        } = PooledConnection::over(Box::new(ours), to).await.unwrap();
         let mut send = async || {
             let exchange = async {
                 let sent = sender.try_send_request(Request::new(Body::default())).await;
-                let status = sent.map_err(|mut error| error.take_message().is_some())?.status();
+                let status = sent
+                    .map_err(|mut error| error.take_message().is_some())?
+                    .status();
                 sender.ready().await.unwrap();
                 Ok(status.as_u16())
             };
@@ -82,7 +104,10 @@ mod tests {
         };
         let answer = async {
             assert_ne!(theirs.read(&mut [0; 1024]).await.unwrap(), 0);
-            theirs.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+            theirs
+                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                .await
+                .unwrap();
         };
         assert_eq!(tokio::join!(send(), answer).0, Ok(204));
         drop(theirs);

@@ -1,4 +1,5 @@
-//! Logs callers that were refused: each kind once a minute per address, so that no caller fills the log.
+//! Logs callers that were refused: each kind once a minute per address, so that no caller fills the
+//! log.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,7 +10,8 @@ use tracing::warn;
 
 /// How long a further refusal of the same kind is not logged.
 const QUIET: Duration = Duration::from_secs(60);
-/// The maximum number of addresses and kinds that are remembered. When they are exceeded, all are forgotten.
+/// The maximum number of addresses and kinds that are remembered. When they are exceeded, all are
+/// forgotten.
 const REMEMBERED_MAX: usize = 1024;
 
 /// When each kind of refusal was last logged, by address.
@@ -20,14 +22,23 @@ impl Refusals {
     /// Logs a refusal, unless one of this kind was logged for the address within a minute.
     pub(crate) fn log(&self, from: IpAddr, kind: &str, reason: &str) {
         if self.is_due(from, kind, Instant::now()) {
-            warn!(%from, reason, "refused a caller of the port between nodes; further ones are not logged for a minute");
+            warn!(
+                %from,
+                reason,
+                "refused a caller of the port between nodes; further ones are not logged for a \
+                 minute"
+            );
         }
     }
 
     /// Logs that another node refused a Raft message of this one, once a minute per address.
     pub(super) fn log_by(&self, to: IpAddr, reason: &str) {
         if self.is_due(to, "refused", Instant::now()) {
-            warn!(%to, reason, "another node refused a Raft message; further refusals are not logged for a minute");
+            warn!(
+                %to,
+                reason,
+                "another node refused a Raft message; further refusals are not logged for a minute"
+            );
         }
     }
 

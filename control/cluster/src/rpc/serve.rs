@@ -1,5 +1,5 @@
-//! The server for internal requests of other control nodes: accepts connections, limits them, and finds out by the
-//! certificate what the caller may ask for.
+//! The server for internal requests of other control nodes: accepts connections, limits them, and
+//! finds out by the certificate what the caller may ask for.
 
 use std::convert::Infallible;
 use std::io;
@@ -31,10 +31,12 @@ const CONNECTIONS_MAX: usize = 4096;
 /// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
-/// The maximum number of concurrent requests on a connection of a client agent, blocked reads included.
+/// The maximum number of concurrent requests on a connection of a client agent, blocked reads
+/// included.
 const REQUESTS_MAX: u32 = 8192;
 
-/// The RPC server of a node before it serves. Connections of other nodes wait until [`Self::serve`].
+/// The RPC server of a node before it serves. Connections of other nodes wait until
+/// [`Self::serve`].
 #[must_use = "other nodes cannot reach this node until it serves"]
 pub struct RpcServer {
     pub(crate) cluster: Cluster,
@@ -60,13 +62,25 @@ struct Service {
 }
 
 async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
-    let RpcServer { cluster, listener, tls, per_address } = server;
+    let RpcServer {
+        cluster,
+        listener,
+        tls,
+        per_address,
+    } = server;
     let stop = cluster.shared.stop.clone();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let clients = ClientConnections::default();
-    let service = Arc::new(Service { cluster, tls, handlers, refusals: Refusals::default() });
+    let service = Arc::new(Service {
+        cluster,
+        tls,
+        handlers,
+        refusals: Refusals::default(),
+    });
     loop {
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else {
+            return;
+        };
         let accepted = tokio::select! {
             () = stop.cancelled() => return,
             accepted = listener.accept() => accepted,
@@ -74,11 +88,15 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
         match accepted {
             Ok((stream, from)) => {
                 let Some(place) = clients.enter(from.ip(), per_address) else {
-                    let reason = format!("more than {per_address} connections (limits.rpc_max_conns_per_client)");
+                    let reason = format!(
+                        "more than {per_address} connections (limits.rpc_max_conns_per_client)"
+                    );
                     service.refusals.log(from.ip(), "connections", &reason);
                     continue;
                 };
-                let Ok(descriptor) = Descriptor::take(purpose(&service.cluster, from)) else { continue };
+                let Ok(descriptor) = Descriptor::take(purpose(&service.cluster, from)) else {
+                    continue;
+                };
                 let (service, stop) = (service.clone(), stop.clone());
                 tokio::spawn(async move {
                     tokio::select! {
@@ -99,32 +117,53 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
     }
 }
 
-/// Servers get descriptors that other callers do not, so that many client agents cannot stop consensus.
+/// Servers get descriptors that other callers do not, so that many client agents cannot stop
+/// consensus.
 fn purpose(cluster: &Cluster, from: SocketAddr) -> Purpose {
     let (members, from) = (cluster.members(), from.ip().to_canonical());
-    let is_server = members.iter().any(|member| member.info.is_server() && member.info.rpc.ip() == from);
-    if is_server { Purpose::FromServer } else { Purpose::FromNode }
+    let is_server = members
+        .iter()
+        .any(|member| member.info.is_server() && member.info.rpc.ip() == from);
+    if is_server {
+        Purpose::FromServer
+    } else {
+        Purpose::FromNode
+    }
 }
 
 async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {
     let (tls, issuer) = (service.tls.as_ref(), service.handlers.issuer.as_deref());
     let (stream, admitted) = match accept(tls, issuer, stream).await {
         Ok(accepted) => accepted,
-        // The caller closed the connection without sending anything, as port scans and health checks of load balancers
-        // do.
+        // The caller closed the connection without sending anything, as port scans and health
+        // checks of load balancers do.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
-        Err(error) => return service.refusals.log(from.ip(), "TLS", &format!("TLS handshake: {error}")),
+        Err(error) => {
+            return service
+                .refusals
+                .log(from.ip(), "TLS", &format!("TLS handshake: {error}"));
+        }
     };
     let (role, node) = match admitted {
         Admitted::As(role) => (role, None),
         Admitted::Agent(node) => (Role::Agent, Some(node)),
         Admitted::Applicant => {
-            let Some((tls, issuer)) = tls.zip(issuer) else { return };
-            let applicant = Applicant { address: from.ip(), issuer, keyring: service.cluster.gossip().keyring(), tls };
+            let Some((tls, issuer)) = tls.zip(issuer) else {
+                return;
+            };
+            let applicant = Applicant {
+                address: from.ip(),
+                issuer,
+                keyring: service.cluster.gossip().keyring(),
+                tls,
+            };
             return Box::pin(applicant.serve(stream, &service.refusals)).await;
         }
     };
-    let caller = Caller { address: from.ip(), role };
+    let caller = Caller {
+        address: from.ip(),
+        role,
+    };
     let (service, asked) = (service.clone(), Arc::new(AtomicBool::new(false)));
     let is_used = asked.clone();
     let answer = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
@@ -135,13 +174,29 @@ async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: Socke
         asked.store(true, Ordering::Relaxed);
         let service = service.clone();
         async move {
-            Ok::<_, Infallible>(handle(&service.cluster, &service.handlers, &caller, &service.refusals, request).await)
+            Ok::<_, Infallible>(
+                handle(
+                    &service.cluster,
+                    &service.handlers,
+                    &caller,
+                    &service.refusals,
+                    request,
+                )
+                .await,
+            )
         }
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_MAX);
     // Pings find the agents that vanished without closing the connection.
-    builder.http2().timer(TokioTimer::new()).keep_alive_interval(IDLE_MAX).max_concurrent_streams(REQUESTS_MAX);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(IDLE_MAX)
+        .max_concurrent_streams(REQUESTS_MAX);
     // The time limit for headers begins with the first byte.
     let silent = async {
         tokio::time::sleep(IDLE_MAX).await;

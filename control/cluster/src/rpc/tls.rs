@@ -1,10 +1,12 @@
 //! TLS for internal requests.
 //!
-//! It is all or nothing: a node with a certificate refuses connections without TLS, so a host without one cannot write to
-//! the Raft log. [`Tls`] decides which certificates are presented and required.
+//! It is all or nothing: a node with a certificate refuses connections without TLS, so a host
+//! without one cannot write to the Raft log. [`Tls`] decides which certificates are presented and
+//! required.
 //!
-//! With `auto_encrypt`, a client agent states by ALPN that it asks for a certificate or has an issued one. Such a
-//! connection is never that of a server, and the roots of the mesh count for no other connection.
+//! With `auto_encrypt`, a client agent states by ALPN that it asks for a certificate or has an
+//! issued one. Such a connection is never that of a server, and the roots of the mesh count for no
+//! other connection.
 
 use std::io;
 use std::sync::Arc;
@@ -52,19 +54,30 @@ impl RpcTls {
     /// # Errors
     /// When `name` is not a host name.
     pub fn new(tls: Arc<Tls>, name: &str) -> Result<RpcTls, String> {
-        let name = ServerName::try_from(name.to_owned()).map_err(|error| format!("{name:?}: {error}"))?;
-        Ok(RpcTls { tls, name, protocol: None })
+        let name =
+            ServerName::try_from(name.to_owned()).map_err(|error| format!("{name:?}: {error}"))?;
+        Ok(RpcTls {
+            tls,
+            name,
+            protocol: None,
+        })
     }
 
     /// For a client agent whose certificate the servers issue.
     #[must_use]
     pub fn with_issued_certificate(self) -> RpcTls {
-        RpcTls { protocol: Some(ISSUED), ..self }
+        RpcTls {
+            protocol: Some(ISSUED),
+            ..self
+        }
     }
 
     /// For the request for that certificate.
     pub(crate) fn of_applicant(&self) -> RpcTls {
-        RpcTls { protocol: Some(APPLICANT), ..self.clone() }
+        RpcTls {
+            protocol: Some(APPLICANT),
+            ..self.clone()
+        }
     }
 }
 
@@ -74,8 +87,11 @@ pub(super) async fn accept(
     issuer: Option<&dyn CertificateIssuer>,
     stream: Box<dyn Stream>,
 ) -> io::Result<(Box<dyn Stream>, Admitted)> {
-    let Some(tls) = tls else { return Ok((stream, Admitted::As(Role::Server))) };
-    let accepted = tokio::time::timeout(HANDSHAKE_MAX, Box::pin(handshake(tls, issuer, stream))).await;
+    let Some(tls) = tls else {
+        return Ok((stream, Admitted::As(Role::Server)));
+    };
+    let accepted =
+        tokio::time::timeout(HANDSHAKE_MAX, Box::pin(handshake(tls, issuer, stream))).await;
     accepted.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
@@ -85,46 +101,86 @@ async fn handshake(
     stream: Box<dyn Stream>,
 ) -> io::Result<(Box<dyn Stream>, Admitted)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-    let protocol = start.client_hello().alpn().and_then(|mut offered| offered.next()).map(<[u8]>::to_vec);
+    let protocol = start
+        .client_hello()
+        .alpn()
+        .and_then(|mut offered| offered.next())
+        .map(<[u8]>::to_vec);
     match (protocol.as_deref(), issuer) {
-        (Some(APPLICANT | ISSUED), None) => {
-            Err(io::Error::other("the caller needs auto_encrypt.allow_tls on this server"))
-        }
+        (Some(APPLICANT | ISSUED), None) => Err(io::Error::other(
+            "the caller needs auto_encrypt.allow_tls on this server",
+        )),
         (Some(APPLICANT), Some(_)) => {
-            let stream = start.into_stream(tls.server_config_for(APPLICANT, None)?.into()).await?;
+            let stream = start
+                .into_stream(tls.server_config_for(APPLICANT, None)?.into())
+                .await?;
             Ok((Box::new(stream), Admitted::Applicant))
         }
         (Some(ISSUED), Some(issuer)) => {
-            let stream = start.into_stream(tls.server_config_for(ISSUED, Some(issuer.roots()))?.into()).await?;
-            let node = stream.get_ref().1.peer_certificates().and_then(|chain| issuer.node_of(chain.first()?));
-            let node = node.ok_or_else(|| io::Error::other("the certificate is not that of a client agent"))?;
-            Ok((Box::new(stream), Admitted::Agent(node.try_into().map_err(io::Error::other)?)))
+            let stream = start
+                .into_stream(tls.server_config_for(ISSUED, Some(issuer.roots()))?.into())
+                .await?;
+            let node = stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .and_then(|chain| issuer.node_of(chain.first()?));
+            let node = node
+                .ok_or_else(|| io::Error::other("the certificate is not that of a client agent"))?;
+            Ok((
+                Box::new(stream),
+                Admitted::Agent(node.try_into().map_err(io::Error::other)?),
+            ))
         }
         _ => {
             let stream = start.into_stream(tls.server_config()).await?;
             let role = match tls.verifies_server_names() {
                 false => Role::Server,
-                true => Role::of(stream.get_ref().1.peer_certificates().and_then(<[_]>::first), name),
+                true => Role::of(
+                    stream
+                        .get_ref()
+                        .1
+                        .peer_certificates()
+                        .and_then(<[_]>::first),
+                    name,
+                ),
             };
             Ok((Box::new(stream), Admitted::As(role)))
         }
     }
 }
 
-/// The client side of a handshake, if TLS is enabled. The caller limits the time. The certificate of a client agent has
-/// another name than those of servers.
+/// The client side of a handshake, if TLS is enabled. The caller limits the time. The certificate
+/// of a client agent has another name than those of servers.
 pub(super) async fn connect(
     tls: Option<&RpcTls>,
     stream: Box<dyn Stream>,
     to_agent: bool,
 ) -> io::Result<Box<dyn Stream>> {
-    let Some(RpcTls { tls, name, protocol }) = tls else { return Ok(stream) };
-    let mut config = if to_agent { tls.config_for_agents() } else { tls.client_config() };
+    let Some(RpcTls {
+        tls,
+        name,
+        protocol,
+    }) = tls
+    else {
+        return Ok(stream);
+    };
+    let mut config = if to_agent {
+        tls.config_for_agents()
+    } else {
+        tls.client_config()
+    };
     if let Some(protocol) = *protocol {
         if protocol == ISSUED && !config.client_auth_cert_resolver.has_certs() {
-            return Err(io::Error::other("the servers have not issued a certificate to this agent yet (auto_encrypt)"));
+            return Err(io::Error::other(
+                "the servers have not issued a certificate to this agent yet (auto_encrypt)",
+            ));
         }
         Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
     }
-    Ok(Box::new(TlsConnector::from(config).connect(name.clone(), stream).await?))
+    Ok(Box::new(
+        TlsConnector::from(config)
+            .connect(name.clone(), stream)
+            .await?,
+    ))
 }

@@ -1,7 +1,7 @@
 //! The messages between control nodes, except those of Raft, and their encoding.
 //!
-//! Pure, so that a fuzz target can include them. postcard is not self-describing, so every body starts with a version
-//! byte. The order of fields and variants is part of the format.
+//! Pure, so that a fuzz target can include them. postcard is not self-describing, so every body
+//! starts with a version byte. The order of fields and variants is part of the format.
 
 use std::sync::Arc;
 
@@ -24,13 +24,16 @@ pub(super) const AGENT: HeaderName = HeaderName::from_static("x-callboard-agent"
 pub(crate) const TOKEN: HeaderName = HeaderName::from_static("x-callboard-token");
 /// The header of a Raft message whose sender leads without contact to a quorum.
 pub(super) const NO_QUORUM: HeaderName = HeaderName::from_static("x-callboard-no-quorum");
-/// The response header with the log index up to which the agent must apply entries to show the effect of a request.
+/// The response header with the log index up to which the agent must apply entries to show the
+/// effect of a request.
 pub(crate) const LOG_INDEX: HeaderName = HeaderName::from_static("x-callboard-log-index");
 
-/// The header of Raft messages that describes the sender, the receiver and the cluster. Release 0.3.0 does not send it.
+/// The header of Raft messages that describes the sender, the receiver and the cluster. Release
+/// 0.3.0 does not send it.
 pub(super) const PARTIES: HeaderName = HeaderName::from_static("x-callboard-parties");
 
-/// The sender, the receiver and the cluster of a Raft message. An address may belong to another server by now.
+/// The sender, the receiver and the cluster of a Raft message. An address may belong to another
+/// server by now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Parties {
     /// The sender's identity in the Raft log.
@@ -48,8 +51,17 @@ pub(crate) struct Parties {
 impl Parties {
     /// The value of the header.
     pub(super) fn header(&self) -> Option<HeaderValue> {
-        let Parties { from, to, cluster, last, receiver_kept } = self;
-        HeaderValue::try_from(format!("{from:016x}/{to:016x}/{cluster}/{last}/{receiver_kept}")).ok()
+        let Parties {
+            from,
+            to,
+            cluster,
+            last,
+            receiver_kept,
+        } = self;
+        HeaderValue::try_from(format!(
+            "{from:016x}/{to:016x}/{cluster}/{last}/{receiver_kept}"
+        ))
+        .ok()
     }
 
     /// Reads the value of the header.
@@ -59,14 +71,21 @@ impl Parties {
         let (from, to) = (id()?, id()?);
         let cluster = parts.next()?.to_owned();
         let mut index = || parts.next()?.parse().ok();
-        Some(Parties { from, to, cluster, last: index()?, receiver_kept: index()? })
+        Some(Parties {
+            from,
+            to,
+            cluster,
+            last: index()?,
+            receiver_kept: index()?,
+        })
     }
 }
 
 /// Why another node did not execute a request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum RequestError {
-    /// The node cannot execute it now, usually because it is not the leader. Nothing happened; a retry may succeed.
+    /// The node cannot execute it now, usually because it is not the leader. Nothing happened; a
+    /// retry may succeed.
     #[error("{0}")]
     Retry(String),
     /// The request does not fit the state of the registry. Nothing happened.
@@ -92,7 +111,8 @@ pub(crate) struct CommittedWrite {
 /// How the leader confirms its leadership for a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum ReadGuarantee {
-    /// By its lease: as long as the clocks of the nodes run at about the same speed, it is the leader.
+    /// By its lease: as long as the clocks of the nodes run at about the same speed, it is the
+    /// leader.
     Lease,
     /// By a round trip to a quorum.
     Quorum,
@@ -102,9 +122,18 @@ pub(crate) enum ReadGuarantee {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum LeaderRequest {
     /// Acquires a lock, unless its delay lasts.
-    Acquire { key: Text, value: Arc<[u8]>, flags: u64, session: Text, author: Option<Arc<Author>> },
+    Acquire {
+        key: Text,
+        value: Arc<[u8]>,
+        flags: u64,
+        session: Text,
+        author: Option<Arc<Author>>,
+    },
     /// Executes a transaction, unless the delay of one of its locks lasts.
-    Transact { ops: Vec<TxnOp>, author: Option<Arc<Author>> },
+    Transact {
+        ops: Vec<TxnOp>,
+        author: Option<Arc<Author>>,
+    },
     /// Restarts the TTL of a session.
     RenewSession { id: Text },
     /// Restarts the TTL of a check.
@@ -113,12 +142,20 @@ pub(crate) enum LeaderRequest {
     ChecksRegistered { node: NodeName, ids: Vec<CheckId> },
     /// Transfers leadership to another voter.
     TransferLeadership { to: Option<u64> },
-    /// Removes a member from the Raft cluster, and its node, given by name and id, from the catalog.
-    RemoveMember { raft_id: u64, node: Option<(NodeName, String)> },
+    /// Removes a member from the Raft cluster, and its node, given by name and id, from the
+    /// catalog.
+    RemoveMember {
+        raft_id: u64,
+        node: Option<(NodeName, String)>,
+    },
     /// Returns the health of each server.
     Health,
     /// Restarts the TTL of a check that depends on a presence.
-    PresentHeartbeat { node: NodeName, id: CheckId, presence: PresenceId },
+    PresentHeartbeat {
+        node: NodeName,
+        id: CheckId,
+        presence: PresenceId,
+    },
     /// Reports that the connection of a presence has ended.
     PresenceLost { presence: PresenceId },
     /// Restarts the TTL of a session that depends on a presence.
@@ -129,16 +166,20 @@ impl LeaderRequest {
     /// Decodes a request. Earlier releases send no author, which is the last field, and ignore it.
     pub(crate) fn read(body: &[u8]) -> Result<LeaderRequest, String> {
         decode(body).or_else(|error| match decode(&[body, &[0]].concat()) {
-            Ok(request @ (LeaderRequest::Acquire { .. } | LeaderRequest::Transact { .. })) => Ok(request),
+            Ok(request @ (LeaderRequest::Acquire { .. } | LeaderRequest::Transact { .. })) => {
+                Ok(request)
+            }
             _ => Err(error),
         })
     }
 
-    /// The path of the request. A leader of an earlier release refuses an unknown path at once, but not an unknown
-    /// request.
+    /// The path of the request. A leader of an earlier release refuses an unknown path at once, but
+    /// not an unknown request.
     pub(crate) fn path(&self) -> &'static str {
         match self {
-            LeaderRequest::PresentHeartbeat { .. } | LeaderRequest::PresenceLost { .. } => "/internal/presence",
+            LeaderRequest::PresentHeartbeat { .. } | LeaderRequest::PresenceLost { .. } => {
+                "/internal/presence"
+            }
             LeaderRequest::PresentRenewal { .. } => "/internal/session-presence",
             _ => "/internal/errand",
         }
@@ -203,7 +244,9 @@ pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     match body.split_first() {
         Some((&FORMAT, rest)) => postcard::from_bytes(rest).map_err(|error| error.to_string()),
-        Some((format, _)) => Err(format!("unknown message version {format}, expected {FORMAT}")),
+        Some((format, _)) => Err(format!(
+            "unknown message version {format}, expected {FORMAT}"
+        )),
         None => Err("empty message".to_owned()),
     }
 }
@@ -214,26 +257,48 @@ mod tests {
 
     #[test]
     fn a_request_of_an_earlier_release_has_no_author() {
-        assert_eq!(LeaderRequest::read(&[FORMAT, 1, 0]), Ok(LeaderRequest::Transact { ops: Vec::new(), author: None }));
+        assert_eq!(
+            LeaderRequest::read(&[FORMAT, 1, 0]),
+            Ok(LeaderRequest::Transact {
+                ops: Vec::new(),
+                author: None
+            })
+        );
         assert!(LeaderRequest::read(&[FORMAT, 2]).is_err());
     }
 
     #[test]
     fn parties_round_trip() {
-        let parties = Parties { from: 1, to: u64::MAX, cluster: "c".to_owned(), last: 7, receiver_kept: u64::MAX };
+        let parties = Parties {
+            from: 1,
+            to: u64::MAX,
+            cluster: "c".to_owned(),
+            last: 7,
+            receiver_kept: u64::MAX,
+        };
         assert_eq!(Parties::read(&parties.header().unwrap()), Some(parties));
         for wrong in ["", "1/2", "x/2/c"] {
-            assert_eq!(Parties::read(&HeaderValue::from_static(wrong)), None, "{wrong}");
+            assert_eq!(
+                Parties::read(&HeaderValue::from_static(wrong)),
+                None,
+                "{wrong}"
+            );
         }
     }
 
     #[test]
     fn messages_round_trip_and_malformed_ones_are_refused() {
-        let request =
-            LeaderRequest::Heartbeat { node: NodeName::parse("n").unwrap(), id: CheckId::parse("c").unwrap() };
+        let request = LeaderRequest::Heartbeat {
+            node: NodeName::parse("n").unwrap(),
+            id: CheckId::parse("c").unwrap(),
+        };
         assert_eq!(decode::<LeaderRequest>(&encode(&request)).unwrap(), request);
         assert!(decode::<LeaderRequest>(&[]).is_err());
-        assert!(decode::<LeaderRequest>(&[FORMAT + 1, 0]).unwrap_err().contains("version"));
+        assert!(
+            decode::<LeaderRequest>(&[FORMAT + 1, 0])
+                .unwrap_err()
+                .contains("version")
+        );
         assert!(decode::<LeaderRequest>(&[FORMAT, 99]).is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! Log entries that this release cannot read: refused before they are written, and in a log that holds them already.
+//! Log entries that this release cannot read: refused before they are written, and in a log that
+//! holds them already.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -37,7 +38,10 @@ impl Machine for Anything {
 
 /// Writes a data directory whose log holds these entries.
 async fn write_log(folder: &Path, entries: &[Vec<u8>]) {
-    let options = Options { data_dir: Some(folder.to_owned()), ..Options::default() };
+    let options = Options {
+        data_dir: Some(folder.to_owned()),
+        ..Options::default()
+    };
     let raft = Raft::start(options, Anything, None).await.unwrap();
     for entry in entries {
         raft.propose(entry.clone()).await.unwrap();
@@ -46,13 +50,21 @@ async fn write_log(folder: &Path, entries: &[Vec<u8>]) {
 }
 
 async fn open(folder: &Path) -> Result<Cluster, callboard_consensus::Error> {
-    Cluster::start(ClusterOptions { data_dir: Some(folder.to_owned()), ..ClusterOptions::alone().await })
-        .await
-        .map(|(cluster, _)| cluster)
+    Cluster::start(ClusterOptions {
+        data_dir: Some(folder.to_owned()),
+        ..ClusterOptions::alone().await
+    })
+    .await
+    .map(|(cluster, _)| cluster)
 }
 
 fn set(key: &str) -> Command {
-    Command::KvSet { key: key.into(), value: (*b"v").into(), flags: 0, condition: KvCondition::Always }
+    Command::KvSet {
+        key: key.into(),
+        value: (*b"v").into(),
+        flags: 0,
+        condition: KvCondition::Always,
+    }
 }
 
 #[tokio::test]
@@ -60,13 +72,20 @@ async fn a_released_log_with_an_unreadable_entry_opens_whole() {
     let folder = tempfile::tempdir().unwrap();
     let released = [&[3], RELEASED].concat();
     let later = log_entry::encode(&[set("later")]).unwrap();
-    write_log(folder.path(), &[released, b"hello".to_vec(), Vec::new(), later]).await;
+    write_log(
+        folder.path(),
+        &[released, b"hello".to_vec(), Vec::new(), later],
+    )
+    .await;
     for _ in 0..2 {
         let cluster = open(folder.path()).await.unwrap();
         let registry = cluster.registry();
         assert!(registry.kv_get("later").is_some());
         let released = Registry::read_from(&mut &*STATE).unwrap();
-        assert!(registry.index() > released.index(), "the released entries are applied");
+        assert!(
+            registry.index() > released.index(),
+            "the released entries are applied"
+        );
         cluster.propose(set("more")).await.unwrap();
         cluster.shutdown().await;
     }
@@ -75,11 +94,25 @@ async fn a_released_log_with_an_unreadable_entry_opens_whole() {
 #[tokio::test]
 async fn an_entry_of_a_newer_release_stops_the_node_with_the_name_of_the_release() {
     let folder = tempfile::tempdir().unwrap();
-    write_log(folder.path(), &[log_entry::encode(&[set("a")]).unwrap(), log_entry::of_release("9.1.0")]).await;
-    let Err(error) = open(folder.path()).await else { panic!("the node started") };
-    let source = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
+    write_log(
+        folder.path(),
+        &[
+            log_entry::encode(&[set("a")]).unwrap(),
+            log_entry::of_release("9.1.0"),
+        ],
+    )
+    .await;
+    let Err(error) = open(folder.path()).await else {
+        panic!("the node started")
+    };
+    let source = std::error::Error::source(&error)
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let text = format!("{error}: {source}");
-    assert!(text.contains("needs callboard \"9.1.0\" or later"), "{text}");
+    assert!(
+        text.contains("needs callboard \"9.1.0\" or later"),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -97,9 +130,20 @@ async fn bytes_that_are_no_log_entry_are_refused_before_they_are_written() {
         (cut, "not a log entry"),
         (newer, "needs callboard \"9.1.0\""),
     ] {
-        let answer = client.call(address, Lane::General, "/internal/propose", body, Duration::from_secs(60)).await;
+        let answer = client
+            .call(
+                address,
+                Lane::General,
+                "/internal/propose",
+                body,
+                Duration::from_secs(60),
+            )
+            .await;
         let error = answer.unwrap_err().to_string();
-        assert!(error.contains("400 Bad Request") && error.contains(reason), "{error}");
+        assert!(
+            error.contains("400 Bad Request") && error.contains(reason),
+            "{error}"
+        );
     }
     cluster.propose(set("b")).await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! Virtual addresses stay if every node that receives the log reads the command for it, whichever node proposes.
+//! Virtual addresses stay if every node that receives the log reads the command for it, whichever
+//! node proposes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +18,38 @@ use crate::RpcHandlers;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn start(options: ClusterOptions) -> Cluster {
-    let (cluster, rpc) = Cluster::start(ClusterOptions { leader_wait: PATIENCE, ..options }).await.unwrap();
-    rpc.serve(RpcHandlers { access_control: Some(Arc::new(Open)), ..RpcHandlers::default() });
+    let (cluster, rpc) = Cluster::start(ClusterOptions {
+        leader_wait: PATIENCE,
+        ..options
+    })
+    .await
+    .unwrap();
+    rpc.serve(RpcHandlers {
+        access_control: Some(Arc::new(Open)),
+        ..RpcHandlers::default()
+    });
     cluster
 }
 
 /// Registers a mesh instance on a node with the name of its service.
 fn register(name: &str, port: u16) -> Command {
-    let (id, service) = (InstanceId::parse(name).unwrap(), ServiceName::parse(name).unwrap());
+    let (id, service) = (
+        InstanceId::parse(name).unwrap(),
+        ServiceName::parse(name).unwrap(),
+    );
     Command::Register(Box::new(Registration {
-        node: Node { name: NodeName::parse(name).unwrap(), ..Node::default() },
+        node: Node {
+            name: NodeName::parse(name).unwrap(),
+            ..Node::default()
+        },
         node_update: NodeUpdate::Put,
-        instance: Some(Instance { id, service, port, connect_native: true, ..Instance::default() }),
+        instance: Some(Instance {
+            id,
+            service,
+            port,
+            connect_native: true,
+            ..Instance::default()
+        }),
         checks: Vec::new(),
         checks_replace: false,
     }))
@@ -36,14 +57,25 @@ fn register(name: &str, port: u16) -> Command {
 
 /// Gives `web` the second address, frees the first one, and changes the instance of `web`.
 async fn change_only_instance(cluster: &Cluster) {
-    let remove = Command::DeregisterNode { node: NodeName::parse("db").unwrap() };
-    for command in [register("db", 1), register("web", 1), remove, register("web", 2)] {
+    let remove = Command::DeregisterNode {
+        node: NodeName::parse("db").unwrap(),
+    };
+    for command in [
+        register("db", 1),
+        register("web", 1),
+        remove,
+        register("web", 2),
+    ] {
         cluster.propose(command).await.unwrap();
     }
 }
 
 fn address(cluster: &Cluster) -> String {
-    cluster.registry().virtual_address(&ServiceName::parse("web").unwrap()).unwrap().to_string()
+    cluster
+        .registry()
+        .virtual_address(&ServiceName::parse("web").unwrap())
+        .unwrap()
+        .to_string()
 }
 
 #[tokio::test]
@@ -51,7 +83,11 @@ async fn a_new_single_server_keeps_the_address_across_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     for is_new in [true, false] {
         let data_dir = Some(directory.path().to_owned());
-        let server = start(ClusterOptions { data_dir, ..ClusterOptions::alone().await }).await;
+        let server = start(ClusterOptions {
+            data_dir,
+            ..ClusterOptions::alone().await
+        })
+        .await;
         if is_new {
             change_only_instance(&server).await;
         }
@@ -63,12 +99,25 @@ async fn a_new_single_server_keeps_the_address_across_a_restart() {
 #[tokio::test]
 async fn a_read_replica_applies_its_write_as_the_leader_converted_it() {
     let leader = start(ClusterOptions::alone().await).await;
-    let mut options = ClusterOptions { bootstrap: BootstrapMode::Join, ..ClusterOptions::alone().await };
+    let mut options = ClusterOptions {
+        bootstrap: BootstrapMode::Join,
+        ..ClusterOptions::alone().await
+    };
     (options.network.name, options.network.server) = (NodeName::parse("n2").unwrap(), false);
     let replica = start(options).await;
-    replica.gossip().join(&leader.gossip_address().to_string()).await.unwrap();
+    replica
+        .gossip()
+        .join(&leader.gossip_address().to_string())
+        .await
+        .unwrap();
     let mut status = leader.subscribe();
-    tokio::time::timeout(PATIENCE, status.wait_for(|status| !status.learners.is_empty())).await.unwrap().unwrap();
+    tokio::time::timeout(
+        PATIENCE,
+        status.wait_for(|status| !status.learners.is_empty()),
+    )
+    .await
+    .unwrap()
+    .unwrap();
     assert!(leader.all_read(ADDRESS_COMMANDS, PATIENCE).await);
     change_only_instance(&replica).await;
     assert_eq!([address(&leader), address(&replica)], ["240.0.0.2"; 2]);
@@ -79,10 +128,19 @@ async fn plain_commands_are_written_while_a_member_may_not_read_others() {
     let leader = start(ClusterOptions::alone().await).await;
     // Like a node of release 0.3.0, this member does not state which commands it reads.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let peer = Peer { id: 7, address: silent.local_addr().unwrap().to_string() };
+    let peer = Peer {
+        id: 7,
+        address: silent.local_addr().unwrap().to_string(),
+    };
     leader.forwarder.raft.add_learner(peer).await.unwrap();
     let mut status = leader.subscribe();
-    tokio::time::timeout(PATIENCE, status.wait_for(|status| !status.learners.is_empty())).await.unwrap().unwrap();
+    tokio::time::timeout(
+        PATIENCE,
+        status.wait_for(|status| !status.learners.is_empty()),
+    )
+    .await
+    .unwrap()
+    .unwrap();
     change_only_instance(&leader).await;
     assert_eq!(address(&leader), "240.0.0.1");
 }

@@ -6,7 +6,8 @@ use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 const DAY: i64 = 86_400;
-/// A certificate should be replaced when less than this is left, or less than a third of its lifetime.
+/// A certificate should be replaced when less than this is left, or less than a third of its
+/// lifetime.
 const SOON: i64 = 30 * DAY;
 
 /// A certificate. Times are in seconds since 1970.
@@ -42,11 +43,16 @@ impl Certificate {
     pub fn from_der(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         let names = parsed.subject_alternative_name().ok().flatten();
-        let names = names.map(|found| found.value.general_names.iter().filter_map(name).collect()).unwrap_or_default();
+        let names = names
+            .map(|found| found.value.general_names.iter().filter_map(name).collect())
+            .unwrap_or_default();
         Some(Self {
             subject: parsed.subject().to_string(),
             names,
-            origin: (parsed.issuer().to_string(), parsed.public_key().raw.to_vec()),
+            origin: (
+                parsed.issuer().to_string(),
+                parsed.public_key().raw.to_vec(),
+            ),
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
         })
@@ -71,26 +77,37 @@ impl Certificate {
 
     /// Formats the expiry date and its distance from now.
     pub fn end(&self, now: i64) -> String {
-        let day = OffsetDateTime::from_unix_timestamp(self.not_after).map(|end| end.date().to_string());
+        let day =
+            OffsetDateTime::from_unix_timestamp(self.not_after).map(|end| end.date().to_string());
         let day = day.unwrap_or_default();
         let distance = match (self.not_after - now).abs() {
             seconds if seconds >= 2 * DAY => format!("{} days", seconds / DAY),
             seconds => format!("{} hours", seconds / 3600),
         };
-        if self.not_after > now { format!("{day}, in {distance}") } else { format!("{day}, {distance} ago") }
+        if self.not_after > now {
+            format!("{day}, in {distance}")
+        } else {
+            format!("{day}, {distance} ago")
+        }
     }
 }
 
 /// Returns why a certificate does not renew another one.
 pub(super) fn check_renewal(new: &[u8], old: &[u8]) -> Result<(), &'static str> {
-    let (new, old) = Certificate::from_der(new).zip(Certificate::from_der(old)).ok_or("it is malformed")?;
+    let (new, old) = Certificate::from_der(new)
+        .zip(Certificate::from_der(old))
+        .ok_or("it is malformed")?;
     if new.origin != old.origin {
         return Err("its key or its issuer is not that of the node's certificate");
     }
     if !old.names.iter().all(|name| new.names.contains(name)) {
         return Err("it lacks a name or an address of the node's certificate");
     }
-    if new.not_after < old.not_after { Err("the node's certificate is valid for longer") } else { Ok(()) }
+    if new.not_after < old.not_after {
+        Err("the node's certificate is valid for longer")
+    } else {
+        Ok(())
+    }
 }
 
 fn name(name: &GeneralName<'_>) -> Option<String> {
@@ -111,8 +128,13 @@ mod tests {
 
     #[test]
     fn a_certificate_ends_soon_by_its_lifetime() {
-        let of = |not_after| Certificate { not_after, ..Certificate::default() };
-        let check = |lifetime, now, expect| assert_eq!(of(lifetime).validity(now), expect, "{lifetime} at {now}");
+        let of = |not_after| Certificate {
+            not_after,
+            ..Certificate::default()
+        };
+        let check = |lifetime, now, expect| {
+            assert_eq!(of(lifetime).validity(now), expect, "{lifetime} at {now}")
+        };
         check(365 * DAY, 300 * DAY, Validity::Valid);
         check(365 * DAY, 340 * DAY, Validity::EndsSoon);
         check(365 * DAY, 365 * DAY, Validity::Ended);

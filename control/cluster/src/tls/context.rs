@@ -38,7 +38,10 @@ pub struct Tls {
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The configurations contain keys.
-        f.debug_struct("Tls").field("purpose", &self.purpose).field("settings", &self.settings).finish_non_exhaustive()
+        f.debug_struct("Tls")
+            .field("purpose", &self.purpose)
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
     }
 }
 
@@ -68,7 +71,8 @@ impl Tls {
         }
     }
 
-    /// As [`Self::load`], but the node need not have a certificate. It accepts no connection until it has one.
+    /// As [`Self::load`], but the node need not have a certificate. It accepts no connection until
+    /// it has one.
     ///
     /// # Errors
     /// [`TlsError`] names the file or the setting.
@@ -76,7 +80,13 @@ impl Tls {
         let material = load::read(purpose, &settings, None)?;
         let current = build(purpose, &settings, &material)?;
         let seen = Mutex::new(material.fingerprint);
-        Ok(Arc::new(Tls { purpose, settings, current: ArcSwap::from_pointee(current), seen, issued: Mutex::default() }))
+        Ok(Arc::new(Tls {
+            purpose,
+            settings,
+            current: ArcSwap::from_pointee(current),
+            seen,
+            issued: Mutex::default(),
+        }))
     }
 
     /// Reads the files again. Open connections keep their certificates.
@@ -123,7 +133,8 @@ impl Tls {
         self.current.load().server.clone()
     }
 
-    /// The configuration for outgoing connections. It presents the node's own certificate when asked.
+    /// The configuration for outgoing connections. It presents the node's own certificate when
+    /// asked.
     #[must_use]
     pub fn client_config(&self) -> Arc<ClientConfig> {
         self.current.load().client.clone()
@@ -131,8 +142,8 @@ impl Tls {
 }
 
 impl Tls {
-    /// The configuration for connections to client agents: the certificate must be of a trusted CA where that is
-    /// required, and may have any name.
+    /// The configuration for connections to client agents: the certificate must be of a trusted CA
+    /// where that is required, and may have any name.
     #[must_use]
     pub fn config_for_agents(&self) -> Arc<ClientConfig> {
         self.current.load().to_agents.clone()
@@ -142,22 +153,34 @@ impl Tls {
     #[must_use]
     pub fn credentials(&self) -> (Arc<[CertificateDer<'static>]>, Arc<dyn ResolvesClientCert>) {
         let current = self.current.load();
-        (current.roots.clone(), current.client.client_auth_cert_resolver.clone())
+        (
+            current.roots.clone(),
+            current.client.client_auth_cert_resolver.clone(),
+        )
     }
 
-    /// The configuration for one connection whose caller needs a certificate of other CAs, or none. It has a session
-    /// store of its own, so that no other connection can resume the session.
-    pub(crate) fn server_config_for(&self, protocol: &[u8], roots: Option<RootCertStore>) -> io::Result<ServerConfig> {
+    /// The configuration for one connection whose caller needs a certificate of other CAs, or none.
+    /// It has a session store of its own, so that no other connection can resume the session.
+    pub(crate) fn server_config_for(
+        &self,
+        protocol: &[u8],
+        roots: Option<RootCertStore>,
+    ) -> io::Result<ServerConfig> {
         let verifier = match roots {
-            Some(roots) => WebPkiClientVerifier::builder_with_provider(roots.into(), load::provider())
-                .build()
-                .map_err(io::Error::other)?,
+            Some(roots) => {
+                WebPkiClientVerifier::builder_with_provider(roots.into(), load::provider())
+                    .build()
+                    .map_err(io::Error::other)?
+            }
             None => WebPkiClientVerifier::no_client_auth(),
         };
         let builder = ServerConfig::builder_with_provider(load::provider());
-        let builder = builder.with_protocol_versions(load::versions(&self.settings)).map_err(io::Error::other)?;
-        let mut config =
-            builder.with_client_cert_verifier(verifier).with_cert_resolver(self.server_config().cert_resolver.clone());
+        let builder = builder
+            .with_protocol_versions(load::versions(&self.settings))
+            .map_err(io::Error::other)?;
+        let mut config = builder
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(self.server_config().cert_resolver.clone());
         config.alpn_protocols = vec![protocol.to_vec()];
         config.send_tls13_tickets = 0;
         Ok(config)
@@ -170,11 +193,21 @@ impl Tls {
     }
 }
 
-fn build(purpose: Purpose, settings: &TlsSettings, material: &load::Material) -> Result<Current, TlsError> {
-    let any_name = TlsSettings { verify_server_hostname: false, ..settings.clone() };
+fn build(
+    purpose: Purpose,
+    settings: &TlsSettings,
+    material: &load::Material,
+) -> Result<Current, TlsError> {
+    let any_name = TlsSettings {
+        verify_server_hostname: false,
+        ..settings.clone()
+    };
     Ok(Current {
         roots: material.roots.as_slice().into(),
-        own: material.own.as_ref().and_then(|(chain, _)| chain.first().cloned()),
+        own: material
+            .own
+            .as_ref()
+            .and_then(|(chain, _)| chain.first().cloned()),
         to_agents: Arc::new(load::client(purpose, &any_name, material)?),
         server: Arc::new(load::server(purpose, settings, material)?),
         client: Arc::new(load::client(purpose, settings, material)?),

@@ -1,6 +1,7 @@
 //! Builds TLS configurations from PEM files.
 //!
-//! TLS 1.2 and 1.3 with ring's cipher suites, all of which have forward secrecy and authenticated encryption.
+//! TLS 1.2 and 1.3 with ring's cipher suites, all of which have forward secrecy and authenticated
+//! encryption.
 
 use std::hash::Hasher as _;
 use std::path::{Path, PathBuf};
@@ -36,12 +37,29 @@ pub(super) struct Material {
 }
 
 /// Reads every file that the settings name. `issued` takes the place of `cert_file` and `key_file`.
-pub(super) fn read(purpose: Purpose, settings: &TlsSettings, issued: Option<&Issued>) -> Result<Material, TlsError> {
-    let missing = |field, reason| TlsError::Missing { purpose: purpose.as_str(), field, reason };
+pub(super) fn read(
+    purpose: Purpose,
+    settings: &TlsSettings,
+    issued: Option<&Issued>,
+) -> Result<Material, TlsError> {
+    let missing = |field, reason| TlsError::Missing {
+        purpose: purpose.as_str(),
+        field,
+        reason,
+    };
     let mut hasher = XxHash3_64::default();
     let mut roots = Vec::new();
-    let folder = settings.ca_path.iter().map(|folder| files(folder)).collect::<Result<Vec<_>, _>>()?;
-    for path in settings.ca_file.iter().cloned().chain(folder.into_iter().flatten()) {
+    let folder = settings
+        .ca_path
+        .iter()
+        .map(|folder| files(folder))
+        .collect::<Result<Vec<_>, _>>()?;
+    for path in settings
+        .ca_file
+        .iter()
+        .cloned()
+        .chain(folder.into_iter().flatten())
+    {
         roots.extend(certificates(&path, &mut hasher)?);
     }
     if roots.is_empty() && settings.verify_incoming {
@@ -50,37 +68,57 @@ pub(super) fn read(purpose: Purpose, settings: &TlsSettings, issued: Option<&Iss
     if roots.is_empty() && settings.verify_outgoing {
         return Err(missing("ca_file", "verify_outgoing needs trusted CAs"));
     }
-    let own = match (issued, &settings.cert_file) {
-        (Some(issued), _) => {
-            hasher.write(issued.certificate.as_bytes());
-            let chain = CertificateDer::pem_slice_iter(issued.certificate.as_bytes()).collect::<Result<_, _>>();
-            let own = chain.ok().zip(PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok());
-            Some(own.ok_or_else(|| failed(purpose, &"the issued certificate or its key is not PEM"))?)
-        }
-        (None, Some(cert)) => {
-            let key =
-                settings.key_file.as_ref().ok_or_else(|| missing("key_file", "cert_file needs its private key"))?;
-            let (chain, key) = own(cert, key, &mut hasher)?;
-            let renewal = settings.renewal_file.as_ref().filter(|path| path.exists());
-            let renewal = renewal.map(|path| certificates(path, &mut hasher)).transpose()?;
-            let applies = |new: &Vec<CertificateDer<'_>>| {
-                check_renewal(&new[0], &chain[0]).is_ok() && verify(new, &roots).is_ok()
-            };
-            Some((renewal.filter(applies).unwrap_or(chain), key))
-        }
-        (None, None) => None,
-    };
-    Ok(Material { roots, own, fingerprint: hasher.finish() })
+    let own =
+        match (issued, &settings.cert_file) {
+            (Some(issued), _) => {
+                hasher.write(issued.certificate.as_bytes());
+                let chain = CertificateDer::pem_slice_iter(issued.certificate.as_bytes())
+                    .collect::<Result<_, _>>();
+                let own = chain
+                    .ok()
+                    .zip(PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok());
+                Some(own.ok_or_else(|| {
+                    failed(purpose, &"the issued certificate or its key is not PEM")
+                })?)
+            }
+            (None, Some(cert)) => {
+                let key = settings
+                    .key_file
+                    .as_ref()
+                    .ok_or_else(|| missing("key_file", "cert_file needs its private key"))?;
+                let (chain, key) = own(cert, key, &mut hasher)?;
+                let renewal = settings.renewal_file.as_ref().filter(|path| path.exists());
+                let renewal = renewal
+                    .map(|path| certificates(path, &mut hasher))
+                    .transpose()?;
+                let applies = |new: &Vec<CertificateDer<'_>>| {
+                    check_renewal(&new[0], &chain[0]).is_ok() && verify(new, &roots).is_ok()
+                };
+                Some((renewal.filter(applies).unwrap_or(chain), key))
+            }
+            (None, None) => None,
+        };
+    Ok(Material {
+        roots,
+        own,
+        fingerprint: hasher.finish(),
+    })
 }
 
 /// Checks that a certificate with its intermediates is valid now, and signed by one of the CAs.
-pub(super) fn verify(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'static>]) -> Result<(), String> {
+pub(super) fn verify(
+    chain: &[CertificateDer<'_>],
+    roots: &[CertificateDer<'static>],
+) -> Result<(), String> {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(roots.iter().cloned());
     let verifier = WebPkiClientVerifier::builder_with_provider(store.into(), provider()).build();
     let verifier = verifier.map_err(|_| "this node has no trusted CA to verify it")?;
     let (own, intermediates) = chain.split_first().ok_or("it is empty")?;
-    verifier.verify_client_cert(own, intermediates, UnixTime::now()).map(drop).map_err(|error| error.to_string())
+    verifier
+        .verify_client_cert(own, intermediates, UnixTime::now())
+        .map(drop)
+        .map_err(|error| error.to_string())
 }
 
 fn own(cert: &Path, key: &Path, hasher: &mut XxHash3_64) -> Result<Own, TlsError> {
@@ -95,9 +133,15 @@ fn own(cert: &Path, key: &Path, hasher: &mut XxHash3_64) -> Result<Own, TlsError
 }
 
 fn contents(path: &Path, hasher: &mut XxHash3_64) -> Result<Vec<u8>, TlsError> {
-    let failed = |source| TlsError::Read { path: path.to_owned(), source };
+    let failed = |source| TlsError::Read {
+        path: path.to_owned(),
+        source,
+    };
     if std::fs::metadata(path).map_err(failed)?.len() > FILE_MAX {
-        return Err(TlsError::Content { path: path.to_owned(), reason: format!("is larger than {FILE_MAX} bytes") });
+        return Err(TlsError::Content {
+            path: path.to_owned(),
+            reason: format!("is larger than {FILE_MAX} bytes"),
+        });
     }
     let bytes = std::fs::read(path).map_err(failed)?;
     hasher.write_usize(bytes.len());
@@ -105,8 +149,14 @@ fn contents(path: &Path, hasher: &mut XxHash3_64) -> Result<Vec<u8>, TlsError> {
     Ok(bytes)
 }
 
-fn certificates(path: &Path, hasher: &mut XxHash3_64) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let content = |reason: String| TlsError::Content { path: path.to_owned(), reason };
+fn certificates(
+    path: &Path,
+    hasher: &mut XxHash3_64,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let content = |reason: String| TlsError::Content {
+        path: path.to_owned(),
+        reason,
+    };
     let bytes = contents(path, hasher)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let found = found.map_err(|error| content(format!("is not PEM: {error}")))?;
@@ -116,9 +166,13 @@ fn certificates(path: &Path, hasher: &mut XxHash3_64) -> Result<Vec<CertificateD
     Ok(found)
 }
 
-/// The files of a directory in the order of their names, so that the hash does not depend on the directory order.
+/// The files of a directory in the order of their names, so that the hash does not depend on the
+/// directory order.
 fn files(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
-    let failed = |source| TlsError::Read { path: folder.to_owned(), source };
+    let failed = |source| TlsError::Read {
+        path: folder.to_owned(),
+        source,
+    };
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
@@ -127,7 +181,10 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
         }
         if found.len() > FOLDER_MAX {
             let reason = format!("contains more than {FOLDER_MAX} files");
-            return Err(TlsError::Content { path: folder.to_owned(), reason });
+            return Err(TlsError::Content {
+                path: folder.to_owned(),
+                reason,
+            });
         }
     }
     found.sort();
@@ -148,25 +205,41 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 fn roots(purpose: Purpose, material: &Material) -> Result<Arc<RootCertStore>, TlsError> {
     let mut store = RootCertStore::empty();
     for root in &material.roots {
-        store.add(root.clone()).map_err(|error| failed(purpose, &error))?;
+        store
+            .add(root.clone())
+            .map_err(|error| failed(purpose, &error))?;
     }
     Ok(Arc::new(store))
 }
 
 fn failed(purpose: Purpose, error: &dyn std::fmt::Display) -> TlsError {
-    TlsError::Build { purpose: purpose.as_str(), reason: error.to_string() }
+    TlsError::Build {
+        purpose: purpose.as_str(),
+        reason: error.to_string(),
+    }
 }
 
 /// The configuration for accepted connections.
-pub(super) fn server(purpose: Purpose, settings: &TlsSettings, material: &Material) -> Result<ServerConfig, TlsError> {
+pub(super) fn server(
+    purpose: Purpose,
+    settings: &TlsSettings,
+    material: &Material,
+) -> Result<ServerConfig, TlsError> {
     let failed = |error: &dyn std::fmt::Display| failed(purpose, error);
     let builder = ServerConfig::builder_with_provider(provider());
-    let builder = builder.with_protocol_versions(versions(settings)).map_err(|error| failed(&error))?;
+    let builder = builder
+        .with_protocol_versions(versions(settings))
+        .map_err(|error| failed(&error))?;
     // Servers show by their certificates that they are servers, also where client agents need none.
     let asks = purpose == Purpose::InternalRpc && settings.verifies_server_names();
     let builder = if settings.verify_incoming || asks {
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots(purpose, material)?, provider());
-        let verifier = if settings.verify_incoming { verifier } else { verifier.allow_unauthenticated() };
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(roots(purpose, material)?, provider());
+        let verifier = if settings.verify_incoming {
+            verifier
+        } else {
+            verifier.allow_unauthenticated()
+        };
         builder.with_client_cert_verifier(verifier.build().map_err(|error| failed(&error))?)
     } else {
         builder.with_no_client_auth()
@@ -184,17 +257,28 @@ pub(super) fn server(purpose: Purpose, settings: &TlsSettings, material: &Materi
 }
 
 /// The configuration for outgoing connections.
-pub(super) fn client(purpose: Purpose, settings: &TlsSettings, material: &Material) -> Result<ClientConfig, TlsError> {
+pub(super) fn client(
+    purpose: Purpose,
+    settings: &TlsSettings,
+    material: &Material,
+) -> Result<ClientConfig, TlsError> {
     let failed = |error: &dyn std::fmt::Display| failed(purpose, error);
     let builder = ClientConfig::builder_with_provider(provider());
-    let builder = builder.with_protocol_versions(versions(settings)).map_err(|error| failed(&error))?;
+    let builder = builder
+        .with_protocol_versions(versions(settings))
+        .map_err(|error| failed(&error))?;
     let builder = if !settings.verify_outgoing {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate::new(provider())))
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate::new(provider())))
     } else if settings.verify_server_hostname {
         builder.with_root_certificates(roots(purpose, material)?)
     } else {
-        let verifier = AnyName::new(roots(purpose, material)?, provider()).map_err(|error| failed(&error))?;
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+        let verifier =
+            AnyName::new(roots(purpose, material)?, provider()).map_err(|error| failed(&error))?;
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
     };
     let config = match &material.own {
         Some((chain, key)) => builder.with_client_auth_cert(chain.clone(), key.clone_key()),

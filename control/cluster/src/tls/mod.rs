@@ -1,8 +1,9 @@
 //! TLS for this node's own sockets, with certificates that are replaced while the node runs.
 //!
-//! A [`Tls`] holds the configuration built from the files that [`TlsSettings`] name. [`Tls::reload`] replaces it as a
-//! whole, or keeps the old one if the new files are invalid. It opens no socket: the HTTP server and the transport
-//! between nodes ask for the configuration of each connection. [`issue`] creates certificates for `callboard tls`.
+//! A [`Tls`] holds the configuration built from the files that [`TlsSettings`] name.
+//! [`Tls::reload`] replaces it as a whole, or keeps the old one if the new files are invalid. It
+//! opens no socket: the HTTP server and the transport between nodes ask for the configuration of
+//! each connection. [`issue`] creates certificates for `callboard tls`.
 
 mod certificate;
 mod context;

@@ -1,4 +1,5 @@
-//! Reads the private key of a CA in the forms that Consul and OpenSSL write. ring itself reads only PKCS #8.
+//! Reads the private key of a CA in the forms that Consul and OpenSSL write. ring itself reads only
+//! PKCS #8.
 
 use rcgen::{Error, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
@@ -15,11 +16,14 @@ const P384: &[u64] = &[1, 3, 132, 0, 34];
 /// # Errors
 /// When there is none, or its algorithm is not supported.
 pub fn signing_key(pem: &str) -> Result<KeyPair, Error> {
-    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::CouldNotParseKeyPair)?;
+    let key =
+        PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::CouldNotParseKeyPair)?;
     let der = key.secret_der();
     match key {
         PrivateKeyDer::Pkcs1(_) => wrapped(der, RSA, None),
-        PrivateKeyDer::Sec1(_) => wrapped(der, EC, Some(P256)).or_else(|_| wrapped(der, EC, Some(P384))),
+        PrivateKeyDer::Sec1(_) => {
+            wrapped(der, EC, Some(P256)).or_else(|_| wrapped(der, EC, Some(P384)))
+        }
         _ => KeyPair::try_from(der),
     }
 }
@@ -30,9 +34,13 @@ fn wrapped(key: &[u8], algorithm: &[u64], curve: Option<&[u64]>) -> Result<KeyPa
         writer.write_sequence(|info| {
             info.next().write_u8(0);
             info.next().write_sequence(|identifier| {
-                identifier.next().write_oid(&ObjectIdentifier::from_slice(algorithm));
+                identifier
+                    .next()
+                    .write_oid(&ObjectIdentifier::from_slice(algorithm));
                 match curve {
-                    Some(curve) => identifier.next().write_oid(&ObjectIdentifier::from_slice(curve)),
+                    Some(curve) => identifier
+                        .next()
+                        .write_oid(&ObjectIdentifier::from_slice(curve)),
                     None => identifier.next().write_null(),
                 }
             });

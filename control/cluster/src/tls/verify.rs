@@ -1,8 +1,8 @@
 //! Certificate verifiers for settings that do not require full verification.
 //!
-//! [`AnyName`] requires a trusted CA and accepts any name (`verify_outgoing` without `verify_server_hostname`).
-//! [`AnyCertificate`] requires only that the peer owns the key of its certificate (neither setting). Both verify the
-//! signatures of the handshake.
+//! [`AnyName`] requires a trusted CA and accepts any name (`verify_outgoing` without
+//! `verify_server_hostname`). [`AnyCertificate`] requires only that the peer owns the key of its
+//! certificate (neither setting). Both verify the signatures of the handshake.
 
 use std::sync::Arc;
 
@@ -22,7 +22,9 @@ impl AnyName {
         roots: Arc<RootCertStore>,
         provider: Arc<CryptoProvider>,
     ) -> Result<AnyName, VerifierBuilderError> {
-        Ok(AnyName(WebPkiServerVerifier::builder_with_provider(roots, provider).build()?))
+        Ok(AnyName(
+            WebPkiServerVerifier::builder_with_provider(roots, provider).build()?,
+        ))
     }
 }
 
@@ -36,7 +38,10 @@ impl ServerCertVerifier for AnyName {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         // The name is checked last, so everything else is valid if only the name does not match.
-        match self.0.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
+        match self
+            .0
+            .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+        {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => Ok(ServerCertVerified::assertion()),
@@ -95,7 +100,12 @@ impl ServerCertVerifier for AnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            cert,
+            dss,
+            &self.0.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -104,7 +114,12 @@ impl ServerCertVerifier for AnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            cert,
+            dss,
+            &self.0.signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

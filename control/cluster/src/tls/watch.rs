@@ -1,8 +1,8 @@
 //! Reloads certificates when their files change.
 //!
-//! Files are compared by content, so it does not matter how they are replaced (rename, write in place, changed link). A
-//! certificate and a key that do not match, as happens between two writes, are reported once and read again; the old
-//! pair stays in use.
+//! Files are compared by content, so it does not matter how they are replaced (rename, write in
+//! place, changed link). A certificate and a key that do not match, as happens between two writes,
+//! are reported once and read again; the old pair stays in use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,9 @@ pub async fn watch(all: Vec<Arc<Tls>>, stop: CancellationToken) {
         }
         for (tls, last_problem) in all.iter().zip(&mut last_problem) {
             let looked = tls.clone();
-            let Ok(result) = tokio::task::spawn_blocking(move || looked.reload()).await else { continue };
+            let Ok(result) = tokio::task::spawn_blocking(move || looked.reload()).await else {
+                continue;
+            };
             note(tls, result.map_err(|error| describe(&error)), last_problem);
         }
     }
@@ -36,12 +38,24 @@ pub async fn watch(all: Vec<Arc<Tls>>, stop: CancellationToken) {
 #[must_use]
 pub fn first_to_expire(all: &[Arc<Tls>]) -> Option<Certificate> {
     let with_ca = |tls: &Arc<Tls>| {
-        let (own, (roots, _)) = (Certificate::from_der(&tls.own_certificate()?)?, tls.credentials());
-        let issuers =
-            roots.iter().filter_map(|root| Certificate::from_der(root)).filter(|it| it.subject == own.origin.0);
-        Some(issuers.max_by_key(|ca| ca.not_after).filter(|ca| ca.not_after < own.not_after).unwrap_or(own))
+        let (own, (roots, _)) = (
+            Certificate::from_der(&tls.own_certificate()?)?,
+            tls.credentials(),
+        );
+        let issuers = roots
+            .iter()
+            .filter_map(|root| Certificate::from_der(root))
+            .filter(|it| it.subject == own.origin.0);
+        Some(
+            issuers
+                .max_by_key(|ca| ca.not_after)
+                .filter(|ca| ca.not_after < own.not_after)
+                .unwrap_or(own),
+        )
     };
-    all.iter().filter_map(with_ca).min_by_key(|certificate| certificate.not_after)
+    all.iter()
+        .filter_map(with_ca)
+        .min_by_key(|certificate| certificate.not_after)
 }
 
 /// Reloads all certificates now.
@@ -52,10 +66,18 @@ pub fn reload_all(all: &[Arc<Tls>]) -> Result<(), String> {
     let mut problems = Vec::new();
     for tls in all {
         let mut last_problem = None;
-        note(tls, tls.reload().map_err(|error| describe(&error)), &mut last_problem);
+        note(
+            tls,
+            tls.reload().map_err(|error| describe(&error)),
+            &mut last_problem,
+        );
         problems.extend(last_problem);
     }
-    if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(problems.join("; "))
+    }
 }
 
 fn note(tls: &Tls, result: Result<Reloaded, String>, last_problem: &mut Option<String>) {
@@ -71,7 +93,11 @@ fn note(tls: &Tls, result: Result<Reloaded, String>, last_problem: &mut Option<S
         }
         Err(problem) => {
             if last_problem.as_ref() != Some(&problem) {
-                warn!(purpose, error = problem, "new certificates are invalid; keeping the old ones");
+                warn!(
+                    purpose,
+                    error = problem,
+                    "new certificates are invalid; keeping the old ones"
+                );
             }
             *last_problem = Some(problem);
         }

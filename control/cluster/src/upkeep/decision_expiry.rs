@@ -1,7 +1,7 @@
 //! Ends operators' decisions about instances and nodes that have been gone for the stated time.
 //!
-//! The registry has no clock, so the leader measures the time and proposes the end. A new leader measures from its election:
-//! a decision may end late, but never early.
+//! The registry has no clock, so the leader measures the time and proposes the end. A new leader
+//! measures from its election: a decision may end late, but never early.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -43,7 +43,10 @@ async fn as_leader(cluster: &Cluster) {
         due.truncate(BATCH_MAX);
         let commands: Vec<Command> = due.iter().cloned().map(Command::Decide).collect();
         if let Err(error) = cluster.propose_as_leader(&commands).await {
-            warn!(error = &error as &dyn std::error::Error, "could not end expired decisions; retrying");
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not end expired decisions; retrying"
+            );
             tokio::time::sleep(RETRY).await;
             continue;
         }
@@ -72,7 +75,11 @@ impl Absences {
                 Duration::ZERO => {
                     let node = row.node.clone();
                     let instance = row.instance.clone();
-                    due.push(DecisionCommand { node, instance, verb: DecisionVerb::Expire { gone } });
+                    due.push(DecisionCommand {
+                        node,
+                        instance,
+                        verb: DecisionVerb::Expire { gone },
+                    });
                 }
                 left => pause = pause.min(left),
             }
@@ -90,9 +97,15 @@ mod tests {
 
     #[test]
     fn the_time_counts_from_the_last_deregistration() {
-        let (node, id) = (NodeName::parse("n").unwrap(), InstanceId::parse("web").unwrap());
+        let (node, id) = (
+            NodeName::parse("n").unwrap(),
+            InstanceId::parse("web").unwrap(),
+        );
         let register = Command::Register(Box::new(Registration {
-            node: Node { name: node.clone(), ..Node::default() },
+            node: Node {
+                name: node.clone(),
+                ..Node::default()
+            },
             node_update: NodeUpdate::Put,
             instance: Some(Instance {
                 id: id.clone(),
@@ -103,8 +116,13 @@ mod tests {
             checks_replace: false,
         }));
         let deregister = Command::DeregisterNode { node: node.clone() };
-        let verb = DecisionVerb::Weigh { passing: 3, warning: None, forget_after: Duration::from_secs(60) };
-        let (mut registry, mut absences, start) = (Registry::default(), Absences::default(), Instant::now());
+        let verb = DecisionVerb::Weigh {
+            passing: 3,
+            warning: None,
+            forget_after: Duration::from_secs(60),
+        };
+        let (mut registry, mut absences, start) =
+            (Registry::default(), Absences::default(), Instant::now());
         let mut step = |commands: &[&Command], second: u64| {
             for command in commands {
                 registry.apply(Command::clone(command), &mut ChangedTopics::default());
@@ -112,7 +130,11 @@ mod tests {
             let (due, pause) = absences.due(&registry, start + Duration::from_secs(second));
             (due.len(), pause.as_secs())
         };
-        let decide = Command::Decide(DecisionCommand { node, instance: id, verb });
+        let decide = Command::Decide(DecisionCommand {
+            node,
+            instance: id,
+            verb,
+        });
         assert_eq!(step(&[&register, &decide], 0), (0, IDLE.as_secs()));
         assert_eq!(step(&[&deregister], 1000), (0, 60));
         assert_eq!(step(&[], 1059), (0, 1));

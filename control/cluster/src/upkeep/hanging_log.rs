@@ -1,7 +1,9 @@
-//! Notices that the log file of this node cannot be written, although no write fails: the disk hangs or is much too slow.
+//! Notices that the log file of this node cannot be written, although no write fails: the disk
+//! hangs or is much too slow.
 //!
-//! The other voters commit entries without a leader's own disk, but then none of them may fail, and the leader stops once
-//! its queue of writes is full. It therefore hands leadership over before that.
+//! The other voters commit entries without a leader's own disk, but then none of them may fail, and
+//! the leader stops once its queue of writes is full. It therefore hands leadership over before
+//! that.
 
 use std::time::Duration;
 
@@ -29,7 +31,9 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let mut warned: Option<Instant> = None;
     loop {
         // No write can be overdue earlier.
-        let pause = WRITE_MAX.saturating_sub(cluster.forwarder.raft.write_time()).max(LOOK);
+        let pause = WRITE_MAX
+            .saturating_sub(cluster.forwarder.raft.write_time())
+            .max(LOOK);
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
@@ -44,18 +48,25 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             warned = Some(Instant::now());
             warn!("the log cannot be written: its disk hangs or is too slow");
         }
-        if cluster.is_leader() && another_stores_more(&cluster.status(), cluster.forwarder.raft.stored_index()) {
+        if cluster.is_leader()
+            && another_stores_more(&cluster.status(), cluster.forwarder.raft.stored_index())
+        {
             warn!("handing leadership over to a server whose disk works");
             cluster.transfer_leadership(None).await;
         }
     }
 }
 
-/// Whether another voter has stored entries that this leader has not. When all disks are slow, another leader would do no
-/// better.
+/// Whether another voter has stored entries that this leader has not. When all disks are slow,
+/// another leader would do no better.
 fn another_stores_more(status: &Status, stored: u64) -> bool {
-    let others = status.voters.iter().filter(|voter| voter.id != status.node_id);
-    others.filter_map(|voter| status.matched.get(&voter.id)).any(|matched| *matched > stored)
+    let others = status
+        .voters
+        .iter()
+        .filter(|voter| voter.id != status.node_id);
+    others
+        .filter_map(|voter| status.matched.get(&voter.id))
+        .any(|matched| *matched > stored)
 }
 
 #[cfg(test)]
@@ -66,7 +77,12 @@ mod tests {
 
     #[test]
     fn leadership_stays_unless_another_voter_stores_more() {
-        let voters = [1, 2, 3].map(|id| Peer { id, address: String::new() }).to_vec();
+        let voters = [1, 2, 3]
+            .map(|id| Peer {
+                id,
+                address: String::new(),
+            })
+            .to_vec();
         let status = |matched: [(u64, u64); 3]| Status {
             node_id: 1,
             voters: voters.clone(),
@@ -74,7 +90,13 @@ mod tests {
             ..Status::default()
         };
         assert!(another_stores_more(&status([(1, 9), (2, 5), (3, 7)]), 6));
-        assert!(!another_stores_more(&status([(1, 9), (2, 5), (3, 6)]), 6), "all disks hang");
-        assert!(!another_stores_more(&status([(1, 9), (2, 5), (4, 9)]), 6), "a learner cannot lead");
+        assert!(
+            !another_stores_more(&status([(1, 9), (2, 5), (3, 6)]), 6),
+            "all disks hang"
+        );
+        assert!(
+            !another_stores_more(&status([(1, 9), (2, 5), (4, 9)]), 6),
+            "a learner cannot lead"
+        );
     }
 }

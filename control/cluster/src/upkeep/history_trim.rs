@@ -1,4 +1,5 @@
-//! Applies the leader's limits to the history. The registry has neither a clock nor settings, so the leader writes both.
+//! Applies the leader's limits to the history. The registry has neither a clock nor settings, so
+//! the leader writes both.
 
 use std::time::Duration;
 
@@ -16,18 +17,30 @@ const PAUSE_SHORT: Duration = Duration::from_secs(1);
 const PAUSE_LONG: Duration = Duration::from_secs(3600);
 
 /// Runs until `stop` is cancelled.
-pub async fn trim_history(cluster: Cluster, limits: watch::Receiver<HistoryLimits>, stop: CancellationToken) {
-    cluster.while_leader(stop, || as_leader(&cluster, limits.clone())).await;
+pub async fn trim_history(
+    cluster: Cluster,
+    limits: watch::Receiver<HistoryLimits>,
+    stop: CancellationToken,
+) {
+    cluster
+        .while_leader(stop, || as_leader(&cluster, limits.clone()))
+        .await;
 }
 
 async fn as_leader(cluster: &Cluster, mut settings: watch::Receiver<HistoryLimits>) {
     loop {
         let limits = *settings.borrow_and_update();
-        let is_default = [limits, cluster.registry().history_limits()] == [HistoryLimits::default(); 2];
+        let is_default =
+            [limits, cluster.registry().history_limits()] == [HistoryLimits::default(); 2];
         if (!is_default || cluster.registry().history_bytes() > 0)
-            && let Err(error) = cluster.propose_as_leader(&[Command::of_note(Note::Trim { now: now(), limits })]).await
+            && let Err(error) = cluster
+                .propose_as_leader(&[Command::of_note(Note::Trim { now: now(), limits })])
+                .await
         {
-            warn!(error = &error as &dyn std::error::Error, "could not remove expired versions; retrying");
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not remove expired versions; retrying"
+            );
             tokio::time::sleep(PAUSE_SHORT).await;
             continue;
         }

@@ -1,5 +1,6 @@
-//! One log line for every change that an operator of the cluster must know: of the leader, of contact to a quorum, and of
-//! the voters. While the node waits for something, the line is repeated with what is missing.
+//! One log line for every change that an operator of the cluster must know: of the leader, of
+//! contact to a quorum, and of the voters. While the node waits for something, the line is repeated
+//! with what is missing.
 
 use std::time::Duration;
 
@@ -28,7 +29,11 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
         report_leader(&cluster, &members, &before, &now);
         let present = status.borrow_and_update().voters.clone();
         // A voter may only have moved to another address.
-        if !present.iter().map(|peer| peer.id).eq(voters.iter().map(|peer| peer.id)) {
+        if !present
+            .iter()
+            .map(|peer| peer.id)
+            .eq(voters.iter().map(|peer| peer.id))
+        {
             let list = names(&members, &present);
             let before = names(&members, &voters);
             info!(voters = list, before, "the voters of the cluster changed");
@@ -47,14 +52,21 @@ pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
 /// Logs a change of the leader, or of this leader's contact to a quorum.
 fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, now: &Leadership) {
     let id = cluster.node_id();
-    let lost = now.role == Role::Candidate && now.term == before.term && before.role == Role::Leader;
+    let lost =
+        now.role == Role::Candidate && now.term == before.term && before.role == Role::Leader;
     if lost && hanging_log::hangs(cluster) {
-        warn!("this node no longer leads, and serves no request that needs a leader until its disk works again");
+        warn!(
+            "this node no longer leads, and serves no request that needs a leader until its disk \
+             works again"
+        );
         return;
     }
     if lost {
         let missing = missing(members, &cluster.status().voters, id);
-        warn!(missing, "lost contact with a quorum of the voters; refusing writes until they respond");
+        warn!(
+            missing,
+            "lost contact with a quorum of the voters; refusing writes until they respond"
+        );
         return;
     }
     let leader = |view: &Leadership| view.leader.as_ref().map(|leader| leader.id);
@@ -67,10 +79,18 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
         }
         (Some(leader), _) => {
             let address = cluster.address_of(leader);
-            info!(leader = name(members, leader), address, term = now.term, "another node leads the cluster");
+            info!(
+                leader = name(members, leader),
+                address,
+                term = now.term,
+                "another node leads the cluster"
+            );
         }
         (None, Some(leader)) => {
-            info!(leader = name(members, leader), "the leader stopped responding or resigned; waiting for an election");
+            info!(
+                leader = name(members, leader),
+                "the leader stopped responding or resigned; waiting for an election"
+            );
         }
         (None, None) => {}
     }
@@ -111,18 +131,30 @@ fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
 
 /// The voters that gossip does not find up.
 fn missing(members: &MemberList, voters: &[Peer], own: u64) -> String {
-    let is_up = |peer: &&Peer| peer.id == own || members.by_raft_id(peer.id).is_some_and(Member::is_up);
-    let missing: Vec<String> = voters.iter().filter(|peer| !is_up(peer)).map(|peer| name(members, peer)).collect();
+    let is_up =
+        |peer: &&Peer| peer.id == own || members.by_raft_id(peer.id).is_some_and(Member::is_up);
+    let missing: Vec<String> = voters
+        .iter()
+        .filter(|peer| !is_up(peer))
+        .map(|peer| name(members, peer))
+        .collect();
     missing.join(", ")
 }
 
 fn names(members: &MemberList, peers: &[Peer]) -> String {
-    peers.iter().map(|peer| name(members, peer)).collect::<Vec<_>>().join(", ")
+    peers
+        .iter()
+        .map(|peer| name(members, peer))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// The name of a peer, or its address while gossip does not know it.
 fn name(members: &MemberList, peer: &Peer) -> String {
-    members.by_raft_id(peer.id).map_or_else(|| peer.address.clone(), |member| member.name.as_str().to_owned())
+    members.by_raft_id(peer.id).map_or_else(
+        || peer.address.clone(),
+        |member| member.name.as_str().to_owned(),
+    )
 }
 
 #[cfg(test)]
@@ -131,9 +163,16 @@ mod tests {
 
     #[test]
     fn missing_voters_are_named_as_operators_know_them() {
-        let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true)]).failing(&["s3"]);
-        let peer = |id| Peer { id, address: format!("10.0.0.{id}:8300") };
-        assert_eq!(missing(&members, &[1, 2, 3, 4].map(peer), 1), "s3, 10.0.0.4:8300");
+        let members =
+            MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true)]).failing(&["s3"]);
+        let peer = |id| Peer {
+            id,
+            address: format!("10.0.0.{id}:8300"),
+        };
+        assert_eq!(
+            missing(&members, &[1, 2, 3, 4].map(peer), 1),
+            "s3, 10.0.0.4:8300"
+        );
         assert_eq!(names(&members, &[1, 2].map(peer)), "s1, s2");
     }
 }

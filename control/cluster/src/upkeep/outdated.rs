@@ -1,10 +1,10 @@
-//! Notices a server whose data directory is older than what the server acknowledged, because it was restored from a
-//! copy.
+//! Notices a server whose data directory is older than what the server acknowledged, because it was
+//! restored from a copy.
 //!
-//! Such a server could vote for a leader that lacks acknowledged writes. Each member therefore states up to which log
-//! entry it keeps everything, and the others remember that. Every Raft message names the last entry of its sender, and
-//! what the sender remembers of its receiver. A server that finds itself outdated stops; it next starts as a new
-//! server.
+//! Such a server could vote for a leader that lacks acknowledged writes. Each member therefore
+//! states up to which log entry it keeps everything, and the others remember that. Every Raft
+//! message names the last entry of its sender, and what the sender remembers of its receiver. A
+//! server that finds itself outdated stops; it next starts as a new server.
 
 use std::time::Duration;
 
@@ -27,7 +27,10 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
         cluster.gossip.state_kept(kept);
         let has_more = async {
             tokio::time::sleep(INTERVAL).await;
-            status.wait_for(|status| status.applied != kept).await.is_ok()
+            status
+                .wait_for(|status| status.applied != kept)
+                .await
+                .is_ok()
         };
         if stop.run_until_cancelled(has_more).await != Some(true) {
             return;
@@ -36,7 +39,8 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
 }
 
 impl Cluster {
-    /// Checks that neither the sender nor this node lacks entries that it stated to keep. Stops this node if it does.
+    /// Checks that neither the sender nor this node lacks entries that it stated to keep. Stops
+    /// this node if it does.
     pub(crate) fn check_data(&self, parties: &Parties) -> Result<(), String> {
         // A node with a damaged log knows what it lacks, and does not vote.
         // One that has taken the leader's history may have stated more of its former one.
@@ -45,17 +49,22 @@ impl Cluster {
         let own = self.forwarder.raft.last_index();
         if !is_excused && is_outdated(own, parties.receiver_kept) {
             let reason = format!(
-                "the data directory ends at log entry {own}, but this server has already acknowledged entry {}; it was \
-                 probably restored from a copy. The next start joins the cluster as a new server",
+                "the data directory ends at log entry {own}, but this server has already \
+                 acknowledged entry {}; it was probably restored from a copy. The next start \
+                 joins the cluster as a new server",
                 parties.receiver_kept
             );
             self.stop_outdated(&reason);
             return Err(reason);
         }
-        let kept = self.gossip.statement(parties.from).map_or(0, |statement| statement.kept);
+        let kept = self
+            .gossip
+            .statement(parties.from)
+            .map_or(0, |statement| statement.kept);
         if is_outdated(parties.last, kept) {
             return Err(format!(
-                "the data of server {} ends at log entry {}, but it has already acknowledged entry {kept}",
+                "the data of server {} ends at log entry {}, but it has already acknowledged \
+                 entry {kept}",
                 node_uuid(parties.from),
                 parties.last
             ));
@@ -67,15 +76,18 @@ impl Cluster {
         if self.shared.stop_reason.set(reason.to_owned()).is_err() {
             return;
         }
-        error!(reason, "stopping: this server must not vote with outdated data");
+        error!(
+            reason,
+            "stopping: this server must not vote with outdated data"
+        );
         let raft = self.forwarder.raft.clone();
         raft.discard_at_shutdown();
         tokio::spawn(async move { raft.shutdown().await });
     }
 }
 
-/// Whether data that ends at an entry lacks entries that were kept earlier. A node that is still starting reports no
-/// last entry.
+/// Whether data that ends at an entry lacks entries that were kept earlier. A node that is still
+/// starting reports no last entry.
 fn is_outdated(last: u64, kept: u64) -> bool {
     last != 0 && last < kept
 }

@@ -1,4 +1,5 @@
-//! Looks after the space that the registry takes: warns of the quota, and discards restores whose sender is gone.
+//! Looks after the space that the registry takes: warns of the quota, and discards restores whose
+//! sender is gone.
 
 use std::time::Duration;
 
@@ -19,10 +20,20 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let mut progress = None;
     let mut since = Instant::now();
-    while stop.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
+    while stop
+        .run_until_cancelled(tokio::time::sleep(LOOK))
+        .await
+        .is_some()
+    {
         let percent = cluster.quota().log_level_change(&cluster.registry());
-        cluster.gossip.announce(|stated| stated.quota_percent = percent).await;
-        let present = cluster.registry().restore_progress().filter(|_| cluster.is_leader());
+        cluster
+            .gossip
+            .announce(|stated| stated.quota_percent = percent)
+            .await;
+        let present = cluster
+            .registry()
+            .restore_progress()
+            .filter(|_| cluster.is_leader());
         if present != progress {
             (progress, since) = (present, Instant::now());
         } else if present.is_some() && since.elapsed() >= STALLED_MAX {
@@ -34,11 +45,23 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
 /// Replaces the restore by one that ends incomplete, which every release understands.
 async fn discard_restore(cluster: &Cluster) {
     let id = Text::default();
-    let steps = [RestoreCommand::Begin { id: id.clone(), size: 1 }, RestoreCommand::Finish { id }];
-    match cluster.propose_as_leader(&steps.map(Command::Restore)).await {
+    let steps = [
+        RestoreCommand::Begin {
+            id: id.clone(),
+            size: 1,
+        },
+        RestoreCommand::Finish { id },
+    ];
+    match cluster
+        .propose_as_leader(&steps.map(Command::Restore))
+        .await
+    {
         Ok(()) => warn!("discarded the pieces of an interrupted restore"),
         Err(error) => {
-            warn!(error = &error as &dyn std::error::Error, "discarding an interrupted restore failed; retrying");
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "discarding an interrupted restore failed; retrying"
+            );
         }
     }
 }

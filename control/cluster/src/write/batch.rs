@@ -1,8 +1,8 @@
 //! Combines commands that arrive together into one log entry.
 //!
-//! A few entries are in flight at once; while they are written to disk, the next batch collects. A single writer
-//! therefore waits for one disk write, and many concurrent writers share one. A single server has one entry in flight,
-//! because it waits for no other server.
+//! A few entries are in flight at once; while they are written to disk, the next batch collects. A
+//! single writer therefore waits for one disk write, and many concurrent writers share one. A
+//! single server has one entry in flight, because it waits for no other server.
 
 use callboard_registry::{Command, Outcome, Refusal};
 use futures_util::StreamExt as _;
@@ -39,7 +39,8 @@ pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
     let mut is_busy = false;
     loop {
         let mut collected = Vec::new();
-        let has_room = in_flight.is_empty() || in_flight.len() < IN_FLIGHT_MAX && !forwarder.is_alone();
+        let has_room =
+            in_flight.is_empty() || in_flight.len() < IN_FLIGHT_MAX && !forwarder.is_alone();
         tokio::select! {
             biased;
             Some(()) = in_flight.next() => continue,
@@ -48,7 +49,8 @@ pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
             }
         }
         if is_busy || !in_flight.is_empty() {
-            // This task runs right after the first sender, before the other requests that have already arrived.
+            // This task runs right after the first sender, before the other requests that have
+            // already arrived.
             tokio::task::yield_now().await;
             let room = BATCH_MAX - collected.len();
             collected.reserve(queue.len().min(room));
@@ -63,8 +65,13 @@ pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
 async fn process_by_token(forwarder: &Forwarder, mut proposals: Vec<Proposal>) {
     while let Some(first) = proposals.first() {
         let token = first.token.clone();
-        let end = proposals.iter().position(|proposal| proposal.token != token).unwrap_or(proposals.len());
-        let one = proposals.drain(..end).map(|proposal| (proposal.command, proposal.answer));
+        let end = proposals
+            .iter()
+            .position(|proposal| proposal.token != token)
+            .unwrap_or(proposals.len());
+        let one = proposals
+            .drain(..end)
+            .map(|proposal| (proposal.command, proposal.answer));
         let (batch, answers): (Vec<_>, Vec<_>) = one.unzip();
         process(forwarder, token.as_ref(), batch, answers).await;
     }
@@ -101,7 +108,8 @@ async fn process(
     }
 }
 
-/// Proposes one half after the other, so that the commands take effect in the order of their arrival.
+/// Proposes one half after the other, so that the commands take effect in the order of their
+/// arrival.
 async fn process_halves(
     forwarder: &Forwarder,
     token: Option<&Secret>,
@@ -122,5 +130,7 @@ async fn propose(
 ) -> Result<Vec<Outcome>, Error> {
     let write = forwarder.write(entry, batch, token).await?;
     let outcomes = machine::decode_outcomes(&write.answer);
-    outcomes.map_err(|error| Error::Forwarded(format!("malformed response of the registry: {error}").into()))
+    outcomes.map_err(|error| {
+        Error::Forwarded(format!("malformed response of the registry: {error}").into())
+    })
 }

@@ -1,9 +1,11 @@
-//! Writes and leader requests: executed directly if this node leads, else forwarded to the leader, by one hop.
+//! Writes and leader requests: executed directly if this node leads, else forwarded to the leader,
+//! by one hop.
 //!
-//! While no leader is known, or the supposed one does not lead, a request is retried for a limited time. A request does
-//! not wait for a leader that another one has replaced. If the response to a write is lost, the log of the next leader
-//! shows whether it took effect: only a write that is not in it is repeated. After forwarding, this node waits until it
-//! has applied the resulting log entries, so that a client reads its own writes.
+//! While no leader is known, or the supposed one does not lead, a request is retried for a limited
+//! time. A request does not wait for a leader that another one has replaced. If the response to a
+//! write is lost, the log of the next leader shows whether it took effect: only a write that is not
+//! in it is repeated. After forwarding, this node waits until it has applied the resulting log
+//! entries, so that a client reads its own writes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,8 +22,8 @@ use crate::acl::Secret;
 use crate::agent::observer::Feed;
 use crate::error::Error;
 use crate::rpc::{
-    CommittedWrite, Lane, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError, RpcClient, RpcError, decode,
-    encode,
+    CommittedWrite, Lane, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError, RpcClient,
+    RpcError, decode, encode,
 };
 use crate::write::outcomes::{AppliedWrite, Effect, PendingWrite, WriteOutcomes};
 
@@ -50,7 +52,10 @@ pub(crate) struct LeaderContact {
 
 impl LeaderContact {
     fn new() -> LeaderContact {
-        LeaderContact { start: Instant::now(), last: Arc::default() }
+        LeaderContact {
+            start: Instant::now(),
+            last: Arc::default(),
+        }
     }
 
     /// Records a message from the leader.
@@ -60,7 +65,9 @@ impl LeaderContact {
     }
 
     fn age(&self) -> Duration {
-        self.start.elapsed().saturating_sub(Duration::from_millis(self.last.load(Ordering::Relaxed)))
+        self.start
+            .elapsed()
+            .saturating_sub(Duration::from_millis(self.last.load(Ordering::Relaxed)))
     }
 }
 
@@ -126,7 +133,17 @@ impl Forwarder {
         let (status, leadership) = (raft.subscribe(), raft.subscribe_leadership());
         client.state_quorum(leadership.clone());
         let (contact, shown) = (LeaderContact::new(), Arc::default());
-        Forwarder { raft, client, contact, status, leadership, outcomes, leader_wait, feed, shown }
+        Forwarder {
+            raft,
+            client,
+            contact,
+            status,
+            leadership,
+            outcomes,
+            leader_wait,
+            feed,
+            shown,
+        }
     }
 
     /// The deadline for finding a leader, for a request that starts now.
@@ -140,14 +157,26 @@ impl Forwarder {
         if matches!(now.role, Role::Leader | Role::Stopped) {
             return Leader::Local(now.term);
         }
-        let remote = now.leader.as_ref().filter(|leader| leader.id != self.raft.node_id());
+        let remote = now
+            .leader
+            .as_ref()
+            .filter(|leader| leader.id != self.raft.node_id());
         let address = remote.and_then(|leader| self.client.addresses.of(leader));
-        address.map_or(Leader::Unknown, |address| Leader::Remote(RemoteLeader { address, term: now.term }))
+        address.map_or(Leader::Unknown, |address| {
+            Leader::Remote(RemoteLeader {
+                address,
+                term: now.term,
+            })
+        })
     }
 
     /// The identity of the leader, from the same channel that [`Self::while_leading`] watches.
     pub(crate) fn leader_id(&self) -> Option<u64> {
-        self.leadership.borrow().leader.as_ref().map(|leader| leader.id)
+        self.leadership
+            .borrow()
+            .leader
+            .as_ref()
+            .map(|leader| leader.id)
     }
 
     /// Whether this node is the only member of the log.
@@ -164,8 +193,8 @@ impl Forwarder {
         }
     }
 
-    /// Whether a leader is known, and the time since the last contact with it. A leader is in contact with itself as
-    /// long as a quorum responds.
+    /// Whether a leader is known, and the time since the last contact with it. A leader is in
+    /// contact with itself as long as a quorum responds.
     pub(crate) fn last_contact(&self) -> (bool, Duration) {
         let status = self.status.borrow();
         if status.role == Role::Leader && status.is_only_voter() {
@@ -173,7 +202,10 @@ impl Forwarder {
         }
         if let Some(silence) = self.raft.quorum_silence() {
             let present = status.role == Role::Leader && silence <= self.raft.lease();
-            return (present && status.ready, if present { Duration::ZERO } else { silence });
+            return (
+                present && status.ready,
+                if present { Duration::ZERO } else { silence },
+            );
         }
         let age = self.contact.age();
         if self.raft.is_diverged() {
@@ -181,14 +213,21 @@ impl Forwarder {
             return (false, age);
         }
         // A client agent without a copy notices the loss of the leader by itself.
-        (status.leader.is_some() && (age < SILENCE_MAX || self.feed.is_some()), age)
+        (
+            status.leader.is_some() && (age < SILENCE_MAX || self.feed.is_some()),
+            age,
+        )
     }
 
     /// Waits until a leader of a later term is known.
     pub(crate) async fn until_replaced(&self, term: u64) {
         let mut leadership = self.leadership.clone();
         // An error means that the engine has stopped; then there is no later leader.
-        if leadership.wait_for(|now| now.term > term && now.leader.is_some()).await.is_err() {
+        if leadership
+            .wait_for(|now| now.term > term && now.leader.is_some())
+            .await
+            .is_err()
+        {
             std::future::pending::<()>().await;
         }
     }
@@ -208,7 +247,8 @@ impl Forwarder {
         }
     }
 
-    /// Writes a log entry. Its effect is visible on this node when this returns. The leader checks the token, if any.
+    /// Writes a log entry. Its effect is visible on this node when this returns. The leader checks
+    /// the token, if any.
     pub(crate) async fn write(
         &self,
         entry: &[u8],
@@ -230,23 +270,32 @@ impl Forwarder {
                 }
                 Attempt::Failed(error) => return Err(error),
                 Attempt::NotWritten => {}
-                Attempt::Unknown { term, bound, reason } => match self.settle(pending, term).await {
+                Attempt::Unknown {
+                    term,
+                    bound,
+                    reason,
+                } => match self.settle(pending, term).await {
                     #[cfg(feature = "bugs")]
-                    Effect::Applied(_) if callboard_consensus::bugs::Bug::AppliedTwice.is_on() => continue,
+                    Effect::Applied(_) if callboard_consensus::bugs::Bug::AppliedTwice.is_on() => {
+                        continue;
+                    }
                     Effect::Applied(AppliedWrite { answer, log_index }) => {
                         return Ok(CommittedWrite { answer, log_index });
                     }
                     // A leader that had the write is replaced and cannot accept it later.
                     Effect::NotApplied if bound => continue,
-                    Effect::NotApplied | Effect::Unknown => return Err(Error::Forwarded(reason.into())),
+                    Effect::NotApplied | Effect::Unknown => {
+                        return Err(Error::Forwarded(reason.into()));
+                    }
                 },
             }
             self.pause(deadline).await?;
         }
     }
 
-    /// Writes an entry as the leader of a term. Returns [`callboard_consensus::Error::OutcomeUnknown`] when another
-    /// term has begun, or no quorum has responded for a while.
+    /// Writes an entry as the leader of a term. Returns
+    /// [`callboard_consensus::Error::OutcomeUnknown`] when another term has begun, or no quorum
+    /// has responded for a while.
     pub(crate) async fn propose(
         &self,
         entry: Vec<u8>,
@@ -256,9 +305,16 @@ impl Forwarder {
             let mut leadership = self.leadership.clone();
             let leads = |now: &Leadership| matches!(now.role, Role::Leader | Role::Stopped);
             // An error means that the engine has stopped, which ends the proposal too.
-            while leadership.wait_for(|now| now.term != term || !leads(now)).await.is_ok_and(|now| now.term == term) {
+            while leadership
+                .wait_for(|now| now.term != term || !leads(now))
+                .await
+                .is_ok_and(|now| now.term == term)
+            {
                 let returned = leadership.wait_for(|now| now.term != term || leads(now));
-                if tokio::time::timeout(QUORUM_RETURN_MAX, returned).await.is_err() {
+                if tokio::time::timeout(QUORUM_RETURN_MAX, returned)
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
@@ -279,29 +335,50 @@ impl Forwarder {
             Err(callboard_consensus::Error::OutcomeUnknown { .. })
                 if callboard_consensus::bugs::Bug::DeposedAcknowledgement.is_on() =>
             {
-                let answer = postcard::to_allocvec(&vec![callboard_registry::Outcome::Done]).unwrap_or_default();
-                Attempt::Written(CommittedWrite { answer, log_index: 0 })
+                let answer = postcard::to_allocvec(&vec![callboard_registry::Outcome::Done])
+                    .unwrap_or_default();
+                Attempt::Written(CommittedWrite {
+                    answer,
+                    log_index: 0,
+                })
             }
             Err(error) => match RequestError::from(&error) {
                 RequestError::Retry(_) => Attempt::NotWritten,
-                RequestError::OutcomeUnknown(reason) if !matches!(error, callboard_consensus::Error::Fatal { .. }) => {
-                    Attempt::Unknown { term, bound: true, reason }
+                RequestError::OutcomeUnknown(reason)
+                    if !matches!(error, callboard_consensus::Error::Fatal { .. }) =>
+                {
+                    Attempt::Unknown {
+                        term,
+                        bound: true,
+                        reason,
+                    }
                 }
                 _ => Attempt::Failed(Error::Propose(Arc::new(error))),
             },
         }
     }
 
-    async fn attempt_at(&self, leader: RemoteLeader, entry: Vec<u8>, token: Option<&Secret>) -> Attempt {
+    async fn attempt_at(
+        &self,
+        leader: RemoteLeader,
+        entry: Vec<u8>,
+        token: Option<&Secret>,
+    ) -> Attempt {
         let bound = AtomicBool::new(true);
         let RemoteLeader { address, term } = leader;
         let response = async {
             let path = format!("/internal/write/{term}");
-            match self.client.call_for(token, address, &path, entry.clone(), FORWARD_MAX).await {
+            match self
+                .client
+                .call_for(token, address, &path, entry.clone(), FORWARD_MAX)
+                .await
+            {
                 // Release 0.3.0 does not know the path, and may accept the entry in a later term.
                 Err(RpcError::UnknownPath { .. }) => {
                     bound.store(false, Ordering::Relaxed);
-                    self.client.call_for(token, address, "/internal/propose", entry, FORWARD_MAX).await
+                    self.client
+                        .call_for(token, address, "/internal/propose", entry, FORWARD_MAX)
+                        .await
                 }
                 response => response,
             }
@@ -311,13 +388,17 @@ impl Forwarder {
         match interpret::<CommittedWrite>(response) {
             Ok(write) => Attempt::Written(write),
             Err(Failure::NothingHappened) => Attempt::NotWritten,
-            Err(Failure::Unknown(reason)) => Attempt::Unknown { term, bound, reason },
+            Err(Failure::Unknown(reason)) => Attempt::Unknown {
+                term,
+                bound,
+                reason,
+            },
             Err(Failure::Final(error)) => Attempt::Failed(error),
         }
     }
 
-    /// Finds out whether a write that was sent to the leader of a term took effect. If it is not committed once a later
-    /// leader has committed its first entry, it never will be.
+    /// Finds out whether a write that was sent to the leader of a term took effect. If it is not
+    /// committed once a later leader has committed its first entry, it never will be.
     async fn settle(&self, mut pending: PendingWrite, term: u64) -> Effect {
         if self.feed.is_some() {
             // This node does not see the log.
@@ -342,28 +423,44 @@ impl Forwarder {
         pending.effect()
     }
 
-    /// Has the leader confirm that it leads. Returns the log index up to which a node must apply entries to show every write
-    /// acknowledged before the call; `None` when no leader confirms it.
+    /// Has the leader confirm that it leads. Returns the log index up to which a node must apply
+    /// entries to show every write acknowledged before the call; `None` when no leader confirms
+    /// it.
     pub(crate) async fn confirm_leader(&self, guarantee: ReadGuarantee) -> Option<u64> {
         match self.leader() {
             Leader::Local(_) => self.raft.read_barrier(guarantee.into()).await.ok(),
             Leader::Remote(leader) => {
                 let request = encode(&guarantee);
-                let call = self.client.call(leader.address, Lane::General, "/internal/barrier", request, CONFIRM_MAX);
-                decode::<Result<u64, RequestError>>(&self.while_leading(leader, call).await.ok()?).ok()?.ok()
+                let call = self.client.call(
+                    leader.address,
+                    Lane::General,
+                    "/internal/barrier",
+                    request,
+                    CONFIRM_MAX,
+                );
+                decode::<Result<u64, RequestError>>(&self.while_leading(leader, call).await.ok()?)
+                    .ok()?
+                    .ok()
             }
             Leader::Unknown => None,
         }
     }
 
-    /// Forwards a request to the leader. Returns `None` if it can be retried: it had no effect, or repeating it has none.
+    /// Forwards a request to the leader. Returns `None` if it can be retried: it had no effect, or
+    /// repeating it has none.
     pub(crate) async fn forward(
         &self,
         to: RemoteLeader,
         request: &LeaderRequest,
         token: Option<&Secret>,
     ) -> Result<Option<LeaderResponse>, Error> {
-        let call = self.client.call_for(token, to.address, request.path(), encode(request), FORWARD_MAX);
+        let call = self.client.call_for(
+            token,
+            to.address,
+            request.path(),
+            encode(request),
+            FORWARD_MAX,
+        );
         match interpret::<LeaderResponse>(self.while_leading(to, call).await) {
             Ok(response) => {
                 self.wait_applied(response.log_index).await?;
@@ -388,10 +485,13 @@ impl Forwarder {
         Ok(())
     }
 
-    /// Waits briefly until this node has applied a log index that a client agent has seen at another server. Returns
-    /// whether it has.
+    /// Waits briefly until this node has applied a log index that a client agent has seen at
+    /// another server. Returns whether it has.
     pub(crate) async fn catches_up(&self, index: u64) -> bool {
-        matches!(tokio::time::timeout(CATCH_UP_MAX, self.wait_applied(index)).await, Ok(Ok(())))
+        matches!(
+            tokio::time::timeout(CATCH_UP_MAX, self.wait_applied(index)).await,
+            Ok(Ok(()))
+        )
     }
 
     /// Waits until this node has applied the log up to an index.
@@ -400,7 +500,8 @@ impl Forwarder {
             feed.want(index);
         }
         let mut status = self.status.clone();
-        let applied = status.wait_for(|status| status.applied >= index || status.role == Role::Stopped);
+        let applied =
+            status.wait_for(|status| status.applied >= index || status.role == Role::Stopped);
         match tokio::time::timeout(APPLY_MAX, applied).await {
             Ok(Ok(status)) if status.applied >= index => Ok(()),
             Ok(_) => Err(Error::Stopping),
@@ -420,7 +521,9 @@ enum Failure {
 }
 
 /// Interprets the response of another node.
-fn interpret<T: serde::de::DeserializeOwned>(response: Result<Bytes, RpcError>) -> Result<T, Failure> {
+fn interpret<T: serde::de::DeserializeOwned>(
+    response: Result<Bytes, RpcError>,
+) -> Result<T, Failure> {
     let failed = |reason: String| Failure::Final(Error::from_leader(reason));
     let body = response.map_err(|error| match error {
         RpcError::NotSent { .. } => Failure::NothingHappened,

@@ -4,7 +4,8 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
 use serde::{Deserialize, Serialize};
 
-/// The timers that a request to the leader may use. The caller lends the ones that its request needs.
+/// The timers that a request to the leader may use. The caller lends the ones that its request
+/// needs.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LeaderMemory<'a> {
     pub(crate) sessions: Option<&'a dyn SessionTimers>,
@@ -13,24 +14,36 @@ pub(crate) struct LeaderMemory<'a> {
 
 impl<'a> LeaderMemory<'a> {
     pub(crate) fn of_sessions(timers: &'a dyn SessionTimers) -> Self {
-        LeaderMemory { sessions: Some(timers), checks: None }
+        LeaderMemory {
+            sessions: Some(timers),
+            checks: None,
+        }
     }
 
     pub(crate) fn of_checks(timers: &'a dyn CheckTimers) -> Self {
-        LeaderMemory { sessions: None, checks: Some(timers) }
+        LeaderMemory {
+            sessions: None,
+            checks: Some(timers),
+        }
     }
 }
 
 /// The TTL timers of sessions, used while this node leads.
 pub trait SessionTimers: Send + Sync {
-    /// Restarts the TTL of a session, and sets the presence that it depends on. Returns whether the session exists.
+    /// Restarts the TTL of a session, and sets the presence that it depends on. Returns whether the
+    /// session exists.
     fn renew_session(&self, session: &str, holder: Option<SessionHolder>) -> bool;
 }
 
 /// The TTL timers of checks, used while this node leads.
 pub trait CheckTimers: Send + Sync {
     /// Restarts the TTL of a check, and sets the presence that it depends on.
-    fn renew_check(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome;
+    fn renew_check(
+        &self,
+        node: &NodeName,
+        check: &CheckId,
+        presence: Option<PresenceId>,
+    ) -> HeartbeatOutcome;
     /// Records that the connection of a presence has ended.
     fn lose_presence(&self, presence: PresenceId);
     /// Starts the TTLs of registered checks.

@@ -1,7 +1,8 @@
-//! Requests that only the leader can execute, because they need its memory: lock delays, and the TTLs of sessions and
-//! checks.
+//! Requests that only the leader can execute, because they need its memory: lock delays, and the
+//! TTLs of sessions and checks.
 //!
-//! The leader executes them directly; other nodes forward them. They write to the log only if they change the registry.
+//! The leader executes them directly; other nodes forward them. They write to the log only if they
+//! change the registry.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,11 +22,18 @@ use crate::write::leader_memory::{
 const ACQUIRE_ATTEMPTS: usize = 32;
 
 impl Cluster {
-    /// Acquires the lock on a key for a session. Returns false while another session holds it or its lock delay lasts.
+    /// Acquires the lock on a key for a session. Returns false while another session holds it or
+    /// its lock delay lasts.
     ///
     /// # Errors
     /// [`Error::Refused`] for an unknown session. For other errors see [`Error`].
-    pub async fn acquire(&self, key: Text, value: Arc<[u8]>, flags: u64, session: Text) -> Result<bool, Error> {
+    pub async fn acquire(
+        &self,
+        key: Text,
+        value: Arc<[u8]>,
+        flags: u64,
+        session: Text,
+    ) -> Result<bool, Error> {
         self.acquire_by(None, key, value, flags, session).await
     }
 
@@ -41,11 +49,18 @@ impl Cluster {
         flags: u64,
         session: Text,
     ) -> Result<bool, Error> {
-        let request = LeaderRequest::Acquire { key, value, flags, session, author };
+        let request = LeaderRequest::Acquire {
+            key,
+            value,
+            flags,
+            session,
+            author,
+        };
         Ok(self.ask_leader(request).await? == LeaderResult::Confirmed(true))
     }
 
-    /// Executes all operations of a transaction, or none. Locking a key fails while its lock delay lasts.
+    /// Executes all operations of a transaction, or none. Locking a key fails while its lock delay
+    /// lasts.
     ///
     /// # Errors
     /// See [`Error`] for whether the transaction took effect.
@@ -57,14 +72,22 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::transact`].
-    pub async fn transact_by(&self, author: Option<Arc<Author>>, ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
-        match self.ask_leader(LeaderRequest::Transact { ops, author }).await? {
+    pub async fn transact_by(
+        &self,
+        author: Option<Arc<Author>>,
+        ops: Vec<TxnOp>,
+    ) -> Result<TxnOutcome, Error> {
+        match self
+            .ask_leader(LeaderRequest::Transact { ops, author })
+            .await?
+        {
             LeaderResult::Txn(outcome) => Ok(outcome),
             _ => Err(Error::unexpected_response()),
         }
     }
 
-    /// Restarts the TTL of a session, and sets the presence that it depends on. Returns whether the session exists.
+    /// Restarts the TTL of a session, and sets the presence that it depends on. Returns whether the
+    /// session exists.
     ///
     /// # Errors
     /// When no leader can be reached.
@@ -74,13 +97,19 @@ impl Cluster {
         id: &Text,
         holder: Option<SessionHolder>,
     ) -> Result<bool, Error> {
-        let present = holder.map(|holder| LeaderRequest::PresentRenewal { id: id.clone(), holder });
+        let present = holder.map(|holder| LeaderRequest::PresentRenewal {
+            id: id.clone(),
+            holder,
+        });
         let plain = LeaderRequest::RenewSession { id: id.clone() };
-        Ok(self.renew(LeaderMemory::of_sessions(timers), present, plain).await? == LeaderResult::Confirmed(true))
+        Ok(self
+            .renew(LeaderMemory::of_sessions(timers), present, plain)
+            .await?
+            == LeaderResult::Confirmed(true))
     }
 
-    /// Sends the form of a renewal that names a presence, or the plain one if there is none or the leader is of an
-    /// earlier release.
+    /// Sends the form of a renewal that names a presence, or the plain one if there is none or the
+    /// leader is of an earlier release.
     async fn renew(
         &self,
         memory: LeaderMemory<'_>,
@@ -107,9 +136,16 @@ impl Cluster {
         id: CheckId,
         presence: Option<PresenceId>,
     ) -> Result<HeartbeatOutcome, Error> {
-        let plain = LeaderRequest::Heartbeat { node: node.clone(), id: id.clone() };
-        let present = presence.map(|presence| LeaderRequest::PresentHeartbeat { node, id, presence });
-        match self.renew(LeaderMemory::of_checks(timers), present, plain).await? {
+        let plain = LeaderRequest::Heartbeat {
+            node: node.clone(),
+            id: id.clone(),
+        };
+        let present =
+            presence.map(|presence| LeaderRequest::PresentHeartbeat { node, id, presence });
+        match self
+            .renew(LeaderMemory::of_checks(timers), present, plain)
+            .await?
+        {
             LeaderResult::Heartbeat(outcome) => Ok(outcome),
             _ => Err(Error::unexpected_response()),
         }
@@ -119,10 +155,17 @@ impl Cluster {
     ///
     /// # Errors
     /// When no leader can be reached, or it knows no presences.
-    pub async fn presence_lost(&self, timers: &dyn CheckTimers, presence: PresenceId) -> Result<(), Error> {
-        self.ask_leader_with(LeaderMemory::of_checks(timers), LeaderRequest::PresenceLost { presence })
-            .await
-            .map(|_| ())
+    pub async fn presence_lost(
+        &self,
+        timers: &dyn CheckTimers,
+        presence: PresenceId,
+    ) -> Result<(), Error> {
+        self.ask_leader_with(
+            LeaderMemory::of_checks(timers),
+            LeaderRequest::PresenceLost { presence },
+        )
+        .await
+        .map(|_| ())
     }
 
     /// Starts the TTLs of checks that were just registered; known ones start again.
@@ -135,18 +178,26 @@ impl Cluster {
         node: NodeName,
         ids: Vec<CheckId>,
     ) -> Result<(), Error> {
-        self.ask_leader_with(LeaderMemory::of_checks(timers), LeaderRequest::ChecksRegistered { node, ids })
-            .await
-            .map(|_| ())
+        self.ask_leader_with(
+            LeaderMemory::of_checks(timers),
+            LeaderRequest::ChecksRegistered { node, ids },
+        )
+        .await
+        .map(|_| ())
     }
 
-    /// Has the leader execute a request, and waits until this node has applied the resulting log entries.
+    /// Has the leader execute a request, and waits until this node has applied the resulting log
+    /// entries.
     pub(crate) async fn ask_leader(&self, request: LeaderRequest) -> Result<LeaderResult, Error> {
         self.ask_leader_with(LeaderMemory::default(), request).await
     }
 
     /// As [`Self::ask_leader`], with the timers that the request uses if this node leads.
-    async fn ask_leader_with(&self, memory: LeaderMemory<'_>, request: LeaderRequest) -> Result<LeaderResult, Error> {
+    async fn ask_leader_with(
+        &self,
+        memory: LeaderMemory<'_>,
+        request: LeaderRequest,
+    ) -> Result<LeaderResult, Error> {
         if self.is_diverged() {
             return Err(Error::Diverged);
         }
@@ -162,7 +213,10 @@ impl Cluster {
                     }
                 }
             } else if let Some(leader) = self.forwarder.remote_leader()
-                && let Some(response) = self.forwarder.forward(leader, &request, self.own_token().as_ref()).await?
+                && let Some(response) = self
+                    .forwarder
+                    .forward(leader, &request, self.own_token().as_ref())
+                    .await?
             {
                 return Ok(response.result);
             }
@@ -177,18 +231,26 @@ impl Cluster {
         request: LeaderRequest,
     ) -> Result<LeaderResponse, RequestError> {
         if !self.is_leader() {
-            return Err(RequestError::Retry("this node is not the leader".to_owned()));
+            return Err(RequestError::Retry(
+                "this node is not the leader".to_owned(),
+            ));
         }
         let missing = || RequestError::Failed("this node has no timers for the request".to_owned());
         let checks = || memory.checks.ok_or_else(missing);
         let sessions = || memory.sessions.ok_or_else(missing);
         let mut log_index = 0;
         let result = match request {
-            LeaderRequest::RenewSession { id } => self.confirm_renewal(sessions()?.renew_session(&id, None)).await?,
-            LeaderRequest::PresentRenewal { id, holder } => {
-                self.confirm_renewal(sessions()?.renew_session(&id, Some(holder))).await?
+            LeaderRequest::RenewSession { id } => {
+                self.confirm_renewal(sessions()?.renew_session(&id, None))
+                    .await?
             }
-            LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(checks()?.renew_check(&node, &id, None)),
+            LeaderRequest::PresentRenewal { id, holder } => {
+                self.confirm_renewal(sessions()?.renew_session(&id, Some(holder)))
+                    .await?
+            }
+            LeaderRequest::Heartbeat { node, id } => {
+                LeaderResult::Heartbeat(checks()?.renew_check(&node, &id, None))
+            }
             LeaderRequest::PresentHeartbeat { node, id, presence } => {
                 LeaderResult::Heartbeat(checks()?.renew_check(&node, &id, Some(presence)))
             }
@@ -200,8 +262,16 @@ impl Cluster {
                 checks()?.checks_registered(&node, &ids);
                 LeaderResult::Done
             }
-            LeaderRequest::Acquire { key, value, flags, session, author } => {
-                let acquired = self.acquire_on_leader(author, key, value, flags, session).await?;
+            LeaderRequest::Acquire {
+                key,
+                value,
+                flags,
+                session,
+                author,
+            } => {
+                let acquired = self
+                    .acquire_on_leader(author, key, value, flags, session)
+                    .await?;
                 log_index = self.log_index().await?;
                 LeaderResult::Confirmed(acquired)
             }
@@ -211,9 +281,12 @@ impl Cluster {
                 LeaderResult::Txn(outcome)
             }
             LeaderRequest::Health => LeaderResult::Health(self.local_health()?),
-            LeaderRequest::TransferLeadership { to } => LeaderResult::Confirmed(self.transfer_leadership(to).await),
+            LeaderRequest::TransferLeadership { to } => {
+                LeaderResult::Confirmed(self.transfer_leadership(to).await)
+            }
             LeaderRequest::RemoveMember { raft_id, node } => {
-                // The removed node receives no further log entries, so it must not wait for any: the index stays 0.
+                // The removed node receives no further log entries, so it must not wait for any:
+                // the index stays 0.
                 self.remove_member(raft_id, node).await?;
                 LeaderResult::Done
             }
@@ -221,11 +294,15 @@ impl Cluster {
         Ok(LeaderResponse { result, log_index })
     }
 
-    /// The holder of a lock relies on the response to a renewal. A later leader starts the TTL again, but one that has
-    /// replaced this node already would not know of the renewal.
+    /// The holder of a lock relies on the response to a renewal. A later leader starts the TTL
+    /// again, but one that has replaced this node already would not know of the renewal.
     async fn confirm_renewal(&self, exists: bool) -> Result<LeaderResult, RequestError> {
         if !self.is_sole_leader() {
-            let confirmed = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
+            let confirmed = self
+                .forwarder
+                .raft
+                .read_barrier(ReadGuarantee::Lease.into())
+                .await;
             confirmed.map_err(|error| RequestError::Retry(error.to_string()))?;
         }
         Ok(LeaderResult::Confirmed(exists))
@@ -237,8 +314,16 @@ impl Cluster {
             LeaderRequest::TransferLeadership { .. } => false,
             LeaderRequest::RemoveMember { raft_id, .. } => {
                 let members = self.members();
-                let is_server = members.by_raft_id(*raft_id).is_some_and(|member| member.info.is_server());
-                !is_server && self.status.borrow().voters.iter().all(|voter| voter.id != *raft_id)
+                let is_server = members
+                    .by_raft_id(*raft_id)
+                    .is_some_and(|member| member.info.is_server());
+                !is_server
+                    && self
+                        .status
+                        .borrow()
+                        .voters
+                        .iter()
+                        .all(|voter| voter.id != *raft_id)
             }
             LeaderRequest::Acquire { .. }
             | LeaderRequest::Transact { .. }
@@ -254,32 +339,55 @@ impl Cluster {
 
     /// The log index up to which a node must apply entries to show everything done so far.
     pub(crate) async fn log_index(&self) -> Result<u64, RequestError> {
-        let index = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
+        let index = self
+            .forwarder
+            .raft
+            .read_barrier(ReadGuarantee::Lease.into())
+            .await;
         index.map_err(|error| RequestError::OutcomeUnknown(error.to_string()))
     }
 
-    async fn transact_on_leader(&self, author: Option<Arc<Author>>, mut ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
+    async fn transact_on_leader(
+        &self,
+        author: Option<Arc<Author>>,
+        mut ops: Vec<TxnOp>,
+    ) -> Result<TxnOutcome, Error> {
         for _ in 0..ACQUIRE_ATTEMPTS {
-            // The index is read before the lock delays: the registry detects a lock that is lost in between.
+            // The index is read before the lock delays: the registry detects a lock that is lost in
+            // between.
             let seen = self.registry().index();
             let now = Instant::now();
             let delayed = |key: &&Text| self.lock_delays.is_delayed(key, now);
             let faults = ops.iter().enumerate().filter_map(|(op, operation)| {
                 let key = operation.locks().filter(delayed)?;
-                Some(TxnFault { op, what: format!("failed to lock key {key:?} due to lock delay") })
+                Some(TxnFault {
+                    op,
+                    what: format!("failed to lock key {key:?} due to lock delay"),
+                })
             });
             let faults: Vec<TxnFault> = faults.collect();
             if !faults.is_empty() {
                 return Ok(Err(faults));
             }
             ops.iter_mut().for_each(|op| op.saw(seen));
-            if let Outcome::Txn(outcome) = self.propose(Command::Txn(ops.clone()).by(author.clone())).await? {
+            if let Outcome::Txn(outcome) = self
+                .propose(Command::Txn(ops.clone()).by(author.clone()))
+                .await?
+            {
                 return Ok(outcome);
             }
         }
-        let locks = ops.iter().enumerate().filter_map(|(op, operation)| Some((op, operation.locks()?)));
+        let locks = ops
+            .iter()
+            .enumerate()
+            .filter_map(|(op, operation)| Some((op, operation.locks()?)));
         let busy = |key| format!("failed to lock key {key:?}: other clients keep writing it");
-        Ok(Err(locks.map(|(op, key)| TxnFault { op, what: busy(key) }).collect()))
+        Ok(Err(locks
+            .map(|(op, key)| TxnFault {
+                op,
+                what: busy(key),
+            })
+            .collect()))
     }
 
     async fn acquire_on_leader(
@@ -291,13 +399,22 @@ impl Cluster {
         session: Text,
     ) -> Result<bool, Error> {
         for _ in 0..ACQUIRE_ATTEMPTS {
-            // The index is read before the lock delay: the registry detects a lock that is lost in between.
+            // The index is read before the lock delay: the registry detects a lock that is lost in
+            // between.
             let seen = self.registry().index();
             if self.lock_delays.is_delayed(&key, Instant::now()) {
                 return Ok(false);
             }
-            let condition = KvCondition::Acquire { session: session.clone(), seen };
-            let command = Command::KvSet { key: key.clone(), value: value.clone(), flags, condition };
+            let condition = KvCondition::Acquire {
+                session: session.clone(),
+                seen,
+            };
+            let command = Command::KvSet {
+                key: key.clone(),
+                value: value.clone(),
+                flags,
+                condition,
+            };
             match self.propose(command.by(author.clone())).await? {
                 Outcome::Conflict => {}
                 outcome => return Ok(outcome == Outcome::ConditionMet(true)),

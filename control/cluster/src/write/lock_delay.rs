@@ -1,9 +1,9 @@
 //! Lock delays: the time during which no session can lock a key after its holder's session ended.
 //!
-//! The former holder may not know yet that it lost the lock; the delay gives it time to stop. Delays are held in the
-//! leader's memory only. The state machine records a lost lock before the loss is visible, and
-//! [`crate::Cluster::acquire`] checks the delay before it proposes. The number of entries is bounded by the locks lost
-//! within the longest delay, one minute.
+//! The former holder may not know yet that it lost the lock; the delay gives it time to stop.
+//! Delays are held in the leader's memory only. The state machine records a lost lock before the
+//! loss is visible, and [`crate::Cluster::acquire`] checks the delay before it proposes. The number
+//! of entries is bounded by the locks lost within the longest delay, one minute.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -29,15 +29,20 @@ struct Shared {
 }
 
 impl LockDelays {
-    /// Records lost locks from now on, while the node leads. Entries replayed from the log at start are not recorded:
-    /// those locks were lost long ago. Called once.
+    /// Records lost locks from now on, while the node leads. Entries replayed from the log at start
+    /// are not recorded: those locks were lost long ago. Called once.
     pub(crate) fn record_while_leading(&self, status: watch::Receiver<Status>) {
         let _ = self.shared.status.set(status);
     }
 
     /// Records lost locks with their delays.
     pub(crate) fn start(&self, lost: &[(Text, Duration)]) {
-        let is_leader = || self.shared.status.get().is_some_and(|status| status.borrow().ready);
+        let is_leader = || {
+            self.shared
+                .status
+                .get()
+                .is_some_and(|status| status.borrow().ready)
+        };
         if !lost.is_empty() && is_leader() {
             let now = Instant::now();
             let mut delays = self.shared.delays.lock();
@@ -66,8 +71,14 @@ mod tests {
         let delays = LockDelays::default();
         let lost = [(Text::from("k"), Duration::from_secs(15))];
         delays.start(&lost);
-        assert!(!delays.is_delayed(&"k".into(), Instant::now()), "the log is being replayed");
-        let (_sender, status) = watch::channel(Status { ready: true, ..Status::default() });
+        assert!(
+            !delays.is_delayed(&"k".into(), Instant::now()),
+            "the log is being replayed"
+        );
+        let (_sender, status) = watch::channel(Status {
+            ready: true,
+            ..Status::default()
+        });
         delays.record_while_leading(status);
         delays.start(&lost);
         let now = Instant::now();

@@ -1,7 +1,7 @@
 //! Applies committed log entries to the registry and wakes waiting readers.
 //!
-//! An entry is a batch of commands. Each round publishes the registry once, then wakes readers, and only then returns
-//! the outcomes: an acknowledged write is visible.
+//! An entry is a batch of commands. Each round publishes the registry once, then wakes readers, and
+//! only then returns the outcomes: an acknowledged write is visible.
 
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind, Read, Result};
@@ -53,7 +53,11 @@ impl RegistryMachine {
     /// Sets where a new machine keeps the pieces of a restore.
     pub(crate) fn with_spool(self, spool: FileSpool) -> RegistryMachine {
         let spool = Arc::new(spool);
-        RegistryMachine { registry: Registry::with_spool(spool.clone()), spool, ..self }
+        RegistryMachine {
+            registry: Registry::with_spool(spool.clone()),
+            spool,
+            ..self
+        }
     }
 
     fn replace(&mut self, registry: Registry) {
@@ -80,8 +84,12 @@ pub(crate) fn decode_outcomes(answer: &[u8]) -> postcard::Result<Vec<Outcome>> {
 
 /// The commands of a committed entry; none if its bytes are malformed.
 fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
-    // An entry that names a release may differ from what this node proposed: the leader converts mesh writes.
-    if let Some(batch) = own.take_commands(entry.data).filter(|_| !log_entry::names_release(entry.data)) {
+    // An entry that names a release may differ from what this node proposed: the leader converts
+    // mesh writes.
+    if let Some(batch) = own
+        .take_commands(entry.data)
+        .filter(|_| !log_entry::names_release(entry.data))
+    {
         debug_assert!(
             log_entry::decode(entry.data).is_ok_and(|decoded| decoded == batch),
             "other nodes apply the same"
@@ -93,7 +101,10 @@ fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
         Err(error @ Unreadable::NeedsRelease(_)) => Err(Error::new(ErrorKind::Unsupported, error)),
         Err(error @ Unreadable::Malformed(_)) => {
             let (log_index, error) = (entry.log_index, &error as &dyn std::error::Error);
-            error!(log_index, error, "skipping a log entry without commands, as every node does");
+            error!(
+                log_index,
+                error, "skipping a log entry without commands, as every node does"
+            );
             Ok(Vec::new())
         }
     }
@@ -104,12 +115,17 @@ fn may_take_long(command: &Command) -> bool {
     use Command::{DeregisterNode, KeepAddresses, KvDeletePrefix, Restore, Txn};
     matches!(
         command.plain(),
-        DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_) | KeepAddresses(MeshWrite::Txn(_))
+        DeregisterNode { .. }
+            | KvDeletePrefix { .. }
+            | Restore(_)
+            | Txn(_)
+            | KeepAddresses(MeshWrite::Txn(_))
     )
 }
 
-/// Applies entries in order and returns their encoded outcomes. An entry whose application panics is refused as a whole:
-/// the panic depends on the state and the entry only, so every node refuses it. After an error the registry is unchanged.
+/// Applies entries in order and returns their encoded outcomes. An entry whose application panics
+/// is refused as a whole: the panic depends on the state and the entry only, so every node refuses
+/// it. After an error the registry is unchanged.
 fn apply_all(
     registry: &mut Registry,
     entries: &[Committed<'_>],
@@ -120,7 +136,8 @@ fn apply_all(
     let before = registry.clone();
     let mut refused = BTreeSet::new();
     loop {
-        let (mut answers, mut changed) = (Vec::with_capacity(entries.len()), ChangedTopics::default());
+        let (mut answers, mut changed) =
+            (Vec::with_capacity(entries.len()), ChangedTopics::default());
         let applied = catch_unwind(AssertUnwindSafe(|| -> Result<()> {
             for entry in entries {
                 if entry.data == log_entry::COMPARE {
@@ -128,8 +145,12 @@ fn apply_all(
                 }
                 let batch = read(entry, own)?.into_iter();
                 let outcomes: Vec<Outcome> = match refused.contains(&entry.log_index) {
-                    true => batch.map(|_| Outcome::Refused(Refusal::Inapplicable)).collect(),
-                    false => batch.map(|command| apply(registry, command, &mut changed)).collect(),
+                    true => batch
+                        .map(|_| Outcome::Refused(Refusal::Inapplicable))
+                        .collect(),
+                    false => batch
+                        .map(|command| apply(registry, command, &mut changed))
+                        .collect(),
                 };
                 answers.push(postcard::to_allocvec(&outcomes).map_err(Error::other)?);
             }
@@ -143,7 +164,10 @@ fn apply_all(
             }
             Err(_) => {
                 let log_index = entries[answers.len()].log_index;
-                error!(log_index, "applying a log entry panicked; refusing it, as every node does");
+                error!(
+                    log_index,
+                    "applying a log entry panicked; refusing it, as every node does"
+                );
                 refused.insert(log_index);
                 *registry = before.clone();
             }
@@ -153,14 +177,23 @@ fn apply_all(
 
 impl Machine for RegistryMachine {
     fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
-        let apply =
-            |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| match may_take_long(&command) {
+        let apply = |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| {
+            match may_take_long(&command) {
                 true => long_work(|| registry.apply(command, changed)),
                 false => registry.apply(command, changed),
-            };
-        let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, &self.hashes, apply)?;
+            }
+        };
+        let (answers, changed) = apply_all(
+            &mut self.registry,
+            entries,
+            &self.outcomes,
+            &self.hashes,
+            apply,
+        )?;
         self.spool.check()?;
-        if !changed.is_empty() || self.registry.restore_progress() != self.published.load().restore_progress() {
+        if !changed.is_empty()
+            || self.registry.restore_progress() != self.published.load().restore_progress()
+        {
             // Lock delays start before readers can see that the locks are free.
             self.lock_delays.start(changed.lost());
             self.publish();
@@ -179,7 +212,10 @@ impl Machine for RegistryMachine {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<()> {
-        let restored = self.registry.read_sharing(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
+        let restored = self
+            .registry
+            .read_sharing(from)
+            .map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
         self.replace(restored);
         Ok(())
     }
@@ -199,15 +235,26 @@ mod tests {
 
     fn set(key: &str) -> Command {
         let (key, value) = (Text::from(key), Arc::from(*b"v"));
-        Command::KvSet { key, value, flags: 0, condition: KvCondition::Always }
+        Command::KvSet {
+            key,
+            value,
+            flags: 0,
+            condition: KvCondition::Always,
+        }
     }
 
     #[test]
     fn an_entry_that_panics_is_refused_and_the_others_are_applied() {
         let entries = [&[set("a")][..], &[set("half"), set("panic")], &[set("b")]];
         let entries = entries.map(|batch| log_entry::encode(batch).unwrap());
-        let entries: Vec<_> =
-            (1..).zip(&entries).map(|(log_index, data)| Committed { log_index, term: 1, data }).collect();
+        let entries: Vec<_> = (1..)
+            .zip(&entries)
+            .map(|(log_index, data)| Committed {
+                log_index,
+                term: 1,
+                data,
+            })
+            .collect();
         let mut registry = Registry::default();
         let (answers, _) = apply_all(
             &mut registry,
@@ -220,7 +267,10 @@ mod tests {
             },
         )
         .unwrap();
-        let outcomes: Vec<_> = answers.iter().map(|answer| decode_outcomes(answer).unwrap()).collect();
+        let outcomes: Vec<_> = answers
+            .iter()
+            .map(|answer| decode_outcomes(answer).unwrap())
+            .collect();
         let refused = || Outcome::Refused(Refusal::Inapplicable);
         assert_eq!(outcomes[1], [refused(), refused()]);
         assert_eq!((outcomes[0].len(), outcomes[2].len()), (1, 1));

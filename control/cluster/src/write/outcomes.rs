@@ -1,8 +1,9 @@
 //! Finds out from the log whether a write took effect when its response is lost.
 //!
-//! A node appends a unique mark to each log entry that it writes or has the leader write. When this node applies an entry
-//! with such a mark, it knows the outcome. Decoding ignores bytes after the commands, in release 0.3.0 too. The mark also
-//! leads to the commands that the entry was encoded from, so that this node need not decode them.
+//! A node appends a unique mark to each log entry that it writes or has the leader write. When this
+//! node applies an entry with such a mark, it knows the outcome. Decoding ignores bytes after the
+//! commands, in release 0.3.0 too. The mark also leads to the commands that the entry was encoded
+//! from, so that this node need not decode them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -48,14 +49,19 @@ struct Awaited {
 #[derive(Clone)]
 pub(crate) struct WriteOutcomes {
     awaited: Arc<Mutex<HashMap<Mark, Awaited>>>,
-    /// Marks count up from a random number, because a random one for each would take a system call.
+    /// Marks count up from a random number, because a random one for each would take a system
+    /// call.
     first: u128,
     count: Arc<AtomicU64>,
 }
 
 impl Default for WriteOutcomes {
     fn default() -> WriteOutcomes {
-        WriteOutcomes { awaited: Arc::default(), first: uuid::Uuid::new_v4().as_u128(), count: Arc::default() }
+        WriteOutcomes {
+            awaited: Arc::default(),
+            first: uuid::Uuid::new_v4().as_u128(),
+            count: Arc::default(),
+        }
     }
 }
 
@@ -68,16 +74,36 @@ pub(crate) struct PendingWrite {
 
 impl WriteOutcomes {
     /// Appends a new mark to a log entry, which contains the `commands` if they are given.
-    pub(crate) fn mark(&self, entry: &[u8], commands: Option<Vec<Command>>) -> (Vec<u8>, PendingWrite) {
-        let mark: Mark = self.first.wrapping_add(self.count.fetch_add(1, Ordering::Relaxed).into()).to_be_bytes();
+    pub(crate) fn mark(
+        &self,
+        entry: &[u8],
+        commands: Option<Vec<Command>>,
+    ) -> (Vec<u8>, PendingWrite) {
+        let mark: Mark = self
+            .first
+            .wrapping_add(self.count.fetch_add(1, Ordering::Relaxed).into())
+            .to_be_bytes();
         let (applied, outcome) = oneshot::channel();
-        self.awaited.lock().insert(mark, Awaited { applied, commands });
-        ([entry, &mark].concat(), PendingWrite { mark, outcomes: self.clone(), outcome })
+        self.awaited
+            .lock()
+            .insert(mark, Awaited { applied, commands });
+        (
+            [entry, &mark].concat(),
+            PendingWrite {
+                mark,
+                outcomes: self.clone(),
+                outcome,
+            },
+        )
     }
 
     /// Takes the commands of an entry that this node has marked.
     pub(crate) fn take_commands(&self, entry: &[u8]) -> Option<Vec<Command>> {
-        self.awaited.lock().get_mut(entry.last_chunk::<MARK_LEN>()?)?.commands.take()
+        self.awaited
+            .lock()
+            .get_mut(entry.last_chunk::<MARK_LEN>()?)?
+            .commands
+            .take()
     }
 
     /// Delivers the outcomes of applied entries, after readers can see their effect.
@@ -87,10 +113,15 @@ impl WriteOutcomes {
             if awaited.is_empty() {
                 return;
             }
-            let Some(mark) = entry.data.last_chunk::<MARK_LEN>() else { continue };
+            let Some(mark) = entry.data.last_chunk::<MARK_LEN>() else {
+                continue;
+            };
             if let Some(Awaited { applied, .. }) = awaited.remove(mark) {
                 // A dropped receiver means that the proposer no longer waits.
-                let _ = applied.send(AppliedWrite { answer: answer.clone(), log_index: entry.log_index });
+                let _ = applied.send(AppliedWrite {
+                    answer: answer.clone(),
+                    log_index: entry.log_index,
+                });
             }
         }
     }
@@ -137,15 +168,31 @@ mod tests {
             [None, Some(Vec::new()), None]
         );
         assert_eq!(pending.effect(), Effect::NotApplied);
-        let committed = |data| Committed { log_index: 7, term: 1, data };
-        outcomes.deliver(&[committed(b"short"), committed(&entry)], &[b"no".to_vec(), b"yes".to_vec()]);
-        assert_eq!(pending.effect(), Effect::Applied(AppliedWrite { answer: b"yes".to_vec(), log_index: 7 }));
+        let committed = |data| Committed {
+            log_index: 7,
+            term: 1,
+            data,
+        };
+        outcomes.deliver(
+            &[committed(b"short"), committed(&entry)],
+            &[b"no".to_vec(), b"yes".to_vec()],
+        );
+        assert_eq!(
+            pending.effect(),
+            Effect::Applied(AppliedWrite {
+                answer: b"yes".to_vec(),
+                log_index: 7
+            })
+        );
         assert_eq!(other.effect(), Effect::NotApplied);
         outcomes.give_up();
         assert_eq!(other.effect(), Effect::Unknown);
         drop((pending, other));
         let (_, pending) = outcomes.mark(b"", None);
         drop(pending);
-        assert!(outcomes.awaited.lock().is_empty(), "an abandoned write is not awaited");
+        assert!(
+            outcomes.awaited.lock().is_empty(),
+            "an abandoned write is not awaited"
+        );
     }
 }

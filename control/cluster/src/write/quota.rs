@@ -1,7 +1,7 @@
 //! The quota of the registry: at it, the leader refuses writes that add data.
 //!
-//! The leader decides before it proposes, so servers with other quotas or releases still apply the same commands.
-//! Writes that are already on their way may exceed the quota.
+//! The leader decides before it proposes, so servers with other quotas or releases still apply the
+//! same commands. Writes that are already on their way may exceed the quota.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,7 +39,12 @@ enum Level {
 
 impl Default for Quota {
     fn default() -> Quota {
-        Quota { max: QUOTA_DEFAULT.into(), meter: Mutex::default(), measured: 0.into(), logged: Mutex::default() }
+        Quota {
+            max: QUOTA_DEFAULT.into(),
+            meter: Mutex::default(),
+            measured: 0.into(),
+            logged: Mutex::default(),
+        }
     }
 }
 
@@ -59,7 +64,8 @@ impl Quota {
     #[must_use]
     pub fn size(&self, registry: &Registry) -> u64 {
         if let Some(mut meter) = self.meter.try_lock() {
-            self.measured.store(meter.measure(registry), Ordering::Relaxed);
+            self.measured
+                .store(meter.measure(registry), Ordering::Relaxed);
         }
         registry.kv_bytes() + self.measured.load(Ordering::Relaxed)
     }
@@ -73,17 +79,20 @@ impl Quota {
     ) -> Result<(), Refusal> {
         let (size, max) = (self.size(registry), self.max());
         if size < max
-            || commands.iter().all(|command| !registry.grows_by(command) || registers_member(command, &members()))
+            || commands
+                .iter()
+                .all(|command| !registry.grows_by(command) || registers_member(command, &members()))
         {
             return Ok(());
         }
         Err(Refusal::Quota(format!(
-            "{QUOTA_REACHED}: {size} of {max} bytes; delete data, or raise limits.registry_max_size on the servers"
+            "{QUOTA_REACHED}: {size} of {max} bytes; delete data, or raise \
+             limits.registry_max_size on the servers"
         )))
     }
 
-    /// Logs when the registry gets near the quota, reaches it, or has room again. Returns the percentage from
-    /// which the present level applies.
+    /// Logs when the registry gets near the quota, reaches it, or has room again. Returns the
+    /// percentage from which the present level applies.
     pub(crate) fn log_level_change(&self, registry: &Registry) -> u8 {
         let (bytes, quota) = (self.size(registry), self.max());
         let level = match bytes * 100 / quota.max(1) {
@@ -97,18 +106,34 @@ impl Quota {
         match level {
             Level::Normal => info!(bytes, quota, "the registry is well below its quota again"),
             Level::NearlyFull => {
-                warn!(bytes, quota, "the registry is near its quota; delete data or raise limits.registry_max_size");
+                warn!(
+                    bytes,
+                    quota,
+                    "the registry is near its quota; delete data or raise limits.registry_max_size"
+                );
             }
-            Level::Full => error!(bytes, quota, "the registry has reached its quota; refusing writes that add data"),
+            Level::Full => error!(
+                bytes,
+                quota, "the registry has reached its quota; refusing writes that add data"
+            ),
         }
         level as u8
     }
 }
 
-/// Whether a command registers only a member of the cluster, so that servers and hosts can be replaced at the quota.
+/// Whether a command registers only a member of the cluster, so that servers and hosts can be
+/// replaced at the quota.
 fn registers_member(command: &Command, members: &MemberList) -> bool {
-    let Command::Register(registration) = command else { return false };
+    let Command::Register(registration) = command else {
+        return false;
+    };
     members.get(registration.node.name.as_str()).is_some()
-        && registration.instance.as_ref().is_none_or(|instance| instance.id == server_instance(0).id)
-        && registration.checks.iter().all(|new| new.check.id.as_str() == SERF_HEALTH)
+        && registration
+            .instance
+            .as_ref()
+            .is_none_or(|instance| instance.id == server_instance(0).id)
+        && registration
+            .checks
+            .iter()
+            .all(|new| new.check.id.as_str() == SERF_HEALTH)
 }

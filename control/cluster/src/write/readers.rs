@@ -1,5 +1,5 @@
-//! Which commands the other members can read. A command of a later release stops the members that do not know it, so it is
-//! written only when every node that receives the log knows it.
+//! Which commands the other members can read. A command of a later release stops the members that
+//! do not know it, so it is written only when every node that receives the log knows it.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ const LOOK: Duration = Duration::from_millis(50);
 
 impl Cluster {
     /// Whether every node that receives the log reads the commands with this number; see
-    /// [`NEWEST_COMMANDS`](callboard_registry::NEWEST_COMMANDS). The statement of a new member may follow within `patience`.
+    /// [`NEWEST_COMMANDS`](callboard_registry::NEWEST_COMMANDS). The statement of a new member may
+    /// follow within `patience`.
     pub async fn all_read(&self, commands: u32, patience: Duration) -> bool {
         let waited = tokio::time::timeout(patience, async {
             while !self.all_read_now(commands) {

@@ -23,7 +23,8 @@ pub struct Restore {
     offset: u64,
     /// Whether what linked datacenters have revoked since the state was saved becomes valid again.
     pub revives: bool,
-    /// The last piece is held back: servers discard an incomplete state, which is how a restore is aborted.
+    /// The last piece is held back: servers discard an incomplete state, which is how a restore is
+    /// aborted.
     held: Option<Piece>,
 }
 
@@ -43,13 +44,20 @@ impl Cluster {
 }
 
 impl Restore {
-    /// Begins to restore a state of `size` bytes in the checkpoint format. This ends any other restore.
+    /// Begins to restore a state of `size` bytes in the checkpoint format. This ends any other
+    /// restore.
     ///
     /// # Errors
     /// See [`Error`]. Nothing was replaced.
     pub async fn begin(cluster: &Cluster, size: u64) -> Result<Restore, Error> {
         let id = Text::from(uuid::Uuid::new_v4().to_string());
-        let restore = Restore { cluster: cluster.clone(), id: id.clone(), offset: 0, revives: false, held: None };
+        let restore = Restore {
+            cluster: cluster.clone(),
+            id: id.clone(),
+            offset: 0,
+            revives: false,
+            held: None,
+        };
         restore.step(RestoreCommand::Begin { id, size }).await?;
         Ok(restore)
     }
@@ -57,7 +65,8 @@ impl Restore {
     /// Adds the next piece.
     ///
     /// # Errors
-    /// [`Error::Refused`] if another restore has begun. For other errors see [`Error`]. Nothing was replaced.
+    /// [`Error::Refused`] if another restore has begun. For other errors see [`Error`]. Nothing was
+    /// replaced.
     pub async fn add(&mut self, piece: Piece) -> Result<(), Error> {
         self.send_held().await?;
         self.held = Some(piece);
@@ -67,8 +76,8 @@ impl Restore {
     /// Replaces the registry, and wakes every blocked reader.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the state is malformed or another restore has begun: then nothing was replaced. For other
-    /// errors see [`Error`].
+    /// [`Error::Refused`] if the state is malformed or another restore has begun: then nothing was
+    /// replaced. For other errors see [`Error`].
     pub async fn finish(mut self) -> Result<(), Error> {
         self.send_held().await?;
         let generation = self.cluster.registry().restore_generation();
@@ -80,7 +89,8 @@ impl Restore {
             RestoreCommand::FinishAbove { id }
         } else {
             warn!(
-                "a server may run an earlier release, so the restore sets the indexes back; restart clients that watch"
+                "a server may run an earlier release, so the restore sets the indexes back; \
+                 restart clients that watch"
             );
             RestoreCommand::Finish { id }
         };
@@ -88,8 +98,16 @@ impl Restore {
         if let Err(Error::Behind | Error::Forwarded(_)) = finished {
             // Decoding a large state takes longer than a forwarded write may.
             let deadline = Instant::now() + DECODE_MAX;
-            let is_pending = || self.cluster.registry().restore_progress().is_some_and(|(id, _)| id == self.id);
-            while is_pending() && Instant::now() < deadline && !self.cluster.shared.stop.is_cancelled() {
+            let is_pending = || {
+                self.cluster
+                    .registry()
+                    .restore_progress()
+                    .is_some_and(|(id, _)| id == self.id)
+            };
+            while is_pending()
+                && Instant::now() < deadline
+                && !self.cluster.shared.stop.is_cancelled()
+            {
                 tokio::time::sleep(LOOK).await;
             }
             if !is_pending() && self.cluster.registry().restore_generation() > generation {
@@ -101,7 +119,12 @@ impl Restore {
 
     /// Discards the pieces.
     pub async fn abort(self) {
-        match self.step(RestoreCommand::Finish { id: self.id.clone() }).await {
+        match self
+            .step(RestoreCommand::Finish {
+                id: self.id.clone(),
+            })
+            .await
+        {
             Ok(()) | Err(Error::Refused(_)) => {}
             Err(error) => warn!(
                 error = &error as &dyn std::error::Error,
@@ -111,13 +134,23 @@ impl Restore {
     }
 
     async fn send_held(&mut self) -> Result<(), Error> {
-        let Some(bytes) = self.held.take() else { return Ok(()) };
+        let Some(bytes) = self.held.take() else {
+            return Ok(());
+        };
         let offset = self.offset;
         self.offset += bytes.0.len() as u64;
-        self.step(RestoreCommand::Piece { id: self.id.clone(), offset, bytes }).await
+        self.step(RestoreCommand::Piece {
+            id: self.id.clone(),
+            offset,
+            bytes,
+        })
+        .await
     }
 
     async fn step(&self, command: RestoreCommand) -> Result<(), Error> {
-        self.cluster.propose(Command::Restore(command)).await.map(drop)
+        self.cluster
+            .propose(Command::Restore(command))
+            .await
+            .map(drop)
     }
 }

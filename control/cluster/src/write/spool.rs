@@ -1,6 +1,7 @@
 //! Keeps the pieces of a restore in a file of the data directory until the last one has arrived.
 //!
-//! The file has no name and vanishes with its last piece, or with the process: the log makes the pieces durable.
+//! The file has no name and vanishes with its last piece, or with the process: the log makes the
+//! pieces durable.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -33,18 +34,25 @@ struct PieceInFile {
 
 impl FileSpool {
     pub(crate) fn new(directory: Option<PathBuf>) -> FileSpool {
-        FileSpool { directory, ..FileSpool::default() }
+        FileSpool {
+            directory,
+            ..FileSpool::default()
+        }
     }
 
     /// Fails once a piece was lost: this node may have refused a restore that the others applied.
     pub(crate) fn check(&self) -> io::Result<()> {
-        self.failure
-            .get()
-            .map_or(Ok(()), |reason| Err(io::Error::other(format!("reading a piece of a restore: {reason}"))))
+        self.failure.get().map_or(Ok(()), |reason| {
+            Err(io::Error::other(format!(
+                "reading a piece of a restore: {reason}"
+            )))
+        })
     }
 
     fn write(&self, bytes: &[u8]) -> io::Result<Option<PieceInFile>> {
-        let Some(directory) = &self.directory else { return Ok(None) };
+        let Some(directory) = &self.directory else {
+            return Ok(None);
+        };
         let mut current = self.file.lock();
         let file = match current.upgrade() {
             Some(file) => file,
@@ -56,7 +64,13 @@ impl FileSpool {
         locked.write_all(bytes)?;
         drop(locked);
         let (length, hash) = (bytes.len(), crc32fast::hash(bytes));
-        Ok(Some(PieceInFile { file, offset, length, hash, failure: self.failure.clone() }))
+        Ok(Some(PieceInFile {
+            file,
+            offset,
+            length,
+            hash,
+            failure: self.failure.clone(),
+        }))
     }
 }
 
@@ -67,7 +81,10 @@ impl Spool for FileSpool {
         match written {
             Ok(Some(stored)) => return Arc::new(stored),
             Err(error) if !is_logged => {
-                warn!(error = &error as &dyn std::error::Error, "spooling a restore failed; keeping it in memory");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "spooling a restore failed; keeping it in memory"
+                );
             }
             Ok(None) | Err(_) => {}
         }
@@ -89,6 +106,7 @@ impl PieceInFile {
 
 impl StoredPiece for PieceInFile {
     fn load(&self) -> io::Result<Piece> {
-        self.read().inspect_err(|error| _ = self.failure.get_or_init(|| error.to_string()))
+        self.read()
+            .inspect_err(|error| _ = self.failure.get_or_init(|| error.to_string()))
     }
 }

@@ -33,9 +33,15 @@ impl fmt::Display for AsciiChart {
         for (name, histogram) in &self.rows {
             writeln!(f, "{name}: {} values", histogram.total())?;
             let most = histogram.counts.iter().copied().max().unwrap_or(0).max(1);
-            for (bucket, count) in histogram.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
+            for (bucket, count) in histogram
+                .counts
+                .iter()
+                .enumerate()
+                .filter(|(_, count)| **count > 0)
+            {
                 let (first, last) = bounds_of(bucket);
-                let bar = (u128::from(*count) * u128::from(BAR)).div_ceil(u128::from(most)) as usize;
+                let bar =
+                    (u128::from(*count) * u128::from(BAR)).div_ceil(u128::from(most)) as usize;
                 writeln!(f, "  {first}..{last} {count} {}", "#".repeat(bar))?;
             }
         }

@@ -1,9 +1,10 @@
-//! Counts values in buckets that grow with the value. The log engine (openraft) records its sizes and latencies in it.
+//! Counts values in buckets that grow with the value. The log engine (openraft) records its sizes
+//! and latencies in it.
 //!
-//! Replaces the crate of the same name on crates.io, which at its first use allocates permanent tables for sixteen
-//! precisions: 26 MB, half the memory of an idle node. The engine uses one precision, for which the bounds of a bucket
-//! are two shifts. Only the functions that the engine calls exist here; other features of the engine or a newer version
-//! may need more.
+//! Replaces the crate of the same name on crates.io, which at its first use allocates permanent
+//! tables for sixteen precisions: 26 MB, half the memory of an idle node. The engine uses one
+//! precision, for which the bounds of a bucket are two shifts. Only the functions that the engine
+//! calls exist here; other features of the engine or a newer version may need more.
 
 mod chart;
 mod percentiles;
@@ -13,9 +14,11 @@ use std::marker::PhantomData;
 pub use chart::AsciiChart;
 pub use percentiles::PercentileStats;
 
-/// The number of buckets for each doubling of the value: a bucket is at most a quarter as wide as its values are large.
+/// The number of buckets for each doubling of the value: a bucket is at most a quarter as wide as
+/// its values are large.
 const STEPS: u64 = 4;
-/// Values below [`STEPS`] have a bucket each; then come four for each of the 62 doublings up to 2^64.
+/// Values below [`STEPS`] have a bucket each; then come four for each of the 62 doublings up to
+/// 2^64.
 const BUCKETS: usize = 252;
 
 /// Counts of values. The engine names a type parameter; it has no data.
@@ -36,7 +39,11 @@ impl<T> Histogram<T> {
     /// Creates an empty histogram.
     #[must_use]
     pub fn new() -> Self {
-        Self { counts: Box::new([0; BUCKETS]), total: 0, label: PhantomData }
+        Self {
+            counts: Box::new([0; BUCKETS]),
+            total: 0,
+            label: PhantomData,
+        }
     }
 
     /// Counts a value.
@@ -57,8 +64,8 @@ impl<T> Histogram<T> {
         self.total
     }
 
-    /// Returns the value at a percentile, given as a share (0.5 is the median): the middle of its bucket, at most an
-    /// eighth off. 0 when nothing was counted.
+    /// Returns the value at a percentile, given as a share (0.5 is the median): the middle of its
+    /// bucket, at most an eighth off. 0 when nothing was counted.
     #[must_use]
     pub fn percentile(&self, share: f64) -> u64 {
         let rank = ((self.total as f64 * share.clamp(0.0, 1.0)).ceil() as u64).max(1);
@@ -119,7 +126,10 @@ mod tests {
         let mut next = 0;
         for bucket in 0..BUCKETS {
             let (first, last) = bounds_of(bucket);
-            assert_eq!((first, bucket_of(first), bucket_of(last)), (next, bucket, bucket));
+            assert_eq!(
+                (first, bucket_of(first), bucket_of(last)),
+                (next, bucket, bucket)
+            );
             assert!(last - first <= first / STEPS, "a quarter at most");
             next = last.wrapping_add(1);
         }
@@ -134,7 +144,13 @@ mod tests {
             histogram.record(value);
         }
         let told = histogram.percentile_stats();
-        for (told, truth) in [(told.p1, 10), (told.p10, 100), (told.p50, 500), (told.p90, 900), (told.p99, 990)] {
+        for (told, truth) in [
+            (told.p1, 10),
+            (told.p10, 100),
+            (told.p50, 500),
+            (told.p90, 900),
+            (told.p99, 990),
+        ] {
             assert!(told.abs_diff(truth) * 8 <= truth, "{told} for {truth}");
         }
         histogram.record_n(u64::MAX, u64::MAX);
@@ -147,7 +163,10 @@ mod tests {
     fn a_chart_has_a_line_for_each_histogram() {
         let mut histogram = Histogram::new();
         histogram.record_n(7, 3);
-        let chart = AsciiChart::new().add("steps", histogram).add("nothing", Histogram::new()).to_string();
+        let chart = AsciiChart::new()
+            .add("steps", histogram)
+            .add("nothing", Histogram::new())
+            .to_string();
         let lines: Vec<&str> = chart.lines().collect();
         assert_eq!(lines.len(), 3);
         assert!(lines[0].contains("steps") && lines[1].contains("7..7") && lines[1].contains('3'));

@@ -27,7 +27,21 @@ pub struct PercentileStats {
 
 impl fmt::Display for PercentileStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { samples, p0_1, p1, p5, p10, p50, p90, p99, p99_9 } = self;
-        write!(f, "n={samples} p0.1={p0_1} p1={p1} p5={p5} p10={p10} p50={p50} p90={p90} p99={p99} p99.9={p99_9}")
+        let Self {
+            samples,
+            p0_1,
+            p1,
+            p5,
+            p10,
+            p50,
+            p90,
+            p99,
+            p99_9,
+        } = self;
+        write!(
+            f,
+            "n={samples} p0.1={p0_1} p1={p1} p5={p5} p10={p10} p50={p50} p90={p90} p99={p99} \
+             p99.9={p99_9}"
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! A handle to one checkpoint, on disk or in memory: reads it, verifies it and feeds it to the machine.
+//! A handle to one checkpoint, on disk or in memory: reads it, verifies it and feeds it to the
+//! machine.
 
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;
@@ -20,14 +21,25 @@ pub(crate) struct Checkpoint {
 
 #[derive(Debug, Clone)]
 pub(super) enum Source {
-    File { folder: Arc<dyn Folder>, name: String, file: Arc<dyn File> },
+    File {
+        folder: Arc<dyn Folder>,
+        name: String,
+        file: Arc<dyn File>,
+    },
     Memory(Arc<Vec<u8>>),
 }
 
 impl Checkpoint {
     pub(super) fn open(folder: &Arc<dyn Folder>, name: &str) -> io::Result<Self> {
         let file = folder.open(name)?;
-        Ok(Self { len: file.size()?, source: Source::File { folder: Arc::clone(folder), name: name.to_owned(), file } })
+        Ok(Self {
+            len: file.size()?,
+            source: Source::File {
+                folder: Arc::clone(folder),
+                name: name.to_owned(),
+                file,
+            },
+        })
     }
 
     /// Reads up to `buf.len()` bytes at an offset.
@@ -35,7 +47,9 @@ impl Checkpoint {
         match &self.source {
             Source::File { file, .. } => file.read_at(at, buf),
             Source::Memory(bytes) => {
-                let from = bytes.get(usize::try_from(at).unwrap_or(usize::MAX)..).unwrap_or(&[]);
+                let from = bytes
+                    .get(usize::try_from(at).unwrap_or(usize::MAX)..)
+                    .unwrap_or(&[]);
                 let n = from.len().min(buf.len());
                 buf[..n].copy_from_slice(&from[..n]);
                 Ok(n)
@@ -67,8 +81,18 @@ impl Checkpoint {
         Ok(layout.meta)
     }
 
-    pub(super) fn feed(&self, layout: &format::Layout, machine: &mut dyn Machine) -> io::Result<()> {
-        let state = BufReader::with_capacity(256 << 10, At { of: self, at: layout.state_at });
+    pub(super) fn feed(
+        &self,
+        layout: &format::Layout,
+        machine: &mut dyn Machine,
+    ) -> io::Result<()> {
+        let state = BufReader::with_capacity(
+            256 << 10,
+            At {
+                of: self,
+                at: layout.state_at,
+            },
+        );
         machine.restore(&mut state.take(layout.state_len))
     }
 }

@@ -9,8 +9,8 @@
 //! checksum  u64 LE   XXH3-64 of everything before it
 //! ```
 //!
-//! The same bytes form the file on disk and the stream that a leader sends to a follower. The checksum detects damage,
-//! not malice: the transport authenticates the sender.
+//! The same bytes form the file on disk and the stream that a leader sends to a follower. The
+//! checksum detects damage, not malice: the transport authenticates the sender.
 
 use std::hash::Hasher;
 use std::io::{self, BufWriter, IntoInnerError, Read, Write};
@@ -70,7 +70,12 @@ pub(crate) fn write(
     meta: &Meta,
     state: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<u64> {
-    let mut to = Summing { to, hash: XxHash3_64::new(), len: 0, failure: None };
+    let mut to = Summing {
+        to,
+        hash: XxHash3_64::new(),
+        len: 0,
+        failure: None,
+    };
     let meta = postcard::to_stdvec(meta).map_err(io::Error::other)?;
     let meta_len = u32::try_from(meta.len()).map_err(io::Error::other)?;
     to.write_all(MAGIC)?;
@@ -91,12 +96,14 @@ pub(crate) fn write(
 pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
     let mut head = [0; 16];
     let mut from = from.take(len);
-    from.read_exact(&mut head).map_err(|_| damaged("it ends within its head"))?;
+    from.read_exact(&mut head)
+        .map_err(|_| damaged("it ends within its head"))?;
     if &head[..8] != MAGIC {
         return Err(damaged("it does not begin like a checkpoint"));
     }
     let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-    // Every version begins with the magic and ends with the checksum, so damage and a newer version can be told apart.
+    // Every version begins with the magic and ends with the checksum, so damage and a newer version
+    // can be told apart.
     let version = word(8);
     let meta_len = if version == VERSION { word(12) } else { 0 };
     let state_at = 16 + u64::from(meta_len);
@@ -106,19 +113,24 @@ pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
     let mut hash = XxHash3_64::new();
     hash.write(&head);
     let mut meta = vec![0; meta_len as usize];
-    from.read_exact(&mut meta).map_err(|_| damaged("it ends within its head"))?;
+    from.read_exact(&mut meta)
+        .map_err(|_| damaged("it ends within its head"))?;
     hash.write(&meta);
     let state_len = len - state_at - CHECKSUM_LEN;
     let mut left = state_len;
     let mut buffer = vec![0; COPY_LEN];
     while left > 0 {
-        let n = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-        from.read_exact(&mut buffer[..n]).map_err(|_| damaged("it is shorter than its length"))?;
+        let n = buffer
+            .len()
+            .min(usize::try_from(left).unwrap_or(usize::MAX));
+        from.read_exact(&mut buffer[..n])
+            .map_err(|_| damaged("it is shorter than its length"))?;
         hash.write(&buffer[..n]);
         left -= n as u64;
     }
     let mut sum = [0; CHECKSUM_LEN as usize];
-    from.read_exact(&mut sum).map_err(|_| damaged("its checksum is missing"))?;
+    from.read_exact(&mut sum)
+        .map_err(|_| damaged("its checksum is missing"))?;
     if u64::from_le_bytes(sum) != hash.finish() {
         return Err(damaged("its checksum does not match"));
     }
@@ -130,11 +142,18 @@ pub(crate) fn verify(from: &mut impl Read, len: u64) -> io::Result<Layout> {
     }
     // Decoded only after the checksum has confirmed the bytes.
     let meta = postcard::from_bytes(&meta).map_err(|error| damaged(&error.to_string()))?;
-    Ok(Layout { meta, state_at, state_len })
+    Ok(Layout {
+        meta,
+        state_at,
+        state_len,
+    })
 }
 
 fn damaged(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("damaged checkpoint: {what}"))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("damaged checkpoint: {what}"),
+    )
 }
 
 #[cfg(test)]
@@ -155,7 +174,10 @@ mod tests {
         let bytes = checkpoint(b"the state");
         let layout = verify(&mut bytes.as_slice(), bytes.len() as u64).unwrap();
         let at = usize::try_from(layout.state_at).unwrap();
-        assert_eq!(&bytes[at..at + usize::try_from(layout.state_len).unwrap()], b"the state");
+        assert_eq!(
+            &bytes[at..at + usize::try_from(layout.state_len).unwrap()],
+            b"the state"
+        );
         assert_eq!(layout.meta, Meta::default());
     }
 

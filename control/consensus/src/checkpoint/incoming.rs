@@ -1,7 +1,8 @@
-//! Checkpoint files that are not complete yet: being written by this node, or received from the leader.
+//! Checkpoint files that are not complete yet: being written by this node, or received from the
+//! leader.
 //!
-//! A file is written under a temporary name, synced, renamed, and the directory synced: a final name always means a
-//! whole file.
+//! A file is written under a temporary name, synced, renamed, and the directory synced: a final
+//! name always means a whole file.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use crate::file_names::{checkpoint_name, unfinished_checkpoint_name};
 use crate::folder::{Cursor, Folder};
 use crate::types::Meta;
 
-/// How many bytes are written between two syncs. A sync of the log waits for one that is under way on the same disk.
+/// How many bytes are written between two syncs. A sync of the log waits for one that is under way
+/// on the same disk.
 const SYNC_BYTES: u64 = 2 << 20;
 
 /// The name of a complete checkpoint.
@@ -37,10 +39,9 @@ pub(super) enum Destination {
 impl Incoming {
     /// Adds the next bytes. Blocks.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.left = self
-            .left
-            .checked_sub(bytes.len() as u64)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "more bytes than announced"))?;
+        self.left = self.left.checked_sub(bytes.len() as u64).ok_or_else(|| {
+            io::Error::new(io::ErrorKind::InvalidData, "more bytes than announced")
+        })?;
         match &mut self.to {
             Destination::File(unfinished) => unfinished.write_all(bytes),
             Destination::Memory(memory) => {
@@ -61,15 +62,23 @@ impl Incoming {
     /// Verifies the received bytes. Blocks. Dropping the returned guard removes the temporary file.
     pub(crate) fn finish(self) -> io::Result<(Meta, Checkpoint, Guard)> {
         if self.left > 0 {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "fewer bytes than announced"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "fewer bytes than announced",
+            ));
         }
         let (checkpoint, guard) = match self.to {
-            Destination::Memory(bytes) => {
-                (Checkpoint { len: self.len, source: Source::Memory(Arc::new(bytes)) }, Guard(None))
-            }
-            Destination::File(unfinished) => {
-                (Checkpoint::open(&unfinished.folder, &unfinished.name)?, Guard(Some(unfinished)))
-            }
+            Destination::Memory(bytes) => (
+                Checkpoint {
+                    len: self.len,
+                    source: Source::Memory(Arc::new(bytes)),
+                },
+                Guard(None),
+            ),
+            Destination::File(unfinished) => (
+                Checkpoint::open(&unfinished.folder, &unfinished.name)?,
+                Guard(Some(unfinished)),
+            ),
         };
         let meta = checkpoint.verify()?.meta;
         Ok((meta, checkpoint, guard))
@@ -90,8 +99,16 @@ pub(crate) struct Unfinished {
 impl Unfinished {
     pub(super) fn create(folder: &Arc<dyn Folder>, serial: &AtomicU64) -> io::Result<Self> {
         let name = unfinished_checkpoint_name(serial.fetch_add(1, Ordering::Relaxed));
-        let to = Cursor { file: folder.create(&name)?, offset: 0 };
-        Ok(Self { folder: Arc::clone(folder), name, to, synced: 0 })
+        let to = Cursor {
+            file: folder.create(&name)?,
+            offset: 0,
+        };
+        Ok(Self {
+            folder: Arc::clone(folder),
+            name,
+            to,
+            synced: 0,
+        })
     }
 
     /// Makes the file durable under its final name.
@@ -110,7 +127,8 @@ impl Write for Unfinished {
             self.to.file.sync()?;
             self.synced = self.to.offset;
         }
-        self.to.write(&bytes[..bytes.len().min(SYNC_BYTES as usize)])
+        self.to
+            .write(&bytes[..bytes.len().min(SYNC_BYTES as usize)])
     }
 
     fn flush(&mut self) -> io::Result<()> {

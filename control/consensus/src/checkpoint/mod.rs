@@ -1,6 +1,7 @@
 //! Checkpoints: the whole state as of one log entry, as plain files beside the log.
 //!
-//! `format` defines the bytes, `store` decides which checkpoints are kept and which one a restart loads.
+//! `format` defines the bytes, `store` decides which checkpoints are kept and which one a restart
+//! loads.
 
 mod file;
 mod format;

@@ -45,7 +45,10 @@ impl CheckpointReader {
         };
         let piece = unblock(self.checkpoint.folder(), read).await??;
         if piece.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the checkpoint is shorter than its length"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the checkpoint is shorter than its length",
+            ));
         }
         self.at += piece.len() as u64;
         Ok(Some(Bytes::from(piece)))

@@ -1,7 +1,7 @@
 //! Keeps a checkpoint on another file system until the log that it replaces has been deleted.
 //!
-//! A symbolic link, which needs no block of the full disk, has the checkpoint's name meanwhile. A start after a crash
-//! therefore finds the checkpoint. Every function blocks.
+//! A symbolic link, which needs no block of the full disk, has the checkpoint's name meanwhile. A
+//! start after a crash therefore finds the checkpoint. Every function blocks.
 
 use std::fs::{self, File};
 use std::io;
@@ -20,21 +20,44 @@ const PREFIX: &str = "callboard-";
 
 /// The directories to try; those that are more likely to survive a power failure come first.
 pub(crate) fn spill_directories() -> impl Iterator<Item = PathBuf> {
-    let chosen = std::env::var_os("TMPDIR").map(PathBuf::from).filter(|path| path.is_absolute());
-    chosen.into_iter().chain(["/var/tmp", "/tmp", "/dev/shm"].map(PathBuf::from))
+    let chosen = std::env::var_os("TMPDIR")
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute());
+    chosen
+        .into_iter()
+        .chain(["/var/tmp", "/tmp", "/dev/shm"].map(PathBuf::from))
 }
 
 impl CheckpointStore {
-    /// Writes a checkpoint into another directory and makes it the newest. Fails with [`io::ErrorKind::FileTooLarge`] if
-    /// it is longer than `room`, because it could not be moved back.
-    pub(crate) fn spill(&self, meta: Meta, state: CheckpointWriter, directory: &Path, room: u64) -> io::Result<()> {
+    /// Writes a checkpoint into another directory and makes it the newest. Fails with
+    /// [`io::ErrorKind::FileTooLarge`] if it is longer than `room`, because it could not be
+    /// moved back.
+    pub(crate) fn spill(
+        &self,
+        meta: Meta,
+        state: CheckpointWriter,
+        directory: &Path,
+        room: u64,
+    ) -> io::Result<()> {
         let folder = self.folder().ok_or(io::ErrorKind::Unsupported)?;
         // ext4 stores a target of up to 59 bytes in the inode.
-        let path = directory.join(format!("{PREFIX}{:016x}", uuid::Uuid::new_v4().as_u64_pair().1));
-        let (file, name) = (File::options().write(true).create_new(true).mode(0o600).open(&path)?, final_name(&meta));
+        let path = directory.join(format!(
+            "{PREFIX}{:016x}",
+            uuid::Uuid::new_v4().as_u64_pair().1
+        ));
+        let (file, name) = (
+            File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&path)?,
+            final_name(&meta),
+        );
         let linked = format::write(&file, &meta, state).and_then(|len| {
             if len > room {
-                let reason = format!("a checkpoint needs {len} bytes, and deleting the log would free only {room}");
+                let reason = format!(
+                    "a checkpoint needs {len} bytes, and deleting the log would free only {room}"
+                );
                 return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
             }
             file.sync_all()?;
@@ -45,19 +68,29 @@ impl CheckpointStore {
             return linked.and(fs::remove_file(&path));
         }
         folder.sync()?;
-        self.put(Kept { meta, checkpoint: Checkpoint::open(&folder, &name)? });
+        self.put(Kept {
+            meta,
+            checkpoint: Checkpoint::open(&folder, &name)?,
+        });
         Ok(())
     }
 
     /// The path of the newest checkpoint, if it is spilled.
     pub(crate) fn spilled(&self) -> Option<PathBuf> {
-        let target = fs::read_link(self.folder()?.path().join(final_name(&self.newest()?.0))).ok()?;
-        target.file_name()?.to_str()?.starts_with(PREFIX).then_some(target)
+        let target =
+            fs::read_link(self.folder()?.path().join(final_name(&self.newest()?.0))).ok()?;
+        target
+            .file_name()?
+            .to_str()?
+            .starts_with(PREFIX)
+            .then_some(target)
     }
 
     /// Moves a spilled checkpoint into the data directory.
     pub(crate) fn move_back(&self) -> io::Result<()> {
-        let (Some(path), Some(folder), Some((meta, spilled))) = (self.spilled(), self.folder(), self.newest()) else {
+        let (Some(path), Some(folder), Some((meta, spilled))) =
+            (self.spilled(), self.folder(), self.newest())
+        else {
             return Ok(());
         };
         let copied = Unfinished::create(&folder, &self.serial).and_then(|mut unfinished| {
@@ -68,7 +101,10 @@ impl CheckpointStore {
             let advice = "keep that file, free some space and start again";
             io::Error::new(
                 error.kind(),
-                format!("moving the checkpoint back from {}: {error}; {advice}", path.display()),
+                format!(
+                    "moving the checkpoint back from {}: {error}; {advice}",
+                    path.display()
+                ),
             )
         })?;
         self.put(Kept { meta, checkpoint });

@@ -1,7 +1,8 @@
 //! The checkpoints of one node, in a directory, or in memory for a node without one.
 //!
-//! Two are kept, so that a damaged newest one is no loss: the log is purged only up to the older one (`maintenance`
-//! asks [`CheckpointStore::purge_upto`]), so the older one and the log still rebuild the state.
+//! Two are kept, so that a damaged newest one is no loss: the log is purged only up to the older
+//! one (`maintenance` asks [`CheckpointStore::purge_upto`]), so the older one and the log still
+//! rebuild the state.
 
 use std::io::{self, BufWriter, Read};
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use crate::types::{LogId, Meta};
 
 /// How many checkpoints are kept.
 const KEEP: usize = 2;
-/// The maximum size of a checkpoint that is received into memory. One received into a directory is limited by the disk
-/// only.
+/// The maximum size of a checkpoint that is received into memory. One received into a directory is
+/// limited by the disk only.
 const MEMORY_MAX: u64 = 4 << 30;
 
 /// One kept checkpoint.
@@ -47,30 +48,46 @@ pub(crate) struct CheckpointStore {
 impl CheckpointStore {
     /// Creates a store in memory, which is lost when the process ends.
     pub(crate) fn in_memory() -> Self {
-        Self { folder: None, kept: Mutex::default(), serial: AtomicU64::new(0), closed: Mutex::new(false) }
+        Self {
+            folder: None,
+            kept: Mutex::default(),
+            serial: AtomicU64::new(0),
+            closed: Mutex::new(false),
+        }
     }
 
-    /// Finds the newest readable checkpoint in a directory, restores the machine from it, and returns what it covers.
-    /// `purged` is the last entry removed from the log: a checkpoint older than that is useless.
+    /// Finds the newest readable checkpoint in a directory, restores the machine from it, and
+    /// returns what it covers. `purged` is the last entry removed from the log: a checkpoint
+    /// older than that is useless.
     ///
     /// # Errors
-    /// When no checkpoint covers the purged entries, when one is refused, or when the directory cannot be read.
+    /// When no checkpoint covers the purged entries, when one is refused, or when the directory
+    /// cannot be read.
     pub(crate) fn open(
         folder: Arc<dyn Folder>,
         purged: Option<&LogId>,
         machine: &mut dyn Machine,
     ) -> Result<(Self, Meta), Error> {
-        let unusable = |source| Error::DataDir { path: folder.path().to_owned(), source };
+        let unusable = |source| Error::DataDir {
+            path: folder.path().to_owned(),
+            source,
+        };
         let mut kept: Vec<Kept> = Vec::new();
         for name in tidy(&*folder).map_err(unusable)? {
             let path = folder.path().join(&name);
-            let readable =
-                Checkpoint::open(&folder, &name).and_then(|checkpoint| Ok((checkpoint.verify()?, checkpoint)));
+            let readable = Checkpoint::open(&folder, &name)
+                .and_then(|checkpoint| Ok((checkpoint.verify()?, checkpoint)));
             let (layout, checkpoint) = match readable {
                 Ok(found) => found,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    warn!(path = %path.display(), error = &error as &dyn std::error::Error, "damaged checkpoint renamed to *.bad; trying an older one");
-                    folder.rename(&name, &damaged_checkpoint_name(&name)).map_err(unusable)?;
+                    warn!(
+                        path = %path.display(),
+                        error = &error as &dyn std::error::Error,
+                        "damaged checkpoint renamed to *.bad; trying an older one"
+                    );
+                    folder
+                        .rename(&name, &damaged_checkpoint_name(&name))
+                        .map_err(unusable)?;
                     continue;
                 }
                 Err(source) => return Err(Error::DataDir { path, source }),
@@ -79,30 +96,47 @@ impl CheckpointStore {
                 if layout.meta.last_log_id.next_index() < purged.cloned().next_index() {
                     break;
                 }
-                // An intact file that the machine refuses is not damage: falling back to an older checkpoint would
-                // silently undo writes that a newer version acknowledged.
+                // An intact file that the machine refuses is not damage: falling back to an older
+                // checkpoint would silently undo writes that a newer version
+                // acknowledged.
                 checkpoint
                     .feed(&layout, machine)
-                    .map_err(|source| Error::RestoreCheckpoint { path: path.clone(), source })?;
+                    .map_err(|source| Error::RestoreCheckpoint {
+                        path: path.clone(),
+                        source,
+                    })?;
                 info!(path = %path.display(), "state restored from checkpoint");
             }
-            kept.push(Kept { meta: layout.meta, checkpoint });
+            kept.push(Kept {
+                meta: layout.meta,
+                checkpoint,
+            });
         }
         let meta = match (kept.first(), purged) {
             (Some(newest), _) => newest.meta.clone(),
             (None, None) => Meta::default(),
             (None, Some(purged)) => {
-                return Err(Error::CheckpointsLost { path: folder.path().to_owned(), purged: purged.index() });
+                return Err(Error::CheckpointsLost {
+                    path: folder.path().to_owned(),
+                    purged: purged.index(),
+                });
             }
         };
-        let checkpoints =
-            Self { folder: Some(folder), kept: Mutex::new(kept), serial: AtomicU64::new(0), closed: Mutex::new(false) };
+        let checkpoints = Self {
+            folder: Some(folder),
+            kept: Mutex::new(kept),
+            serial: AtomicU64::new(0),
+            closed: Mutex::new(false),
+        };
         Ok((checkpoints, meta))
     }
 
     /// The newest checkpoint.
     pub(crate) fn newest(&self) -> Option<(Meta, Checkpoint)> {
-        self.kept.lock().first().map(|kept| (kept.meta.clone(), kept.checkpoint.clone()))
+        self.kept
+            .lock()
+            .first()
+            .map(|kept| (kept.meta.clone(), kept.checkpoint.clone()))
     }
 
     /// The last entry that the newest checkpoint covers.
@@ -127,7 +161,10 @@ impl CheckpointStore {
 
     /// The length of the newest checkpoint, 0 without one.
     pub(crate) fn newest_len(&self) -> u64 {
-        self.kept.lock().first().map_or(0, |kept| kept.checkpoint.len)
+        self.kept
+            .lock()
+            .first()
+            .map_or(0, |kept| kept.checkpoint.len)
     }
 
     /// The last log entry that no kept checkpoint needs, if there are enough checkpoints.
@@ -148,13 +185,19 @@ impl CheckpointStore {
     pub(crate) fn write(&self, meta: Meta, state: CheckpointWriter) -> io::Result<Checkpoint> {
         let closed = self.closed.lock();
         if *closed {
-            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the node is shutting down"));
+            return Err(io::Error::new(
+                io::ErrorKind::BrokenPipe,
+                "the node is shutting down",
+            ));
         }
         let checkpoint = match &self.folder {
             None => {
                 let mut bytes = Vec::new();
                 format::write(&mut bytes, &meta, state)?;
-                Checkpoint { len: bytes.len() as u64, source: Source::Memory(Arc::new(bytes)) }
+                Checkpoint {
+                    len: bytes.len() as u64,
+                    source: Source::Memory(Arc::new(bytes)),
+                }
             }
             Some(folder) => {
                 let mut unfinished = Unfinished::create(folder, &self.serial)?;
@@ -164,23 +207,33 @@ impl CheckpointStore {
                 unfinished.finish(&meta)?
             }
         };
-        self.put(Kept { meta, checkpoint: checkpoint.clone() });
+        self.put(Kept {
+            meta,
+            checkpoint: checkpoint.clone(),
+        });
         Ok(checkpoint)
     }
 
-    /// Restores the machine from a checkpoint of another node and keeps it as the only one, because the log continues
-    /// after it. Blocks. After an error the old state and checkpoints are kept.
+    /// Restores the machine from a checkpoint of another node and keeps it as the only one, because
+    /// the log continues after it. Blocks. After an error the old state and checkpoints are
+    /// kept.
     pub(crate) fn install(&self, from: &Checkpoint, machine: &mut dyn Machine) -> io::Result<Meta> {
         let closed = self.closed.lock();
         if *closed {
-            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the node is shutting down"));
+            return Err(io::Error::new(
+                io::ErrorKind::BrokenPipe,
+                "the node is shutting down",
+            ));
         }
         let meta = from.restore(machine)?;
         let checkpoint = match &self.folder {
             None => {
                 let mut bytes = Vec::new();
                 from.reader().read_to_end(&mut bytes)?;
-                Checkpoint { len: from.len, source: Source::Memory(Arc::new(bytes)) }
+                Checkpoint {
+                    len: from.len,
+                    source: Source::Memory(Arc::new(bytes)),
+                }
             }
             Some(folder) => {
                 let mut unfinished = Unfinished::create(folder, &self.serial)?;
@@ -189,8 +242,13 @@ impl CheckpointStore {
             }
         };
         let old = std::mem::take(&mut *self.kept.lock());
-        self.put(Kept { meta: meta.clone(), checkpoint });
-        old.iter().filter(|old| old.meta.last_log_id.index() != meta.last_log_id.index()).for_each(remove);
+        self.put(Kept {
+            meta: meta.clone(),
+            checkpoint,
+        });
+        old.iter()
+            .filter(|old| old.meta.last_log_id.index() != meta.last_log_id.index())
+            .for_each(remove);
         Ok(meta)
     }
 
@@ -203,7 +261,9 @@ impl CheckpointStore {
     pub(crate) fn receive(&self, len: u64) -> io::Result<Incoming> {
         let to = match &self.folder {
             Some(folder) => Destination::File(Unfinished::create(folder, &self.serial)?),
-            None if len > MEMORY_MAX => return Err(io::Error::other("the checkpoint is too long for memory")),
+            None if len > MEMORY_MAX => {
+                return Err(io::Error::other("the checkpoint is too long for memory"));
+            }
             None => Destination::Memory(Vec::new()),
         };
         Ok(Incoming { to, left: len, len })
@@ -238,9 +298,15 @@ fn tidy(folder: &dyn Folder) -> io::Result<Vec<String>> {
 }
 
 fn remove(old: &Kept) {
-    let Source::File { folder, name, .. } = &old.checkpoint.source else { return };
+    let Source::File { folder, name, .. } = &old.checkpoint.source else {
+        return;
+    };
     if let Err(error) = folder.remove(name) {
         let path = folder.path().join(name);
-        warn!(path = %path.display(), error = &error as &dyn std::error::Error, "could not delete an old checkpoint; delete it by hand");
+        warn!(
+            path = %path.display(),
+            error = &error as &dyn std::error::Error,
+            "could not delete an old checkpoint; delete it by hand"
+        );
     }
 }

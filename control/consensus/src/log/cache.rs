@@ -1,7 +1,7 @@
 //! The part of the log that is in memory: vote, bounds, and the newest entries. No disk, no clock.
 //!
-//! Only durable entries may leave memory; a read is split into the part in memory and the part that must come from
-//! disk. `store` writes, through `disk`.
+//! Only durable entries may leave memory; a read is split into the part in memory and the part that
+//! must come from disk. `store` writes, through `disk`.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,7 +20,10 @@ pub(crate) struct Limit {
 }
 
 /// For a log without a disk: entries never leave memory.
-pub(crate) const UNLIMITED: Limit = Limit { entries: usize::MAX, bytes: usize::MAX };
+pub(crate) const UNLIMITED: Limit = Limit {
+    entries: usize::MAX,
+    bytes: usize::MAX,
+};
 
 /// Vote, bounds and newest entries.
 pub(crate) struct LogCache {
@@ -31,14 +34,16 @@ pub(crate) struct LogCache {
     /// Consecutive; when not empty, its back is `last`.
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// The index of the first entry when nothing was purged. 0, unless the first append had another index.
+    /// The index of the first entry when nothing was purged. 0, unless the first append had
+    /// another index.
     origin: u64,
     /// Every entry below this index is durable.
     durable_end: u64,
     limit: Limit,
 }
 
-/// The result of a read: entries in memory, and the indexes before them that must be read from disk.
+/// The result of a read: entries in memory, and the indexes before them that must be read from
+/// disk.
 pub(crate) struct Found {
     /// Indexes to read from disk; may be empty.
     pub(crate) on_disk: Range<u64>,
@@ -47,7 +52,8 @@ pub(crate) struct Found {
 }
 
 impl LogCache {
-    /// Starts with the bounds of the file; its entries are read from disk until new ones are appended.
+    /// Starts with the bounds of the file; its entries are read from disk until new ones are
+    /// appended.
     pub(crate) fn new(
         vote: Option<Vote>,
         committed: Option<LogId>,
@@ -56,7 +62,17 @@ impl LogCache {
         limit: Limit,
     ) -> Self {
         let durable_end = last.next_index();
-        Self { vote, committed, purged, last, entries: VecDeque::new(), bytes: 0, origin: 0, durable_end, limit }
+        Self {
+            vote,
+            committed,
+            purged,
+            last,
+            entries: VecDeque::new(),
+            bytes: 0,
+            origin: 0,
+            durable_end,
+            limit,
+        }
     }
 
     /// Forgets everything but the vote.
@@ -64,7 +80,8 @@ impl LogCache {
         *self = Self::new(self.vote, None, None, None, self.limit);
     }
 
-    /// The index of the oldest entry in memory, or the one after the last entry when memory is empty.
+    /// The index of the oldest entry in memory, or the one after the last entry when memory is
+    /// empty.
     fn memory_start(&self) -> u64 {
         self.last.next_index() - self.entries.len() as u64
     }
@@ -73,7 +90,10 @@ impl LogCache {
     pub(crate) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries {
             let id = entry.log_id();
-            debug_assert!(self.last.is_none() || id.index() == self.last.next_index(), "the log has no holes");
+            debug_assert!(
+                self.last.is_none() || id.index() == self.last.next_index(),
+                "the log has no holes"
+            );
             if self.last.is_none() {
                 self.origin = id.index();
             }
@@ -89,7 +109,11 @@ impl LogCache {
         if end >= self.last.next_index() {
             return;
         }
-        while self.entries.back().is_some_and(|entry| entry.log_id().index() >= end) {
+        while self
+            .entries
+            .back()
+            .is_some_and(|entry| entry.log_id().index() >= end)
+        {
             if let Some(entry) = self.entries.pop_back() {
                 self.bytes -= weight(&entry);
             }
@@ -98,10 +122,14 @@ impl LogCache {
         self.durable_end = self.durable_end.min(end);
     }
 
-    /// Removes every entry up to and including `upto`. It may lie beyond the last entry: a checkpoint received from the
-    /// leader replaces the whole log.
+    /// Removes every entry up to and including `upto`. It may lie beyond the last entry: a
+    /// checkpoint received from the leader replaces the whole log.
     pub(crate) fn purge(&mut self, upto: LogId) {
-        while self.entries.front().is_some_and(|entry| entry.log_id().index() <= upto.index()) {
+        while self
+            .entries
+            .front()
+            .is_some_and(|entry| entry.log_id().index() <= upto.index())
+        {
             if let Some(entry) = self.entries.pop_front() {
                 self.bytes -= weight(&entry);
             }
@@ -115,14 +143,17 @@ impl LogCache {
         }
     }
 
-    /// Records that every entry below `end` is durable, and evicts the oldest durable entries that exceed the limits.
+    /// Records that every entry below `end` is durable, and evicts the oldest durable entries that
+    /// exceed the limits.
     pub(crate) fn durable(&mut self, end: u64) {
         self.durable_end = self.durable_end.max(end).min(self.last.next_index());
         while self.entries.len() > self.limit.entries || self.bytes > self.limit.bytes {
             if self.memory_start() >= self.durable_end {
                 break;
             }
-            let Some(entry) = self.entries.pop_front() else { break };
+            let Some(entry) = self.entries.pop_front() else {
+                break;
+            };
             self.bytes -= weight(&entry);
         }
     }
@@ -146,7 +177,10 @@ impl LogCache {
         } else {
             Vec::new()
         };
-        Found { on_disk: start.min(split)..split, in_memory }
+        Found {
+            on_disk: start.min(split)..split,
+            in_memory,
+        }
     }
 }
 
@@ -178,20 +212,44 @@ mod tests {
 
     #[test]
     fn only_durable_entries_leave_memory() {
-        let mut cache = LogCache::new(None, None, None, None, Limit { entries: 2, bytes: usize::MAX });
+        let mut cache = LogCache::new(
+            None,
+            None,
+            None,
+            None,
+            Limit {
+                entries: 2,
+                bytes: usize::MAX,
+            },
+        );
         cache.append(entries(0..6));
         assert_eq!(indexes(&cache.find(0..9).in_memory), [0, 1, 2, 3, 4, 5]);
         cache.durable(3);
         let found = cache.find(0..9);
-        assert_eq!((found.on_disk, indexes(&found.in_memory)), (0..3, vec![3, 4, 5]));
+        assert_eq!(
+            (found.on_disk, indexes(&found.in_memory)),
+            (0..3, vec![3, 4, 5])
+        );
         cache.durable(6);
         let found = cache.find(0..9);
-        assert_eq!((found.on_disk, indexes(&found.in_memory)), (0..4, vec![4, 5]));
+        assert_eq!(
+            (found.on_disk, indexes(&found.in_memory)),
+            (0..4, vec![4, 5])
+        );
     }
 
     #[test]
     fn a_late_flush_of_cut_entries_does_not_make_new_ones_durable() {
-        let mut cache = LogCache::new(None, None, None, None, Limit { entries: 0, bytes: 0 });
+        let mut cache = LogCache::new(
+            None,
+            None,
+            None,
+            None,
+            Limit {
+                entries: 0,
+                bytes: 0,
+            },
+        );
         cache.append(entries(0..6));
         cache.truncate_after(Some(log_id::<Types>(1, 1, 2)));
         cache.durable(6);
@@ -211,8 +269,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever was appended, flushed, cut and purged: a read covers exactly the part of the range that
-        /// the log holds, once, in order.
+        /// Whatever was appended, flushed, cut and purged: a read covers exactly the part of the
+        /// range that the log holds, once, in order.
         #[test]
         fn a_read_covers_the_log_exactly(
             steps in prop::collection::vec((0u8..4, 1u64..6), 1..40),

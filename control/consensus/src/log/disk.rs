@@ -1,8 +1,8 @@
 //! The thread that writes the log.
 //!
-//! It takes the queued appends, up to a limit, writes them as one record with one sync, and then reports them durable, in
-//! order. The first write error is final: every later write gets the same error, because a disk that failed once may have
-//! dropped earlier writes. Used by `store` only.
+//! It takes the queued appends, up to a limit, writes them as one record with one sync, and then
+//! reports them durable, in order. The first write error is final: every later write gets the same
+//! error, because a disk that failed once may have dropped earlier writes. Used by `store` only.
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -33,8 +33,8 @@ pub(super) type Done = oneshot::Sender<io::Result<()>>;
 
 /// A command for the thread.
 pub(super) enum Write {
-    /// Entries, and the committed position. The position never causes a sync of its own: if it is too old after a
-    /// crash, a leader confirms the rest.
+    /// Entries, and the committed position. The position never causes a sync of its own: if it is
+    /// too old after a crash, a leader confirms the rest.
     Append(Vec<Entry>, Option<LogId>, IOFlushed<Types>),
     Vote(Vote, Done),
     /// Removes the entries after this one.
@@ -72,17 +72,36 @@ impl Disk {
         let (queue, commands) = mpsc::channel(QUEUE_MAX);
         let (folder, index) = (Arc::clone(&files.folder), Arc::clone(&files.index));
         let (salt, writing) = (files.manifest.salt, WritingSince::default());
-        let writer = Writer { files, cache, commands, next: None, failure: None, writing: Arc::clone(&writing) };
+        let writer = Writer {
+            files,
+            cache,
+            commands,
+            next: None,
+            failure: None,
+            writing: Arc::clone(&writing),
+        };
         match folder.latency() {
             Some(_) => drop(tokio::spawn(writer.run_as_task())),
-            None => drop(thread::Builder::new().name("callboard-log".into()).spawn(|| writer.run_as_thread())?),
+            None => drop(
+                thread::Builder::new()
+                    .name("callboard-log".into())
+                    .spawn(|| writer.run_as_thread())?,
+            ),
         }
-        Ok(Self { folder, salt, index, queue, writing })
+        Ok(Self {
+            folder,
+            salt,
+            index,
+            queue,
+            writing,
+        })
     }
 
     /// How long the current write has been running; zero between writes.
     pub(super) fn write_time(&self) -> Duration {
-        self.writing.lock().map_or(Duration::ZERO, |since| since.elapsed())
+        self.writing
+            .lock()
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Queues a write, waiting while the queue is full.
@@ -106,7 +125,12 @@ impl Disk {
     pub(super) fn bytes_before(&self, index: u64) -> io::Result<u64> {
         let needed = self.index.lock().first_needed(index);
         let is_before = |name: &String| segment_number(name).is_some_and(|number| number < needed);
-        self.folder.list()?.into_iter().filter(is_before).map(|name| self.folder.open(&name)?.size()).sum()
+        self.folder
+            .list()?
+            .into_iter()
+            .filter(is_before)
+            .map(|name| self.folder.open(&name)?.size())
+            .sum()
     }
 
     pub(super) async fn read(&self, view: View) -> io::Result<Vec<Entry>> {
@@ -127,7 +151,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// A thread of its own, so that a disk that hangs keeps neither the runtime nor the process from ending.
+    /// A thread of its own, so that a disk that hangs keeps neither the runtime nor the process
+    /// from ending.
     fn run_as_thread(mut self) {
         while let Some(write) = self.next.take().or_else(|| self.commands.blocking_recv()) {
             *self.writing.lock() = Some(Instant::now());
@@ -140,7 +165,11 @@ impl Writer {
     /// The same loop for a simulated directory, whose calls do not block.
     async fn run_as_task(mut self) {
         loop {
-            let next = if self.next.is_some() { self.next.take() } else { self.commands.recv().await };
+            let next = if self.next.is_some() {
+                self.next.take()
+            } else {
+                self.commands.recv().await
+            };
             let Some(write) = next else { return };
             *self.writing.lock() = Some(Instant::now());
             tokio::time::sleep(self.files.folder.latency().unwrap_or_default()).await;
@@ -155,8 +184,12 @@ impl Writer {
         match write {
             Write::Append(entries, committed, done) => self.append(entries, committed, done),
             Write::Vote(vote, done) => drop(done.send(self.attempt(|files| files.vote(vote)))),
-            Write::TruncateAfter(keep, done) => drop(done.send(self.attempt(|files| files.truncate_after(keep)))),
-            Write::Repaired { has_peers, done } => drop(done.send(self.attempt(|files| files.repaired(has_peers)))),
+            Write::TruncateAfter(keep, done) => {
+                drop(done.send(self.attempt(|files| files.truncate_after(keep))))
+            }
+            Write::Repaired { has_peers, done } => {
+                drop(done.send(self.attempt(|files| files.repaired(has_peers))))
+            }
             // The next write reports a failure.
             Write::Purge(upto) => drop(self.attempt(|files| files.purge(upto))),
             Write::FreeSpace(done) => drop(done.send(self.attempt(|files| {
@@ -177,7 +210,12 @@ impl Writer {
     }
 
     /// Writes entries together with those that are queued right behind them.
-    fn append(&mut self, mut entries: Vec<Entry>, mut committed: Option<LogId>, done: IOFlushed<Types>) {
+    fn append(
+        &mut self,
+        mut entries: Vec<Entry>,
+        mut committed: Option<LogId>,
+        done: IOFlushed<Types>,
+    ) {
         let mut callbacks = vec![done];
         let mut bytes: usize = entries.iter().map(weight).sum();
         while bytes < GROUP_BYTES_MAX {
@@ -211,7 +249,10 @@ impl Writer {
         }
         change(&mut self.files).inspect_err(|source| {
             let error = source as &dyn std::error::Error;
-            error!(error, "log write failed; this node accepts no more writes until it is restarted");
+            error!(
+                error,
+                "log write failed; this node accepts no more writes until it is restarted"
+            );
             self.failure = Some(copy(source));
         })
     }

@@ -1,4 +1,5 @@
-//! Changes the files of the log. Every call blocks until its change is durable; after an error, none may follow.
+//! Changes the files of the log. Every call blocks until its change is durable; after an error,
+//! none may follow.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,10 +18,11 @@ use crate::file_names::{segment_name, segment_number};
 use crate::folder::{File, Folder, find};
 use crate::types::{Entry, LogId, Vote};
 
-/// How far a segment is filled with zeros ahead of the records. A sync within that space changes no metadata, and so does
-/// not wait for the journal of the file system.
+/// How far a segment is filled with zeros ahead of the records. A sync within that space changes no
+/// metadata, and so does not wait for the journal of the file system.
 const AHEAD: u64 = 256 << 10;
-/// Zeros are written in small pieces, because the system caches a large write as one unit and visits all of it at a sync.
+/// Zeros are written in small pieces, because the system caches a large write as one unit and
+/// visits all of it at a sync.
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 /// The maximum capacity that the encoding buffer keeps between records.
 const BUFFER_MAX: usize = 256 << 10;
@@ -46,22 +48,36 @@ pub(crate) struct Files {
 
 impl Files {
     /// Starts an empty log.
-    pub(super) fn create(folder: Arc<dyn Folder>, manifest: Manifest, segment_bytes: u64) -> io::Result<Self> {
-        let scan = Scan { end: manifest.start, ..Scan::default() };
+    pub(super) fn create(
+        folder: Arc<dyn Folder>,
+        manifest: Manifest,
+        segment_bytes: u64,
+    ) -> io::Result<Self> {
+        let scan = Scan {
+            end: manifest.start,
+            ..Scan::default()
+        };
         let mut files = Self::resume(folder, manifest, scan, segment_bytes)?;
         files.manifest.write(&*files.folder)?;
         files.folder.sync()?;
         Ok(files)
     }
 
-    /// Continues after the records of a scan, and deletes all that follows them or is not in the manifest.
+    /// Continues after the records of a scan, and deletes all that follows them or is not in the
+    /// manifest.
     pub(super) fn resume(
         folder: Arc<dyn Folder>,
         manifest: Manifest,
         scan: Scan,
         segment_bytes: u64,
     ) -> io::Result<Self> {
-        let Scan { index, last, committed, end, .. } = scan;
+        let Scan {
+            index,
+            last,
+            committed,
+            end,
+            ..
+        } = scan;
         let name = segment_name(end.segment);
         let active = find(&*folder, &name)?.map_or_else(|| folder.create(&name), Ok)?;
         active.truncate(end.offset)?;
@@ -71,7 +87,9 @@ impl Files {
         mark.set(end)?;
         mark.sync()?;
         for name in folder.list()? {
-            if segment_number(&name).is_some_and(|number| !(manifest.start.segment..=end.segment).contains(&number)) {
+            if segment_number(&name)
+                .is_some_and(|number| !(manifest.start.segment..=end.segment).contains(&number))
+            {
                 folder.remove(&name)?;
             }
         }
@@ -92,9 +110,15 @@ impl Files {
     }
 
     /// Appends consecutive entries with one sync.
-    pub(super) fn append(&mut self, entries: Vec<Entry>, committed: Option<LogId>) -> io::Result<()> {
+    pub(super) fn append(
+        &mut self,
+        entries: Vec<Entry>,
+        committed: Option<LogId>,
+    ) -> io::Result<()> {
         let has_peers = entries.iter().rev().find_map(|entry| match &entry.payload {
-            EntryPayload::Membership(members) => Some(members.voter_ids().any(|id| id != self.manifest.node_id)),
+            EntryPayload::Membership(members) => {
+                Some(members.voter_ids().any(|id| id != self.manifest.node_id))
+            }
             _ => None,
         });
         if has_peers.is_some() && has_peers != self.manifest.has_peers {
@@ -122,10 +146,13 @@ impl Files {
 
     /// Records that the repair is complete.
     pub(super) fn repaired(&mut self, has_peers: bool) -> io::Result<()> {
-        self.update(|manifest| (manifest.repair, manifest.has_peers) = (Repair::None, Some(has_peers)))
+        self.update(|manifest| {
+            (manifest.repair, manifest.has_peers) = (Repair::None, Some(has_peers))
+        })
     }
 
-    /// Removes the entries up to and including the given entry. [`Self::delete_garbage`] frees their space.
+    /// Removes the entries up to and including the given entry. [`Self::delete_garbage`] frees
+    /// their space.
     pub(super) fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.remove_before(upto.index + 1, self.manifest.purged.max(Some(upto)))
     }
@@ -138,7 +165,10 @@ impl Files {
     fn remove_before(&mut self, first_kept: u64, purged: Option<LogId>) -> io::Result<()> {
         let (readers, start) = {
             let mut index = self.index.lock();
-            (index.purge(first_kept), index.first().map_or(self.end, |(_, start)| start))
+            (
+                index.purge(first_kept),
+                index.first().map_or(self.end, |(_, start)| start),
+            )
         };
         let unused = self.manifest.start.segment..start.segment;
         self.update(|manifest| {
@@ -151,15 +181,23 @@ impl Files {
 
     /// Deletes one purged segment, so that no write waits for many. Returns whether to call again.
     pub(super) fn delete_garbage(&mut self) -> bool {
-        let unread = self.garbage.front_mut().filter(|(_, readers)| Arc::strong_count(readers) == 1);
-        let Some((segments, _)) = unread else { return false };
+        let unread = self
+            .garbage
+            .front_mut()
+            .filter(|(_, readers)| Arc::strong_count(readers) == 1);
+        let Some((segments, _)) = unread else {
+            return false;
+        };
         let Some(name) = segments.next().map(segment_name) else {
             self.garbage.pop_front();
             return true;
         };
         if let Err(error) = self.folder.remove(&name) {
             let error = &error as &dyn std::error::Error;
-            warn!(file = name, error, "could not delete a purged log file; the next start tries again");
+            warn!(
+                file = name,
+                error, "could not delete a purged log file; the next start tries again"
+            );
         }
         true
     }
@@ -208,10 +246,14 @@ impl Files {
     }
 
     fn allocate(&mut self) -> io::Result<()> {
-        let (wanted, piece) = ((self.allocated + AHEAD).min(self.segment_bytes), ZEROS.len() as u64);
+        let (wanted, piece) = (
+            (self.allocated + AHEAD).min(self.segment_bytes),
+            ZEROS.len() as u64,
+        );
         while self.allocated < wanted {
             let length = (piece - self.allocated % piece).min(wanted - self.allocated);
-            self.active.write_at(self.allocated, &ZEROS[..length as usize])?;
+            self.active
+                .write_at(self.allocated, &ZEROS[..length as usize])?;
             self.allocated += length;
         }
         Ok(())
@@ -221,7 +263,13 @@ impl Files {
         let Position { segment, offset } = self.end;
         self.active = self.folder.create(&segment_name(segment + 1))?;
         self.folder.sync()?;
-        (self.end, self.allocated) = (Position { segment: segment + 1, offset: 0 }, 0);
+        (self.end, self.allocated) = (
+            Position {
+                segment: segment + 1,
+                offset: 0,
+            },
+            0,
+        );
         self.update(|manifest| manifest.sealed.push(offset))
     }
 }

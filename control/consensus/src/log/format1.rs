@@ -1,8 +1,9 @@
 //! Converts the log from and to format 1, the redb database of release 0.3.0.
 //!
-//! The file of the database decides which format counts. A conversion writes the other format completely and then
-//! replaces that file by a rename, so it may be interrupted anywhere. In format 2 the file is a note: release 0.3.0 cannot
-//! open it, whereas it would start with an empty log if there were no such file.
+//! The file of the database decides which format counts. A conversion writes the other format
+//! completely and then replaces that file by a rename, so it may be interrupted anywhere. In format
+//! 2 the file is a note: release 0.3.0 cannot open it, whereas it would start with an empty log if
+//! there were no such file.
 
 use std::io;
 use std::sync::Arc;
@@ -27,8 +28,9 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 /// The first byte of every value.
 const VERSION: u8 = 1;
 
-const NOTE: &str = "The log of this data directory is in the files log-*. Keep this file: it stops Callboard 0.3.0, which \
-                    cannot read them.\nTo go back to 0.3.0, run `callboard data-dir downgrade` of the newer release.\n";
+const NOTE: &str = "The log of this data directory is in the files log-*. Keep this file: it \
+                    stops Callboard 0.3.0, which cannot read them.\nTo go back to 0.3.0, run \
+                    `callboard data-dir downgrade` of the newer release.\n";
 /// No database is shorter than its first page.
 const DATABASE_MIN: u64 = 4096;
 /// How many bytes of entries are converted at a time.
@@ -45,11 +47,13 @@ pub(crate) enum Occupant {
 }
 
 pub(crate) fn occupant(folder: &dyn Folder) -> io::Result<Occupant> {
-    Ok(match find(folder, LOG)?.map_or(Ok(0), |file| file.size())? {
-        0 => Occupant::None,
-        1..DATABASE_MIN => Occupant::Note,
-        _ => Occupant::Database,
-    })
+    Ok(
+        match find(folder, LOG)?.map_or(Ok(0), |file| file.size())? {
+            0 => Occupant::None,
+            1..DATABASE_MIN => Occupant::Note,
+            _ => Occupant::Database,
+        },
+    )
 }
 
 /// Puts the note in the place of the database.
@@ -63,13 +67,19 @@ pub(super) fn leave_note(folder: &dyn Folder) -> io::Result<()> {
 
 /// Converts the database to segments.
 pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Result<()> {
-    let database = Database::builder().set_cache_size(CACHE_BYTES).open(folder.path().join(LOG)).map_err(failed)?;
+    let database = Database::builder()
+        .set_cache_size(CACHE_BYTES)
+        .open(folder.path().join(LOG))
+        .map_err(failed)?;
     let read = database.begin_read().map_err(failed)?;
     let meta = read.open_table(META).map_err(failed)?;
-    let mut manifest = Manifest::new(get(&meta, "node_id")?.ok_or_else(|| invalid("it has no identity"))?);
+    let mut manifest =
+        Manifest::new(get(&meta, "node_id")?.ok_or_else(|| invalid("it has no identity"))?);
     (manifest.vote, manifest.purged) = (get(&meta, "vote")?, get(&meta, "purged")?);
     if Manifest::read(&**folder)?.is_some_and(|other| other.node_id != manifest.node_id) {
-        return Err(invalid("it belongs to another node than the files log-*; remove the one or the others"));
+        return Err(invalid(
+            "it belongs to another node than the files log-*; remove the one or the others",
+        ));
     }
     // Segments from an interrupted conversion are outdated: release 0.3.0 may have run since.
     delete_segments(&**folder)?;
@@ -77,7 +87,12 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     let mut files = Files::create(Arc::clone(folder), manifest, segment_bytes)?;
     let (mut entries, mut bytes) = (Vec::new(), 0);
     // An interrupted purge leaves earlier entries.
-    for row in read.open_table(ENTRIES).map_err(failed)?.range(last.next_index()..).map_err(failed)? {
+    for row in read
+        .open_table(ENTRIES)
+        .map_err(failed)?
+        .range(last.next_index()..)
+        .map_err(failed)?
+    {
         let (_, value) = row.map_err(failed)?;
         let entry: Entry = decode(value.value())?;
         if entry.log_id.index != last.next_index() {
@@ -98,19 +113,33 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     }
     drop((meta, read, database));
     leave_note(&**folder)?;
-    info!(folder = %folder.path().display(), "converted the log; `callboard data-dir downgrade` converts it back for 0.3.0");
+    info!(
+        folder = %folder.path().display(),
+        "converted the log; `callboard data-dir downgrade` converts it back for 0.3.0"
+    );
     Ok(())
 }
 
 /// Converts the segments to a database.
 pub(crate) fn downgrade(files: Files) -> io::Result<()> {
-    let Files { folder, manifest, index, found: (last, committed), .. } = files;
+    let Files {
+        folder,
+        manifest,
+        index,
+        found: (last, committed),
+        ..
+    } = files;
     if manifest.repair != Repair::None {
-        return Err(io::Error::other("the log was damaged; run the server until it has been repaired"));
+        return Err(io::Error::other(
+            "the log was damaged; run the server until it has been repaired",
+        ));
     }
     let file = folder.create(UNFINISHED_LOG)?;
     let path = folder.path().join(UNFINISHED_LOG);
-    let database = Database::builder().set_cache_size(CACHE_BYTES).create(path).map_err(failed)?;
+    let database = Database::builder()
+        .set_cache_size(CACHE_BYTES)
+        .create(path)
+        .map_err(failed)?;
     let write = database.begin_write().map_err(failed)?;
     {
         let mut meta = write.open_table(META).map_err(failed)?;
@@ -123,7 +152,9 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
         while !left.is_empty() {
             let view = index.lock().view(left.clone(), STEP_BYTES as u64);
             for entry in view.read(&*folder, manifest.salt)? {
-                table.insert(entry.log_id.index, encode(&entry)?.as_slice()).map_err(failed)?;
+                table
+                    .insert(entry.log_id.index, encode(&entry)?.as_slice())
+                    .map_err(failed)?;
             }
             left.start = view.entries.end;
         }
@@ -138,7 +169,11 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
 /// Deletes the files of format 2, once the name of the database is durable.
 fn delete_segments(folder: &dyn Folder) -> io::Result<()> {
     folder.sync()?;
-    folder.list()?.iter().filter(|name| is_log_file(name)).try_for_each(|name| folder.remove(name))?;
+    folder
+        .list()?
+        .iter()
+        .filter(|name| is_log_file(name))
+        .try_for_each(|name| folder.remove(name))?;
     folder.sync()
 }
 
@@ -157,7 +192,10 @@ fn get<T: DeserializeOwned>(
     meta: &impl ReadableTable<&'static str, &'static [u8]>,
     key: &str,
 ) -> io::Result<Option<T>> {
-    meta.get(key).map_err(failed)?.map(|value| decode(value.value())).transpose()
+    meta.get(key)
+        .map_err(failed)?
+        .map(|value| decode(value.value()))
+        .transpose()
 }
 
 fn put(
@@ -166,7 +204,9 @@ fn put(
     value: Option<impl Serialize>,
 ) -> io::Result<()> {
     let Some(value) = value else { return Ok(()) };
-    meta.insert(key, encode(&value)?.as_slice()).map(drop).map_err(failed)
+    meta.insert(key, encode(&value)?.as_slice())
+        .map(drop)
+        .map_err(failed)
 }
 
 fn invalid(reason: impl std::fmt::Display) -> io::Error {

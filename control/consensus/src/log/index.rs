@@ -39,32 +39,49 @@ impl Index {
             Record::TruncateAfter(keep) => return self.truncate(keep.next_index()),
             Record::Append { entries, .. } => entries,
         };
-        let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return };
+        let Some(first) = entries.first().map(|entry| entry.log_id.index) else {
+            return;
+        };
         let entries = first..first + entries.len() as u64;
         // After a checkpoint from the leader, the log continues at a later entry.
         if self.runs.back().is_some_and(|run| run.entries.end != first) {
             self.runs.clear();
         }
-        let is_before = |run: &Run| Position { offset: run.start.offset + run.bytes, ..run.start } == start;
+        let is_before = |run: &Run| {
+            Position {
+                offset: run.start.offset + run.bytes,
+                ..run.start
+            } == start
+        };
         match self.runs.back_mut() {
             Some(run) if run.bytes < RUN_BYTES && is_before(run) => {
                 run.entries.end = entries.end;
                 run.bytes += bytes;
             }
-            _ => self.runs.push_back(Run { entries, start, bytes }),
+            _ => self.runs.push_back(Run {
+                entries,
+                start,
+                bytes,
+            }),
         }
     }
 
     fn truncate(&mut self, end: u64) {
-        self.runs.truncate(self.runs.partition_point(|run| run.entries.start < end));
+        self.runs
+            .truncate(self.runs.partition_point(|run| run.entries.start < end));
         if let Some(run) = self.runs.back_mut() {
             run.entries.end = run.entries.end.min(end);
         }
     }
 
-    /// Forgets the runs that end before an entry. The returned value is shared with the views that may still read them.
+    /// Forgets the runs that end before an entry. The returned value is shared with the views that
+    /// may still read them.
     pub(super) fn purge(&mut self, first_kept: u64) -> Arc<()> {
-        self.runs.drain(..self.runs.partition_point(|run| run.entries.end <= first_kept));
+        self.runs.drain(
+            ..self
+                .runs
+                .partition_point(|run| run.entries.end <= first_kept),
+        );
         std::mem::take(&mut self.readers)
     }
 
@@ -75,13 +92,19 @@ impl Index {
 
     /// The first segment that would remain after a purge, or an earlier one.
     pub(super) fn first_needed(&self, first_kept: u64) -> u64 {
-        let run = self.runs.iter().find(|run| run.entries.end > first_kept).or(self.runs.back());
+        let run = self
+            .runs
+            .iter()
+            .find(|run| run.entries.end > first_kept)
+            .or(self.runs.back());
         run.map_or(0, |run| run.start.segment)
     }
 
     /// A view of a range of entries, limited to about `bytes_max`.
     pub(super) fn view(&self, mut entries: Range<u64>, bytes_max: u64) -> View {
-        let from = self.runs.partition_point(|run| run.entries.end <= entries.start);
+        let from = self
+            .runs
+            .partition_point(|run| run.entries.end <= entries.start);
         let (mut runs, mut bytes) = (Vec::new(), 0);
         for run in self.runs.range(from..) {
             if run.entries.start >= entries.end || bytes >= bytes_max {
@@ -91,7 +114,11 @@ impl Index {
             bytes += run.bytes;
             runs.push(run.clone());
         }
-        View { entries, runs, _reader: Arc::clone(&self.readers) }
+        View {
+            entries,
+            runs,
+            _reader: Arc::clone(&self.readers),
+        }
     }
 }
 
@@ -109,19 +136,42 @@ impl View {
         let mut found = Vec::new();
         for run in &self.runs {
             let (name, mut at) = (segment_name(run.start.segment), run.start);
-            let mut from = BufReader::with_capacity(32 << 10, Cursor { file: folder.open(&name)?, offset: at.offset });
+            let mut from = BufReader::with_capacity(
+                32 << 10,
+                Cursor {
+                    file: folder.open(&name)?,
+                    offset: at.offset,
+                },
+            );
             let is_wanted = |index| run.entries.contains(&index) && self.entries.contains(&index);
             while at.offset < run.start.offset + run.bytes {
-                let Some((Record::Append { entries, .. }, bytes)) = record::decode(&mut from, at.seed(salt))? else {
+                let Some((Record::Append { entries, .. }, bytes)) =
+                    record::decode(&mut from, at.seed(salt))?
+                else {
                     let path = folder.path().join(name);
-                    return Err(invalid(format!("log file {} is damaged at byte {}", path.display(), at.offset)));
+                    return Err(invalid(format!(
+                        "log file {} is damaged at byte {}",
+                        path.display(),
+                        at.offset
+                    )));
                 };
-                found.extend(entries.into_iter().filter(|entry| is_wanted(entry.log_id.index)));
+                found.extend(
+                    entries
+                        .into_iter()
+                        .filter(|entry| is_wanted(entry.log_id.index)),
+                );
                 at.offset += bytes;
             }
         }
-        if !found.iter().map(|entry| entry.log_id.index).eq(self.entries.clone()) {
-            return Err(invalid(format!("some of the log entries {:?} are missing", self.entries)));
+        if !found
+            .iter()
+            .map(|entry| entry.log_id.index)
+            .eq(self.entries.clone())
+        {
+            return Err(invalid(format!(
+                "some of the log entries {:?} are missing",
+                self.entries
+            )));
         }
         Ok(found)
     }

@@ -1,7 +1,8 @@
 //! The log's metadata: identity, vote, purged position and segments.
 //!
-//! Other nodes can send lost entries again, but not this node's identity or vote. The manifest is therefore kept twice.
-//! The copies are written one after the other, so one of them is whole at any time.
+//! Other nodes can send lost entries again, but not this node's identity or vote. The manifest is
+//! therefore kept twice. The copies are written one after the other, so one of them is whole at any
+//! time.
 
 use std::io;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ pub(super) struct Manifest {
     pub(super) repair: Repair,
     /// Where the first record begins.
     pub(super) start: Position,
-    /// The end offset of each full segment, beginning with the segment of `start`. The next segment is the active one.
+    /// The end offset of each full segment, beginning with the segment of `start`. The next
+    /// segment is the active one.
     pub(super) sealed: Vec<u64>,
 }
 
@@ -60,24 +62,31 @@ impl Manifest {
             purged: None,
             has_peers: None,
             repair: Repair::None,
-            start: Position { segment: 1, offset: 0 },
+            start: Position {
+                segment: 1,
+                offset: 0,
+            },
             sealed: Vec::new(),
         }
     }
 
     /// Reads the newer intact copy; `None` if neither is intact.
     pub(super) fn read(folder: &dyn Folder) -> io::Result<Option<Self>> {
-        let copies = [read::<Self>(folder, MANIFESTS[0], 0)?, read(folder, MANIFESTS[1], 0)?];
+        let copies = [
+            read::<Self>(folder, MANIFESTS[0], 0)?,
+            read(folder, MANIFESTS[1], 0)?,
+        ];
         match copies.into_iter().flatten().max_by_key(|copy| copy.serial) {
-            Some(Self { format, .. }) if format != FORMAT => {
-                Err(io::Error::new(io::ErrorKind::Unsupported, format!("format {format} needs a newer release")))
-            }
+            Some(Self { format, .. }) if format != FORMAT => Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                format!("format {format} needs a newer release"),
+            )),
             newest => Ok(newest),
         }
     }
 
-    /// Replaces a copy that differs from this manifest as it was read. Call before the first [`Self::write`], which
-    /// relies on the second copy while it replaces the first.
+    /// Replaces a copy that differs from this manifest as it was read. Call before the first
+    /// [`Self::write`], which relies on the second copy while it replaces the first.
     pub(super) fn mend_copies(&self, folder: &dyn Folder) -> io::Result<()> {
         let mut differing = Vec::new();
         for name in MANIFESTS {
@@ -87,19 +96,26 @@ impl Manifest {
                 Some(_) => differing.push(name),
                 None => {
                     let path = folder.path().join(name);
-                    warn!(path = %path.display(), "a file of the log is damaged or incomplete; restoring it from its copy");
+                    warn!(
+                        path = %path.display(),
+                        "a file of the log is damaged or incomplete; restoring it from its copy"
+                    );
                     differing.push(name);
                 }
             }
         }
-        differing.into_iter().try_for_each(|name| self.write_copy(folder, name))?;
+        differing
+            .into_iter()
+            .try_for_each(|name| self.write_copy(folder, name))?;
         folder.sync()
     }
 
     /// Makes the manifest durable.
     pub(super) fn write(&mut self, folder: &dyn Folder) -> io::Result<()> {
         self.serial += 1;
-        MANIFESTS.into_iter().try_for_each(|name| self.write_copy(folder, name))
+        MANIFESTS
+            .into_iter()
+            .try_for_each(|name| self.write_copy(folder, name))
     }
 
     fn write_copy(&self, folder: &dyn Folder, name: &str) -> io::Result<()> {
@@ -117,16 +133,17 @@ impl Manifest {
 
     /// Forgets the records before a position.
     pub(super) fn start_at(&mut self, start: Position) {
-        self.sealed.drain(..(start.segment - self.start.segment) as usize);
+        self.sealed
+            .drain(..(start.segment - self.start.segment) as usize);
         self.start = start;
     }
 }
 
-/// A position up to which records are durable. It tells a damaged or missing end of the log from a write that a crash
-/// interrupted.
+/// A position up to which records are durable. It tells a damaged or missing end of the log from a
+/// write that a crash interrupted.
 ///
-/// The mark is written after every sync of a segment and before the acknowledgement, but not synced itself: it is exact
-/// after the end of a process, and may be too low after a power failure.
+/// The mark is written after every sync of a segment and before the acknowledgement, but not synced
+/// itself: it is exact after the end of a process, and may be too low after a power failure.
 pub(super) struct EndMark {
     file: Arc<dyn File>,
     salt: u64,
@@ -159,6 +176,8 @@ impl EndMark {
 
 /// Reads a file of one record; `None` if it is missing or damaged.
 fn read<T: DeserializeOwned>(folder: &dyn Folder, name: &str, seed: u64) -> io::Result<Option<T>> {
-    let Some(file) = find(folder, name)? else { return Ok(None) };
+    let Some(file) = find(folder, name)? else {
+        return Ok(None);
+    };
     Ok(record::decode(&mut Cursor { file, offset: 0 }, seed)?.map(|(content, _)| content))
 }

@@ -1,7 +1,8 @@
 //! The log: entries, vote, committed position and purged position.
 //!
-//! The newest entries are in memory (`cache`), all of them in append-only files (`disk`); `store` combines both for the
-//! consensus engine. Without a data directory there is no `disk` and every entry stays in memory.
+//! The newest entries are in memory (`cache`), all of them in append-only files (`disk`); `store`
+//! combines both for the consensus engine. Without a data directory there is no `disk` and every
+//! entry stays in memory.
 //!
 //! | File | Content | Module |
 //! | --- | --- | --- |
@@ -10,7 +11,8 @@
 //! | `log-end.meta` | a position up to which records are known to be durable | `manifest` |
 //! | `log.redb` | the log of format 1, or a note in its place that release 0.3.0 refuses | `format1` |
 //!
-//! A start reads everything (`scan`), decides what to do about damage (`open`), and goes on appending (`files`).
+//! A start reads everything (`scan`), decides what to do about damage (`open`), and goes on
+//! appending (`files`).
 
 pub(crate) mod cache;
 mod disk;

@@ -39,7 +39,11 @@ pub(crate) struct Inspected {
 
 impl Inspected {
     /// Reads the log. `fresh_id` becomes the node's identity when there is no log yet. Blocks.
-    pub(crate) fn read(folder: Arc<dyn Folder>, fresh_id: u64, segment_bytes: u64) -> io::Result<Self> {
+    pub(crate) fn read(
+        folder: Arc<dyn Folder>,
+        fresh_id: u64,
+        segment_bytes: u64,
+    ) -> io::Result<Self> {
         let occupant = format1::occupant(&*folder)?;
         if occupant == Occupant::Database {
             format1::migrate(&folder, segment_bytes)?;
@@ -51,8 +55,8 @@ impl Inspected {
             }
             None => {
                 let reason = format!(
-                    "both {} are damaged or missing; empty the data directory, then let this server join its cluster again \
-                     or restore a snapshot",
+                    "both {} are damaged or missing; empty the data directory, then let this \
+                     server join its cluster again or restore a snapshot",
                     MANIFESTS.join(" and ")
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
@@ -63,7 +67,12 @@ impl Inspected {
             format1::leave_note(&*folder)?;
         }
         let scan = Scan::read(&*folder, &manifest)?;
-        Ok(Self { folder, manifest, scan, segment_bytes })
+        Ok(Self {
+            folder,
+            manifest,
+            scan,
+            segment_bytes,
+        })
     }
 
     pub(crate) fn node_id(&self) -> u64 {
@@ -81,46 +90,100 @@ impl Inspected {
     /// Makes the log writable. `checkpoint` describes the newest intact checkpoint. Blocks.
     pub(crate) fn open(mut self, checkpoint: &Meta, loss: Loss) -> Result<Files, Error> {
         let folder = self.folder.path().to_owned();
-        let unusable = |source| Error::DataDir { path: folder.clone(), source };
-        let (path, offset) = (folder.join(segment_name(self.scan.end.segment)), self.scan.end.offset);
+        let unusable = |source| Error::DataDir {
+            path: folder.clone(),
+            source,
+        };
+        let (path, offset) = (
+            folder.join(segment_name(self.scan.end.segment)),
+            self.scan.end.offset,
+        );
         if self.is_damaged() && self.skip_damage(checkpoint.last_log_id).map_err(unusable)? {
-            warn!(path = %path.display(), offset, "the log is damaged in a part that a checkpoint replaces; check the disk");
+            warn!(
+                path = %path.display(),
+                offset,
+                "the log is damaged in a part that a checkpoint replaces; check the disk"
+            );
         }
-        let (path, offset) = (folder.join(segment_name(self.scan.end.segment)), self.scan.end.offset);
-        let intact = self.scan.last.index().max(checkpoint.last_log_id.index()).unwrap_or(0);
+        let (path, offset) = (
+            folder.join(segment_name(self.scan.end.segment)),
+            self.scan.end.offset,
+        );
+        let intact = self
+            .scan
+            .last
+            .index()
+            .max(checkpoint.last_log_id.index())
+            .unwrap_or(0);
         match self.scan.rest {
             Rest::Nothing => {}
             Rest::Interrupted => {
-                warn!(path = %path.display(), offset, "the log ends with an interrupted write; discarding it");
+                warn!(
+                    path = %path.display(),
+                    offset,
+                    "the log ends with an interrupted write; discarding it"
+                );
             }
             Rest::Damaged { .. } if self.has_peers(checkpoint) => {
-                error!(path = %path.display(), offset, intact, "the log is damaged; fetching the rest from the leader");
+                error!(
+                    path = %path.display(),
+                    offset,
+                    intact,
+                    "the log is damaged; fetching the rest from the leader"
+                );
                 self.remove_damage(Repair::Truncating).map_err(unusable)?;
             }
             Rest::Damaged { .. } if loss == Loss::Accepted => {
-                warn!(path = %path.display(), offset, intact, "the log is damaged; discarding the rest");
+                warn!(
+                    path = %path.display(),
+                    offset,
+                    intact,
+                    "the log is damaged; discarding the rest"
+                );
                 self.remove_damage(Repair::None).map_err(unusable)?;
             }
-            Rest::Damaged { .. } => return Err(Error::LogDamaged { path, offset, intact }),
+            Rest::Damaged { .. } => {
+                return Err(Error::LogDamaged {
+                    path,
+                    offset,
+                    intact,
+                });
+            }
         }
         self.resume().map_err(unusable)
     }
 
     fn has_peers(&self, checkpoint: &Meta) -> bool {
-        let in_checkpoint = || checkpoint.last_membership.voter_ids().any(|id| id != self.manifest.node_id);
-        self.manifest.repair != Repair::None || self.manifest.has_peers.unwrap_or_else(in_checkpoint)
+        let in_checkpoint = || {
+            checkpoint
+                .last_membership
+                .voter_ids()
+                .any(|id| id != self.manifest.node_id)
+        };
+        self.manifest.repair != Repair::None
+            || self.manifest.has_peers.unwrap_or_else(in_checkpoint)
     }
 
-    /// Skips damage that the checkpoint covers, if intact records continue the checkpoint. Returns whether it skipped
-    /// any.
+    /// Skips damage that the checkpoint covers, if intact records continue the checkpoint. Returns
+    /// whether it skipped any.
     fn skip_damage(&mut self, checkpoint: Option<LogId>) -> io::Result<bool> {
         let (mut manifest, mut rest, mut skipped) = (self.manifest.clone(), self.scan.rest, false);
         manifest.purged = checkpoint;
-        while let (Rest::Damaged { resume: Some(resume) }, Some(_)) = (rest, checkpoint) {
+        while let (
+            Rest::Damaged {
+                resume: Some(resume),
+            },
+            Some(_),
+        ) = (rest, checkpoint)
+        {
             manifest.start_at(resume);
             let scan = Scan::read(&*self.folder, &manifest)?;
             rest = scan.rest;
-            if scan.index.first().is_some_and(|(first, _)| first <= checkpoint.next_index()) {
+            if scan
+                .index
+                .first()
+                .is_some_and(|(first, _)| first <= checkpoint.next_index())
+            {
                 (self.manifest, self.scan, skipped) = (manifest.clone(), scan, true);
             }
         }
@@ -133,19 +196,32 @@ impl Inspected {
     /// Truncates the log before the damage, and keeps the files from there on under other names.
     fn remove_damage(&mut self, repair: Repair) -> io::Result<()> {
         let (folder, Position { segment, .. }) = (&*self.folder, self.scan.end);
-        for name in folder.list()?.iter().filter(|name| is_log_file(name) && name.ends_with(DAMAGED)) {
+        for name in folder
+            .list()?
+            .iter()
+            .filter(|name| is_log_file(name) && name.ends_with(DAMAGED))
+        {
             folder.remove(name)?;
         }
         let name = segment_name(segment);
         if let Some(file) = find(folder, &name)? {
-            let mut copy = Cursor { file: folder.create(&format!("{name}{DAMAGED}"))?, offset: 0 };
+            let mut copy = Cursor {
+                file: folder.create(&format!("{name}{DAMAGED}"))?,
+                offset: 0,
+            };
             io::copy(&mut Cursor { file, offset: 0 }, &mut copy)?;
         }
         let later = segment + 1..=self.manifest.active();
-        self.manifest.sealed.truncate((segment - self.manifest.start.segment) as usize);
+        self.manifest
+            .sealed
+            .truncate((segment - self.manifest.start.segment) as usize);
         self.manifest.repair = repair;
         self.manifest.write(folder)?;
-        for name in folder.list()?.iter().filter(|name| segment_number(name).is_some_and(|n| later.contains(&n))) {
+        for name in folder
+            .list()?
+            .iter()
+            .filter(|name| segment_number(name).is_some_and(|n| later.contains(&n)))
+        {
             folder.rename(name, &format!("{name}{DAMAGED}"))?;
         }
         Ok(())
@@ -155,7 +231,8 @@ impl Inspected {
         let keep = self.scan.committed.max(self.manifest.purged);
         let mut files = Files::resume(self.folder, self.manifest, self.scan, self.segment_bytes)?;
         if files.manifest.repair == Repair::Truncating {
-            // Entries that were not committed may have been replaced in the lost part, and contradict the checkpoint.
+            // Entries that were not committed may have been replaced in the lost part, and
+            // contradict the checkpoint.
             files.truncate_after(keep)?;
             files.found.0 = keep;
             files.update(|manifest| manifest.repair = Repair::Fetching)?;
@@ -165,7 +242,11 @@ impl Inspected {
 }
 
 fn has_records(folder: &dyn Folder) -> io::Result<bool> {
-    for name in folder.list()?.iter().filter(|name| segment_number(name).is_some()) {
+    for name in folder
+        .list()?
+        .iter()
+        .filter(|name| segment_number(name).is_some())
+    {
         if folder.open(name)?.size()? > 0 {
             return Ok(true);
         }

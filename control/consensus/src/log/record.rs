@@ -7,8 +7,8 @@
 //! content   postcard
 //! ```
 //!
-//! In a segment, both hashes are seeded with the position of the record and a random number of the log. So neither a
-//! misplaced record nor a stored value that looks like one is accepted.
+//! In a segment, both hashes are seeded with the position of the record and a random number of the
+//! log. So neither a misplaced record nor a stored value that looks like one is accepted.
 
 use std::io::{self, Read};
 
@@ -21,11 +21,15 @@ use crate::types::{Entry, LogId};
 /// The number of bytes before the content.
 const HEAD: usize = 16;
 
-/// The content of a record in a segment. A record is written only when all earlier ones are durable.
+/// The content of a record in a segment. A record is written only when all earlier ones are
+/// durable.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Record {
     /// Consecutive entries, and the last entry that was known to be committed before them.
-    Append { committed: Option<LogId>, entries: Vec<Entry> },
+    Append {
+        committed: Option<LogId>,
+        entries: Vec<Entry>,
+    },
     /// Removes the entries after the given entry.
     TruncateAfter(Option<LogId>),
 }
@@ -50,15 +54,21 @@ pub(super) fn encode(content: &impl Serialize, seed: u64, buffer: &mut Vec<u8>) 
     buffer.extend_from_slice(&[0; HEAD]);
     postcard::to_io(content, &mut *buffer).map_err(io::Error::other)?;
     let (head, content) = buffer.split_at_mut(HEAD);
-    let length = u32::try_from(content.len()).map_err(io::Error::other)?.to_le_bytes();
+    let length = u32::try_from(content.len())
+        .map_err(io::Error::other)?
+        .to_le_bytes();
     head[..4].copy_from_slice(&length);
     head[4..8].copy_from_slice(&hash(seed, &length)[..4]);
     head[8..].copy_from_slice(&hash(seed, content));
     Ok(())
 }
 
-/// Reads a record and returns its content and its length; `None` if the bytes are not a whole, intact record.
-pub(super) fn decode<T: DeserializeOwned>(from: &mut impl Read, seed: u64) -> io::Result<Option<(T, u64)>> {
+/// Reads a record and returns its content and its length; `None` if the bytes are not a whole,
+/// intact record.
+pub(super) fn decode<T: DeserializeOwned>(
+    from: &mut impl Read,
+    seed: u64,
+) -> io::Result<Option<(T, u64)>> {
     let mut head = [0; HEAD];
     match from.read_exact(&mut head) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -75,7 +85,10 @@ pub(super) fn decode<T: DeserializeOwned>(from: &mut impl Read, seed: u64) -> io
     }
     // Intact bytes that cannot be decoded are not damage, and must not be repaired away.
     let content = postcard::from_bytes(&content).map_err(|error| {
-        io::Error::new(io::ErrorKind::Unsupported, format!("a record has the format of a newer release: {error}"))
+        io::Error::new(
+            io::ErrorKind::Unsupported,
+            format!("a record has the format of a newer release: {error}"),
+        )
     })?;
     Ok(Some((content, HEAD as u64 + u64::from(length))))
 }

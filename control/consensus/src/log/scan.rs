@@ -1,7 +1,8 @@
 //! Reads and verifies all records at a start. Changes nothing.
 //!
-//! Bytes that do not form a record end the log. They are damage if the record there is known to have been durable: the
-//! manifest or the end mark says so, or an intact record follows. Otherwise they are a write that a crash interrupted.
+//! Bytes that do not form a record end the log. They are damage if the record there is known to
+//! have been durable: the manifest or the end mark says so, or an intact record follows. Otherwise
+//! they are a write that a crash interrupted.
 
 use std::io::{self, BufReader, Read as _};
 
@@ -38,7 +39,10 @@ pub(super) enum Rest {
 
 impl Scan {
     pub(super) fn read(folder: &dyn Folder, manifest: &Manifest) -> io::Result<Self> {
-        let mut scan = Self { end: manifest.start, ..Self::default() };
+        let mut scan = Self {
+            end: manifest.start,
+            ..Self::default()
+        };
         scan.rest = scan.segments(folder, manifest)?;
         if scan.last.next_index() <= manifest.purged.next_index() {
             scan.last = manifest.purged;
@@ -49,7 +53,10 @@ impl Scan {
     fn segments(&mut self, folder: &dyn Folder, manifest: &Manifest) -> io::Result<Rest> {
         for length in &manifest.sealed {
             let rest = self.segment(folder, manifest.salt)?;
-            let next = Position { segment: self.end.segment + 1, offset: 0 };
+            let next = Position {
+                segment: self.end.segment + 1,
+                offset: 0,
+            };
             match rest {
                 _ if self.end.offset == *length => self.end = next,
                 Rest::Damaged { resume: Some(_) } => return Ok(rest),
@@ -57,27 +64,45 @@ impl Scan {
             }
         }
         Ok(match self.segment(folder, manifest.salt)? {
-            Rest::Nothing | Rest::Interrupted if self.end < EndMark::read(folder, manifest.salt)? => {
+            Rest::Nothing | Rest::Interrupted
+                if self.end < EndMark::read(folder, manifest.salt)? =>
+            {
                 Rest::Damaged { resume: None }
             }
             rest => rest,
         })
     }
 
-    /// Reads the remaining records of the current segment, and classifies the bytes after them by that file alone.
+    /// Reads the remaining records of the current segment, and classifies the bytes after them by
+    /// that file alone.
     fn segment(&mut self, folder: &dyn Folder, salt: u64) -> io::Result<Rest> {
         let Some(file) = find(folder, &segment_name(self.end.segment))? else {
             return Ok(Rest::Damaged { resume: None });
         };
-        let mut from = BufReader::with_capacity(64 << 10, Cursor { file: file.clone(), offset: self.end.offset });
+        let mut from = BufReader::with_capacity(
+            64 << 10,
+            Cursor {
+                file: file.clone(),
+                offset: self.end.offset,
+            },
+        );
         while let Some((record, bytes)) = record::decode(&mut from, self.end.seed(salt))? {
             self.add(&record, bytes);
         }
         let mut rest = Vec::new();
-        Cursor { file, offset: self.end.offset }.read_to_end(&mut rest)?;
-        let Some(last_used) = rest.iter().rposition(|byte| *byte != 0) else { return Ok(Rest::Nothing) };
+        Cursor {
+            file,
+            offset: self.end.offset,
+        }
+        .read_to_end(&mut rest)?;
+        let Some(last_used) = rest.iter().rposition(|byte| *byte != 0) else {
+            return Ok(Rest::Nothing);
+        };
         for skipped in 1..last_used {
-            let at = Position { offset: self.end.offset + skipped as u64, ..self.end };
+            let at = Position {
+                offset: self.end.offset + skipped as u64,
+                ..self.end
+            };
             if record::decode::<Record>(&mut &rest[skipped..], at.seed(salt))?.is_some() {
                 return Ok(Rest::Damaged { resume: Some(at) });
             }
@@ -89,11 +114,14 @@ impl Scan {
         self.index.add(record, self.end, bytes);
         self.end.offset += bytes;
         match record {
-            Record::TruncateAfter(keep) if keep.next_index() < self.last.next_index() => self.last = *keep,
+            Record::TruncateAfter(keep) if keep.next_index() < self.last.next_index() => {
+                self.last = *keep
+            }
             Record::TruncateAfter(_) => {}
             Record::Append { committed, entries } => {
                 self.last = entries.last().map(|entry| entry.log_id).or(self.last);
-                // A later position belongs to a checkpoint from the leader, and says nothing about these entries.
+                // A later position belongs to a checkpoint from the leader, and says nothing about
+                // these entries.
                 if committed.next_index() <= self.last.next_index() {
                     self.committed = self.committed.max(*committed);
                 }

@@ -1,7 +1,8 @@
 //! The log as the consensus engine sees it.
 //!
-//! An appended entry is readable when `append` returns, and reported durable by `disk` after its fsync. A vote is
-//! durable before it is acknowledged. `maintenance` decides when to purge, `disk` writes.
+//! An appended entry is readable when `append` returns, and reported durable by `disk` after its
+//! fsync. A vote is durable before it is acknowledged. `maintenance` decides when to purge, `disk`
+//! writes.
 
 use std::fmt::Debug;
 use std::io;
@@ -36,16 +37,30 @@ pub(crate) struct LogStore {
 impl LogStore {
     pub(crate) fn in_memory() -> Self {
         let cache = LogCache::new(None, None, None, None, UNLIMITED);
-        Self { cache: Arc::new(Mutex::new(cache)), disk: None, needs_repair: false }
+        Self {
+            cache: Arc::new(Mutex::new(cache)),
+            disk: None,
+            needs_repair: false,
+        }
     }
 
     /// Starts to write to files. `limit` is how much of them stays in memory.
     pub(crate) fn on_disk(files: Files, limit: Limit) -> io::Result<Self> {
         let (manifest, (last, committed)) = (&files.manifest, files.found);
         let needs_repair = manifest.repair != Repair::None;
-        let cache = Arc::new(Mutex::new(LogCache::new(manifest.vote, committed, manifest.purged, last, limit)));
+        let cache = Arc::new(Mutex::new(LogCache::new(
+            manifest.vote,
+            committed,
+            manifest.purged,
+            last,
+            limit,
+        )));
         let disk = Disk::run(files, Arc::clone(&cache))?;
-        Ok(Self { cache, disk: Some(Arc::new(disk)), needs_repair })
+        Ok(Self {
+            cache,
+            disk: Some(Arc::new(disk)),
+            needs_repair,
+        })
     }
 
     /// The vote as last stored.
@@ -55,8 +70,11 @@ impl LogStore {
 
     /// Records, after all entries appended so far, that the repair is complete.
     pub(crate) async fn repaired(&self, has_peers: bool) -> io::Result<()> {
-        let Some(disk) = &self.disk else { return Ok(()) };
-        disk.complete(|done| Write::Repaired { has_peers, done }).await
+        let Some(disk) = &self.disk else {
+            return Ok(());
+        };
+        disk.complete(|done| Write::Repaired { has_peers, done })
+            .await
     }
 
     /// Removes all entries; the vote stays. No engine may use the log meanwhile.
@@ -70,13 +88,17 @@ impl LogStore {
 
     /// Waits until the space of purged entries is free.
     pub(crate) async fn free_space(&self) -> io::Result<()> {
-        let Some(disk) = &self.disk else { return Ok(()) };
+        let Some(disk) = &self.disk else {
+            return Ok(());
+        };
         disk.complete(Write::FreeSpace).await
     }
 
     /// The space that a purge of the entries before an index would free. Blocks.
     pub(crate) fn bytes_before(&self, index: u64) -> io::Result<u64> {
-        self.disk.as_ref().map_or(Ok(0), |disk| disk.bytes_before(index))
+        self.disk
+            .as_ref()
+            .map_or(Ok(0), |disk| disk.bytes_before(index))
     }
 
     /// The committed position as last stored.
@@ -96,19 +118,28 @@ impl LogStore {
 
     /// The last entry that a restart finds, 0 without a disk.
     pub(crate) fn last_durable(&self) -> u64 {
-        if self.disk.is_some() { self.cache.lock().last_durable() } else { 0 }
+        if self.disk.is_some() {
+            self.cache.lock().last_durable()
+        } else {
+            0
+        }
     }
 
-    /// How long the current write to the file has been running; zero between writes and without a disk.
+    /// How long the current write to the file has been running; zero between writes and without a
+    /// disk.
     pub(crate) fn write_time(&self) -> Duration {
-        self.disk.as_ref().map_or(Duration::ZERO, |disk| disk.write_time())
+        self.disk
+            .as_ref()
+            .map_or(Duration::ZERO, |disk| disk.write_time())
     }
 
     /// Flushes the queue. Later writes are errors.
     pub(crate) async fn close(&self) {
         if let Some(disk) = &self.disk {
             // The thread has logged an error, or has ended before.
-            let _ = disk.complete(|done| Write::Close(self.committed(), done)).await;
+            let _ = disk
+                .complete(|done| Write::Close(self.committed(), done))
+                .await;
         }
     }
 
@@ -124,8 +155,8 @@ impl LogStore {
             let Some(disk) = self.disk.as_ref().filter(|_| !found.on_disk.is_empty()) else {
                 return Ok(found.in_memory);
             };
-            // The view is taken under the lock: an entry that is not in memory now is in a file now, and stays in the
-            // view even if it is purged meanwhile.
+            // The view is taken under the lock: an entry that is not in memory now is in a file
+            // now, and stays in the view even if it is purged meanwhile.
             let view = disk.view(found.on_disk.clone(), disk_bytes_max);
             (found, disk, view)
         };
@@ -160,11 +191,20 @@ impl RaftLogReader<Types> for LogStore {
         self.read(bounds(&range), u64::MAX).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let mut entries = self.read_some(start..end.min(start.saturating_add(READ_ENTRIES_MAX))).await?;
-        if entries.first().is_some_and(|first| first.log_id.index != start) {
-            // The engine would send the remaining entries as if they began at `start`. See `network` for what ends its
-            // attempts.
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
+        let mut entries = self
+            .read_some(start..end.min(start.saturating_add(READ_ENTRIES_MAX)))
+            .await?;
+        if entries
+            .first()
+            .is_some_and(|first| first.log_id.index != start)
+        {
+            // The engine would send the remaining entries as if they began at `start`. See
+            // `network` for what ends its attempts.
             return Ok(Vec::new());
         }
         let mut bytes = 0;
@@ -188,7 +228,10 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let cache = self.cache.lock();
-        Ok(LogState { last_purged_log_id: cache.purged, last_log_id: cache.last })
+        Ok(LogState {
+            last_purged_log_id: cache.purged,
+            last_log_id: cache.last,
+        })
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {
@@ -224,14 +267,16 @@ impl RaftLogStorage<Types> for LogStore {
         };
         let entries: Vec<Entry> = entries.into_iter().collect();
         self.cache.lock().append(entries.iter().cloned());
-        disk.write(Write::Append(entries, self.committed(), callback)).await
+        disk.write(Write::Append(entries, self.committed(), callback))
+            .await
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         self.cache.lock().truncate_after(last_log_id);
         if let Some(disk) = &self.disk {
             // After waiting for the thread, no earlier append can still report itself durable.
-            disk.complete(|done| Write::TruncateAfter(last_log_id, done)).await?;
+            disk.complete(|done| Write::TruncateAfter(last_log_id, done))
+                .await?;
         }
         Ok(())
     }

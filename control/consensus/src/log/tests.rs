@@ -1,4 +1,5 @@
-//! The files of the log under damage, and conversions and repairs that are interrupted at every step.
+//! The files of the log under damage, and conversions and repairs that are interrupted at every
+//! step.
 
 use std::ops::Range;
 use std::path::Path;
@@ -19,14 +20,18 @@ use crate::machine::Nothing;
 use crate::types::{Entry, Meta, Types, Vote};
 use crate::{Error, Options, Raft, Role};
 
-/// A directory or a file whose changes fail after a number of steps; the write that fails first writes half of its
-/// bytes. Its syncs only count as steps, as for a process that is killed.
+/// A directory or a file whose changes fail after a number of steps; the write that fails first
+/// writes half of its bytes. Its syncs only count as steps, as for a process that is killed.
 #[derive(Debug)]
 struct Failing<T>(T, Arc<AtomicI64>);
 
 impl<T> Failing<T> {
     fn step(&self) -> io::Result<&T> {
-        if self.1.fetch_sub(1, Ordering::SeqCst) > 0 { Ok(&self.0) } else { Err(io::ErrorKind::StorageFull.into()) }
+        if self.1.fetch_sub(1, Ordering::SeqCst) > 0 {
+            Ok(&self.0)
+        } else {
+            Err(io::ErrorKind::StorageFull.into())
+        }
     }
 }
 
@@ -41,7 +46,10 @@ impl Folder for Failing<SystemFolder> {
         Ok(Arc::new(Failing(self.0.open(name)?, self.1.clone())))
     }
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(Failing(self.step()?.create(name)?, self.1.clone())))
+        Ok(Arc::new(Failing(
+            self.step()?.create(name)?,
+            self.1.clone(),
+        )))
     }
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.step()?.rename(from, to)
@@ -76,14 +84,26 @@ impl File for Failing<Arc<dyn File>> {
 }
 
 fn failing(dir: &TempDir, steps: i64) -> Arc<Failing<SystemFolder>> {
-    Arc::new(Failing(SystemFolder(dir.path().to_owned()), Arc::new(steps.into())))
+    Arc::new(Failing(
+        SystemFolder(dir.path().to_owned()),
+        Arc::new(steps.into()),
+    ))
 }
 
 /// Opens a log with three short records per segment.
 fn open_with(folder: Arc<dyn Folder>, checkpoint: Option<u64>) -> Result<Files, Error> {
-    let log = Inspected::read(folder, 1, 64).map_err(|source| Error::ReadLog { path: "".into(), source })?;
+    let log = Inspected::read(folder, 1, 64).map_err(|source| Error::ReadLog {
+        path: "".into(),
+        source,
+    })?;
     let last_log_id = checkpoint.map(|index| log_id::<Types>(1, 1, index));
-    log.open(&Meta { last_log_id, ..Meta::default() }, Loss::Refused)
+    log.open(
+        &Meta {
+            last_log_id,
+            ..Meta::default()
+        },
+        Loss::Refused,
+    )
 }
 
 fn open(dir: &TempDir) -> Result<Files, Error> {
@@ -92,7 +112,12 @@ fn open(dir: &TempDir) -> Result<Files, Error> {
 
 /// Appends an entry and marks the previous one as committed.
 fn append(files: &mut Files, index: u64) -> io::Result<()> {
-    files.append(vec![blank_ent::<Types>(1, 1, index)], index.checked_sub(1).map(|index| log_id::<Types>(1, 1, index)))
+    files.append(
+        vec![blank_ent::<Types>(1, 1, index)],
+        index
+            .checked_sub(1)
+            .map(|index| log_id::<Types>(1, 1, index)),
+    )
 }
 
 /// The directory of node 1 with eight entries in three segments, after a kill.
@@ -106,7 +131,12 @@ fn filled(leader: u64) -> TempDir {
 
 fn entries(files: &Files) -> Vec<Entry> {
     let all = files.manifest.purged.next_index()..files.found.0.next_index();
-    files.index.lock().view(all, u64::MAX).read(&*files.folder, files.manifest.salt).unwrap()
+    files
+        .index
+        .lock()
+        .view(all, u64::MAX)
+        .read(&*files.folder, files.manifest.salt)
+        .unwrap()
 }
 
 /// The entries that can be read.
@@ -144,7 +174,11 @@ fn every_changed_byte_and_every_cut_is_named() {
         assert!(is_named(0), "without {file:?}");
         fs::write(&file, whole).unwrap();
     }
-    assert_eq!(held(&open(&dir).unwrap()), 0..8, "a refusal removes nothing");
+    assert_eq!(
+        held(&open(&dir).unwrap()),
+        0..8,
+        "a refusal removes nothing"
+    );
 }
 
 #[test]
@@ -152,7 +186,14 @@ fn a_later_record_proves_damage_without_the_end_mark() {
     let dir = filled(1);
     fs::remove_file(dir.path().join("log-end.meta")).unwrap();
     flip(&dir, &segment_name(3), 0);
-    assert!(matches!(open(&dir), Err(Error::LogDamaged { offset: 0, intact: 5, .. })));
+    assert!(matches!(
+        open(&dir),
+        Err(Error::LogDamaged {
+            offset: 0,
+            intact: 5,
+            ..
+        })
+    ));
 }
 
 #[test]
@@ -160,8 +201,18 @@ fn damage_after_the_start_is_not_served() {
     let dir = filled(1);
     let files = open(&dir).unwrap();
     flip(&dir, &segment_name(2), 20);
-    let error = files.index.lock().view(0..8, u64::MAX).read(&*files.folder, files.manifest.salt).unwrap_err();
-    assert!(error.to_string().ends_with("log-0000000002.wal is damaged at byte 0"), "{error}");
+    let error = files
+        .index
+        .lock()
+        .view(0..8, u64::MAX)
+        .read(&*files.folder, files.manifest.salt)
+        .unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .ends_with("log-0000000002.wal is damaged at byte 0"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -170,8 +221,14 @@ fn damage_that_a_checkpoint_covers_costs_nothing() {
     // Entries 0 and 3.
     flip(&dir, &segment_name(1), 3);
     flip(&dir, &segment_name(2), 3);
-    assert!(matches!(open_with(failing(&dir, i64::MAX), Some(2)), Err(Error::LogDamaged { intact: 2, .. })));
-    assert_eq!(held(&open_with(failing(&dir, i64::MAX), Some(3)).unwrap()), 4..8);
+    assert!(matches!(
+        open_with(failing(&dir, i64::MAX), Some(2)),
+        Err(Error::LogDamaged { intact: 2, .. })
+    ));
+    assert_eq!(
+        held(&open_with(failing(&dir, i64::MAX), Some(3)).unwrap()),
+        4..8
+    );
     assert_eq!(held(&open(&dir).unwrap()), 4..8);
 }
 
@@ -195,10 +252,23 @@ fn purged_segments_are_deleted_after_their_last_reader() {
     let view = files.index.lock().view(0..8, u64::MAX);
     files.purge(log_id::<Types>(1, 1, 6)).unwrap();
     while files.delete_garbage() {}
-    assert_eq!(view.read(&*files.folder, files.manifest.salt).unwrap().len(), 8);
+    assert_eq!(
+        view.read(&*files.folder, files.manifest.salt)
+            .unwrap()
+            .len(),
+        8
+    );
     drop(view);
     while files.delete_garbage() {}
-    assert!(files.folder.list().unwrap().iter().filter_map(|name| segment_number(name)).eq([3]));
+    assert!(
+        files
+            .folder
+            .list()
+            .unwrap()
+            .iter()
+            .filter_map(|name| segment_number(name))
+            .eq([3])
+    );
     assert_eq!(held(&open(&dir).unwrap()), 7..8);
 }
 
@@ -212,11 +282,17 @@ fn at_every_step(attempt: impl FnMut(&i64) -> bool) {
 fn writes_can_be_interrupted_at_every_step() {
     at_every_step(|steps| {
         let dir = tempfile::tempdir().unwrap();
-        let written = open_with(failing(&dir, *steps), None)
-            .map_or(0, |mut files| (0..5).take_while(|index| append(&mut files, *index).is_ok()).count() as u64);
+        let written = open_with(failing(&dir, *steps), None).map_or(0, |mut files| {
+            (0..5)
+                .take_while(|index| append(&mut files, *index).is_ok())
+                .count() as u64
+        });
         let mut files = open(&dir).unwrap();
         let end = held(&files).end;
-        assert!(end == written || end == written + 1, "{end} of {written} entries after {steps} steps");
+        assert!(
+            end == written || end == written + 1,
+            "{end} of {written} entries after {steps} steps"
+        );
         append(&mut files, end).unwrap();
         assert_eq!(held(&open(&dir).unwrap()), 0..end + 1);
         written == 5
@@ -230,9 +306,16 @@ fn a_repair_can_be_interrupted_at_every_step() {
         flip(&dir, &segment_name(2), 30);
         let done = open_with(failing(&dir, *steps), None).is_ok();
         let files = open(&dir).unwrap();
-        assert_eq!((held(&files), files.manifest.repair), (0..3, Repair::Fetching), "after {steps} steps");
+        assert_eq!(
+            (held(&files), files.manifest.repair),
+            (0..3, Repair::Fetching),
+            "after {steps} steps"
+        );
         assert_eq!(files.manifest.vote, Some(Vote::new(1, 2)));
-        assert!(format1::downgrade(files).is_err(), "release 0.3.0 would vote with it");
+        assert!(
+            format1::downgrade(files).is_err(),
+            "release 0.3.0 would vote with it"
+        );
         done
     });
 }
@@ -241,26 +324,46 @@ fn a_repair_can_be_interrupted_at_every_step() {
 fn released() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/folder-1.tar.gz");
-    tar::Archive::new(flate2::read::GzDecoder::new(fs::File::open(archive).unwrap())).unpack(dir.path()).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(
+        fs::File::open(archive).unwrap(),
+    ))
+    .unpack(dir.path())
+    .unwrap();
     dir
 }
 
 /// All that a conversion must keep.
 fn content(files: &Files) -> Vec<u8> {
     let manifest = &files.manifest;
-    postcard::to_stdvec(&(manifest.node_id, manifest.vote, manifest.purged, files.found, entries(files))).unwrap()
+    postcard::to_stdvec(&(
+        manifest.node_id,
+        manifest.vote,
+        manifest.purged,
+        files.found,
+        entries(files),
+    ))
+    .unwrap()
 }
 
 #[test]
 fn a_migration_can_be_interrupted_at_every_step() {
     let whole = released();
     let files = open(&whole).unwrap();
-    assert!(files.manifest.purged.is_some() && files.manifest.vote.is_some() && files.found.1.is_some());
-    assert!(redb::Database::create(whole.path().join("log.redb")).is_err(), "release 0.3.0 opens its log like this");
+    assert!(
+        files.manifest.purged.is_some() && files.manifest.vote.is_some() && files.found.1.is_some()
+    );
+    assert!(
+        redb::Database::create(whole.path().join("log.redb")).is_err(),
+        "release 0.3.0 opens its log like this"
+    );
     at_every_step(|steps| {
         let dir = released();
         let done = open_with(failing(&dir, *steps), None).is_ok();
-        assert_eq!(content(&open(&dir).unwrap()), content(&files), "after {steps} steps");
+        assert_eq!(
+            content(&open(&dir).unwrap()),
+            content(&files),
+            "after {steps} steps"
+        );
         done
     });
 }
@@ -270,7 +373,8 @@ fn a_downgrade_can_be_interrupted_at_every_step() {
     let wanted = content(&open(&filled(2)).unwrap());
     at_every_step(|steps| {
         let dir = filled(2);
-        let done = open_with(failing(&dir, *steps), None).is_ok_and(|files| format1::downgrade(files).is_ok());
+        let done = open_with(failing(&dir, *steps), None)
+            .is_ok_and(|files| format1::downgrade(files).is_ok());
         assert!(!done || failing(&dir, 0).list().unwrap() == ["log.redb"]);
         assert_eq!(content(&open(&dir).unwrap()), wanted, "after {steps} steps");
         done
@@ -280,7 +384,11 @@ fn a_downgrade_can_be_interrupted_at_every_step() {
 #[test]
 fn a_database_of_another_node_does_not_replace_the_log() {
     let dir = filled(1);
-    fs::copy(released().path().join("log.redb"), dir.path().join("log.redb")).unwrap();
+    fs::copy(
+        released().path().join("log.redb"),
+        dir.path().join("log.redb"),
+    )
+    .unwrap();
     assert!(matches!(open(&dir), Err(Error::ReadLog { .. })));
     fs::remove_file(dir.path().join("log.redb")).unwrap();
     assert_eq!(held(&open(&dir).unwrap()), 0..8);
@@ -290,8 +398,16 @@ fn a_database_of_another_node_does_not_replace_the_log() {
 async fn a_failed_sync_stops_the_node_and_is_never_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let folder = failing(&dir, i64::MAX);
-    let raft =
-        Raft::start(Options { folder: Some(folder.clone()), ..Options::default() }, Nothing, None).await.unwrap();
+    let raft = Raft::start(
+        Options {
+            folder: Some(folder.clone()),
+            ..Options::default()
+        },
+        Nothing,
+        None,
+    )
+    .await
+    .unwrap();
     raft.propose(b"a".to_vec()).await.unwrap();
 
     // The write succeeds, its sync does not.
@@ -299,13 +415,20 @@ async fn a_failed_sync_stops_the_node_and_is_never_acknowledged() {
     let refused = raft.propose(b"b".to_vec()).await;
     assert!(matches!(refused, Err(Error::Fatal { .. })), "{refused:?}");
     let mut status = raft.subscribe();
-    let stopped = status.wait_for(|status| status.fatal.is_some()).await.unwrap().clone();
+    let stopped = status
+        .wait_for(|status| status.fatal.is_some())
+        .await
+        .unwrap()
+        .clone();
     assert_eq!((stopped.role, stopped.ready), (Role::Stopped, false));
 
     // A disk that recovers is not trusted: which writes it dropped is unknown.
     folder.1.store(i64::MAX, Ordering::SeqCst);
     for _ in 0..3 {
-        assert!(matches!(raft.propose(b"c".to_vec()).await, Err(Error::Fatal { .. })));
+        assert!(matches!(
+            raft.propose(b"c".to_vec()).await,
+            Err(Error::Fatal { .. })
+        ));
     }
     raft.shutdown().await;
 }

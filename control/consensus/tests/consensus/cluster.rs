@@ -8,7 +8,8 @@ use std::time::Duration;
 use crate::common::{Journal, numbers, options, propose};
 use callboard_consensus::transport::BoxFuture;
 use callboard_consensus::{
-    Barrier, Bootstrap, CheckpointReader, Error, Options, Peer, Raft, Role, Rpc, Status, Transport, Unreachable,
+    Barrier, Bootstrap, CheckpointReader, Error, Options, Peer, Raft, Role, Rpc, Status, Transport,
+    Unreachable,
 };
 use tempfile::TempDir;
 
@@ -29,11 +30,19 @@ impl Wires {
         if cut.contains(&from) || cut.contains(&to) {
             return Err(Unreachable("cut".into()));
         }
-        self.nodes.lock().unwrap().get(&to).cloned().ok_or_else(|| Unreachable("gone".into()))
+        self.nodes
+            .lock()
+            .unwrap()
+            .get(&to)
+            .cloned()
+            .ok_or_else(|| Unreachable("gone".into()))
     }
 
     fn end(&self, from: u64) -> Arc<dyn Transport> {
-        Arc::new(End { wires: self.clone(), from })
+        Arc::new(End {
+            wires: self.clone(),
+            from,
+        })
     }
 }
 
@@ -57,7 +66,9 @@ impl Transport for End {
         Box::pin(async move {
             let node = self.wires.find(self.from, to.id)?;
             let answer = tokio::time::timeout(within, node.answer(rpc, &body)).await;
-            answer.map_err(|_| Unreachable("too slow".into()))?.map_err(text)
+            answer
+                .map_err(|_| Unreachable("too slow".into()))?
+                .map_err(text)
         })
     }
 
@@ -70,7 +81,11 @@ impl Transport for End {
         Box::pin(async move {
             let node = self.wires.find(self.from, to.id)?;
             let mut receiver = node.receive_checkpoint(&head, body.total()).map_err(text)?;
-            while let Some(piece) = body.next().await.map_err(|error| Unreachable(error.to_string()))? {
+            while let Some(piece) = body
+                .next()
+                .await
+                .map_err(|error| Unreachable(error.to_string()))?
+            {
                 receiver = receiver.write(piece).await.map_err(text)?;
             }
             *self.wires.checkpoints.lock().unwrap() += 1;
@@ -80,7 +95,10 @@ impl Transport for End {
 }
 
 fn peer(id: u64) -> Peer {
-    Peer { id, address: format!("node-{id}") }
+    Peer {
+        id,
+        address: format!("node-{id}"),
+    }
 }
 
 struct Cluster {
@@ -92,19 +110,30 @@ struct Cluster {
 impl Cluster {
     /// Starts nodes 1 to 3 as one cluster.
     async fn three() -> Self {
-        let mut cluster = Self { wires: Wires::default(), dirs: HashMap::new(), journals: HashMap::new() };
+        let mut cluster = Self {
+            wires: Wires::default(),
+            dirs: HashMap::new(),
+            journals: HashMap::new(),
+        };
         for id in 1..=3 {
-            cluster.start(id, Bootstrap::Together((1..=3).map(peer).collect())).await;
+            cluster
+                .start(id, Bootstrap::Together((1..=3).map(peer).collect()))
+                .await;
         }
         cluster
     }
 
     async fn start(&mut self, id: u64, bootstrap: Bootstrap) -> Raft {
-        let dir = self.dirs.entry(id).or_insert_with(|| tempfile::tempdir().unwrap());
+        let dir = self
+            .dirs
+            .entry(id)
+            .or_insert_with(|| tempfile::tempdir().unwrap());
         let options = settings(dir.path(), id, bootstrap);
         let journal = Journal::default();
         self.journals.insert(id, journal.clone());
-        let raft = Raft::start(options, journal, Some(self.wires.end(id))).await.unwrap();
+        let raft = Raft::start(options, journal, Some(self.wires.end(id)))
+            .await
+            .unwrap();
         self.wires.nodes.lock().unwrap().insert(id, raft.clone());
         raft
     }
@@ -125,16 +154,20 @@ impl Cluster {
     /// Waits for a leader other than `not`.
     async fn leader(&self, not: u64) -> Raft {
         let nodes = self.running();
-        let leads = nodes.into_iter().filter(|node| node.node_id() != not).map(|node| {
-            Box::pin(async move {
-                until(&node, |status| status.ready).await;
-                node
-            })
-        });
+        let leads = nodes
+            .into_iter()
+            .filter(|node| node.node_id() != not)
+            .map(|node| {
+                Box::pin(async move {
+                    until(&node, |status| status.ready).await;
+                    node
+                })
+            });
         futures_util::future::select_all(leads).await.0
     }
 
-    /// Proposes numbered lines to the present leader. Right after a start several elections may follow each other.
+    /// Proposes numbered lines to the present leader. Right after a start several elections may
+    /// follow each other.
     async fn propose(&self, not: u64, lines: std::ops::Range<u32>) -> Raft {
         let mut leader = self.leader(not).await;
         for line in lines {
@@ -172,7 +205,10 @@ fn settings(dir: &Path, id: u64, bootstrap: Bootstrap) -> Options {
 
 async fn until(node: &Raft, reached: impl FnMut(&Status) -> bool) {
     let mut status = node.subscribe();
-    tokio::time::timeout(HANG, status.wait_for(reached)).await.expect("hangs").unwrap();
+    tokio::time::timeout(HANG, status.wait_for(reached))
+        .await
+        .expect("hangs")
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -185,14 +221,24 @@ async fn a_lost_leader_is_replaced_and_catches_up_when_it_returns() {
     drop(first);
     cluster.stop(lost).await;
     let second = cluster.propose(lost, 50..100).await;
-    let follower = cluster.running().into_iter().find(|node| node.node_id() != second.node_id()).unwrap();
+    let follower = cluster
+        .running()
+        .into_iter()
+        .find(|node| node.node_id() != second.node_id())
+        .unwrap();
     let refused = follower.propose(b"x".to_vec()).await;
-    assert!(matches!(refused, Err(Error::NotLeader { leader: Some(leader) }) if leader == peer(second.node_id())));
+    assert!(
+        matches!(refused, Err(Error::NotLeader { leader: Some(leader) }) if leader == peer(second.node_id()))
+    );
     second.read_barrier(Barrier::Quorum).await.unwrap();
 
     cluster.start(lost, Bootstrap::Wait).await;
     cluster.settle(&numbers(0..100)).await;
-    assert_eq!(*cluster.wires.checkpoints.lock().unwrap(), 0, "the log sufficed");
+    assert_eq!(
+        *cluster.wires.checkpoints.lock().unwrap(),
+        0,
+        "the log sufficed"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -205,7 +251,10 @@ async fn an_isolated_leader_acknowledges_nothing() {
     assert!(old.read_barrier(Barrier::Lease).await.is_err());
     assert!(old.read_barrier(Barrier::Quorum).await.is_err());
     let refused = old.propose(b"lost".to_vec()).await;
-    assert!(matches!(refused, Err(Error::NoQuorum | Error::NotLeader { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(Error::NoQuorum | Error::NotLeader { .. })),
+        "{refused:?}"
+    );
     cluster.wires.cut.lock().unwrap().clear();
     until(&old, |status| status.role == Role::Follower).await;
     cluster.settle(&numbers(0..20)).await;
@@ -246,7 +295,11 @@ async fn a_node_far_behind_receives_a_checkpoint() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_added_and_removed_and_leadership_is_transferred() {
-    let mut cluster = Cluster { wires: Wires::default(), dirs: HashMap::new(), journals: HashMap::new() };
+    let mut cluster = Cluster {
+        wires: Wires::default(),
+        dirs: HashMap::new(),
+        journals: HashMap::new(),
+    };
     let one = cluster.start(1, Bootstrap::Alone).await;
     propose(&one, 0..10).await;
     cluster.start(2, Bootstrap::Wait).await;
@@ -273,10 +326,21 @@ async fn malformed_messages_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (raft, _) = crate::common::start(dir.path()).await;
     for rpc in Rpc::ALL {
-        for body in [&b""[..], b"\x01", b"\x02abc", b"\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"] {
-            assert!(matches!(raft.answer(rpc, body).await, Err(Error::Malformed { .. })), "{rpc:?} {body:?}");
+        for body in [
+            &b""[..],
+            b"\x01",
+            b"\x02abc",
+            b"\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff",
+        ] {
+            assert!(
+                matches!(raft.answer(rpc, body).await, Err(Error::Malformed { .. })),
+                "{rpc:?} {body:?}"
+            );
         }
     }
-    assert!(matches!(raft.receive_checkpoint(b"", 10), Err(Error::Malformed { .. })));
+    assert!(matches!(
+        raft.receive_checkpoint(b"", 10),
+        Err(Error::Malformed { .. })
+    ));
     raft.shutdown().await;
 }

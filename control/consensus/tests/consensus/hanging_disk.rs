@@ -21,11 +21,19 @@ impl Folder for Gated<PathBuf> {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        fs::read_dir(&self.0)?.map(|entry| Ok(entry?.file_name().into_string().unwrap())).collect()
+        fs::read_dir(&self.0)?
+            .map(|entry| Ok(entry?.file_name().into_string().unwrap()))
+            .collect()
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(Gated(fs::File::options().read(true).write(true).open(self.0.join(name))?, self.1.clone())))
+        Ok(Arc::new(Gated(
+            fs::File::options()
+                .read(true)
+                .write(true)
+                .open(self.0.join(name))?,
+            self.1.clone(),
+        )))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
@@ -74,8 +82,13 @@ impl File for Gated<fs::File> {
 async fn timers_go_on_while_a_write_hangs_and_no_write_is_lost() {
     let (dir, gate) = (tempfile::tempdir().unwrap(), Gate::default());
     let folder = Arc::new(Gated(dir.path().to_owned(), gate.clone()));
-    let options = Options { folder: Some(folder), ..options(dir.path()) };
-    let raft = Raft::start(options, Journal::default(), None).await.unwrap();
+    let options = Options {
+        folder: Some(folder),
+        ..options(dir.path())
+    };
+    let raft = Raft::start(options, Journal::default(), None)
+        .await
+        .unwrap();
     raft.propose(b"0".to_vec()).await.unwrap();
     let (open, closed) = mpsc::channel();
     *gate.lock().unwrap() = Some(closed);
@@ -87,7 +100,10 @@ async fn timers_go_on_while_a_write_hangs_and_no_write_is_lost() {
     while gate.lock().unwrap().is_some() || raft.write_time() < Duration::from_millis(200) {
         ticks.tick().await;
     }
-    assert!(!writer.is_finished(), "a write is acknowledged only after its sync");
+    assert!(
+        !writer.is_finished(),
+        "a write is acknowledged only after its sync"
+    );
     drop(open);
     writer.await.unwrap();
     raft.shutdown().await;

@@ -10,7 +10,10 @@ fn checkpoints(dir: &Path) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = std::fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "ckpt"))
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == "ckpt")
+        })
         .collect();
     found.sort();
     found
@@ -54,7 +57,9 @@ async fn the_last_index_includes_what_was_acknowledged_a_moment_ago() {
 #[tokio::test]
 async fn a_node_in_memory_works_like_one_on_disk() {
     let journal = Journal::default();
-    let raft = Raft::start(Options::default(), journal.clone(), None).await.unwrap();
+    let raft = Raft::start(Options::default(), journal.clone(), None)
+        .await
+        .unwrap();
     propose(&raft, 0..100).await;
     assert_eq!(journal.lines(), numbers(0..100));
     assert!(raft.checkpoint_now().await.unwrap() > 100);
@@ -105,14 +110,24 @@ async fn checkpoints_shorten_the_log_and_survive_restarts() {
     propose(&raft, 0..100).await;
     let first = raft.checkpoint_now().await.unwrap();
     propose(&raft, 100..200).await;
-    assert_eq!(raft.status().purged, 0, "one checkpoint alone does not replace the log");
+    assert_eq!(
+        raft.status().purged,
+        0,
+        "one checkpoint alone does not replace the log"
+    );
     let second = raft.checkpoint_now().await.unwrap();
     propose(&raft, 200..300).await;
     let mut status = raft.subscribe();
-    status.wait_for(|status| status.purged == first).await.unwrap();
+    status
+        .wait_for(|status| status.purged == first)
+        .await
+        .unwrap();
     let third = raft.checkpoint_now().await.unwrap();
     propose(&raft, 300..310).await;
-    status.wait_for(|status| status.purged == second).await.unwrap();
+    status
+        .wait_for(|status| status.purged == second)
+        .await
+        .unwrap();
     assert!(third > second && second > first);
     assert_eq!(checkpoints(dir.path()).len(), 2);
     raft.shutdown().await;
@@ -129,7 +144,10 @@ async fn checkpoints_shorten_the_log_and_survive_restarts() {
 async fn checkpoints_are_taken_while_writes_go_on() {
     let dir = tempfile::tempdir().unwrap();
     let journal = Journal::default();
-    let options = Options { checkpoint_every: 50, ..options(dir.path()) };
+    let options = Options {
+        checkpoint_every: 50,
+        ..options(dir.path())
+    };
     let raft = Raft::start(options, journal.clone(), None).await.unwrap();
     propose(&raft, 0..400).await;
     let mut status = raft.subscribe();
@@ -148,7 +166,10 @@ async fn two_checkpoints(dir: &Path) {
     propose(&raft, 100..200).await;
     raft.checkpoint_now().await.unwrap();
     propose(&raft, 200..300).await;
-    raft.subscribe().wait_for(|status| status.purged == first).await.unwrap();
+    raft.subscribe()
+        .wait_for(|status| status.purged == first)
+        .await
+        .unwrap();
     raft.shutdown().await;
 }
 
@@ -177,7 +198,9 @@ async fn two_damaged_checkpoints_are_an_error_that_changes_nothing() {
     }
     for _ in 0..2 {
         let journal = Journal::default();
-        let Err(error) = Raft::start(options(dir.path()), journal.clone(), None).await else { panic!("started") };
+        let Err(error) = Raft::start(options(dir.path()), journal.clone(), None).await else {
+            panic!("started")
+        };
         assert!(matches!(error, Error::CheckpointsLost { .. }), "{error}");
         assert!(journal.lines().is_empty());
     }
@@ -192,25 +215,41 @@ async fn a_refused_checkpoint_is_not_skipped() {
     raft.propose(b"refuse".to_vec()).await.unwrap();
     raft.checkpoint_now().await.unwrap();
     raft.shutdown().await;
-    let Err(error) = Raft::start(options(dir.path()), Journal::default(), None).await else { panic!("started") };
+    let Err(error) = Raft::start(options(dir.path()), Journal::default(), None).await else {
+        panic!("started")
+    };
     assert!(matches!(error, Error::RestoreCheckpoint { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn a_checkpoint_that_cannot_be_written_is_reported_and_tried_again() {
     let dir = tempfile::tempdir().unwrap();
-    let options = Options { checkpoint_every: 50, ..options(dir.path()) };
-    let raft = Raft::start(options, Journal::default(), None).await.unwrap();
+    let options = Options {
+        checkpoint_every: 50,
+        ..options(dir.path())
+    };
+    let raft = Raft::start(options, Journal::default(), None)
+        .await
+        .unwrap();
     // Directories with the names of the temporary files, so that those cannot be created.
     for serial in 0..2 {
         std::fs::create_dir(dir.path().join(format!("state-{serial}.tmp"))).unwrap();
     }
-    assert!(matches!(raft.checkpoint_now().await, Err(Error::WriteCheckpoint(_))));
+    assert!(matches!(
+        raft.checkpoint_now().await,
+        Err(Error::WriteCheckpoint(_))
+    ));
     propose(&raft, 0..60).await;
     let mut status = raft.subscribe();
-    status.wait_for(|status| status.checkpoint_failure.is_some()).await.unwrap();
+    status
+        .wait_for(|status| status.checkpoint_failure.is_some())
+        .await
+        .unwrap();
     propose(&raft, 60..200).await;
-    status.wait_for(|status| status.checkpoint > 0 && status.checkpoint_failure.is_none()).await.unwrap();
+    status
+        .wait_for(|status| status.checkpoint > 0 && status.checkpoint_failure.is_none())
+        .await
+        .unwrap();
     raft.shutdown().await;
     for serial in 0..2 {
         std::fs::remove_dir(dir.path().join(format!("state-{serial}.tmp"))).unwrap();
@@ -224,41 +263,88 @@ async fn a_checkpoint_that_cannot_be_written_is_reported_and_tried_again() {
 async fn a_data_folder_is_used_by_one_node_only() {
     let dir = tempfile::tempdir().unwrap();
     let (raft, _) = start(dir.path()).await;
-    let Err(error) = Raft::start(options(dir.path()), Journal::default(), None).await else { panic!("started") };
-    assert!(matches!(&error, Error::DataDirLocked { path } if path == dir.path()), "{error}");
+    let Err(error) = Raft::start(options(dir.path()), Journal::default(), None).await else {
+        panic!("started")
+    };
+    assert!(
+        matches!(&error, Error::DataDirLocked { path } if path == dir.path()),
+        "{error}"
+    );
     raft.shutdown().await;
-    let other = Options { node_id: Some(7), ..options(dir.path()) };
-    let Err(error) = Raft::start(other, Journal::default(), None).await else { panic!("started") };
-    assert!(matches!(error, Error::NodeIdMismatch { wanted: 7, .. }), "{error}");
+    let other = Options {
+        node_id: Some(7),
+        ..options(dir.path())
+    };
+    let Err(error) = Raft::start(other, Journal::default(), None).await else {
+        panic!("started")
+    };
+    assert!(
+        matches!(error, Error::NodeIdMismatch { wanted: 7, .. }),
+        "{error}"
+    );
     let (raft, _) = start(dir.path()).await;
     raft.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_refusal_names_the_limit() {
-    let narrow = Options { proposal_bytes_max: 2048, ..Options::default() };
+    let narrow = Options {
+        proposal_bytes_max: 2048,
+        ..Options::default()
+    };
     let raft = Raft::start(narrow, Journal::default(), None).await.unwrap();
     raft.propose(vec![0; 2048]).await.unwrap();
     let refused = raft.propose(vec![0; 2049]).await;
-    assert!(matches!(refused, Err(Error::Busy { max: 2048, .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(Error::Busy { max: 2048, .. })),
+        "{refused:?}"
+    );
     raft.shutdown().await;
-    let small = Options { entry_max: 10, proposals_max: 0, ..Options::default() };
+    let small = Options {
+        entry_max: 10,
+        proposals_max: 0,
+        ..Options::default()
+    };
     let raft = Raft::start(small, Journal::default(), None).await.unwrap();
-    assert!(matches!(raft.propose(vec![0; 11]).await, Err(Error::TooLarge { len: 11, max: 10 })));
-    assert!(matches!(raft.propose(vec![0; 10]).await, Err(Error::Busy { max: 0, .. })));
+    assert!(matches!(
+        raft.propose(vec![0; 11]).await,
+        Err(Error::TooLarge { len: 11, max: 10 })
+    ));
+    assert!(matches!(
+        raft.propose(vec![0; 10]).await,
+        Err(Error::Busy { max: 0, .. })
+    ));
     raft.shutdown().await;
-    let wrong = Options { heartbeat: std::time::Duration::from_secs(9), ..Options::default() };
-    assert!(matches!(Raft::start(wrong, Journal::default(), None).await, Err(Error::Settings { .. })));
+    let wrong = Options {
+        heartbeat: std::time::Duration::from_secs(9),
+        ..Options::default()
+    };
+    assert!(matches!(
+        Raft::start(wrong, Journal::default(), None).await,
+        Err(Error::Settings { .. })
+    ));
 }
 
 #[tokio::test]
 async fn a_machine_that_panics_stops_the_node_and_is_never_acknowledged() {
-    let raft = Raft::start(Options::default(), Journal::default(), None).await.unwrap();
-    assert!(matches!(raft.propose(b"panic".to_vec()).await, Err(Error::Fatal { .. })));
+    let raft = Raft::start(Options::default(), Journal::default(), None)
+        .await
+        .unwrap();
+    assert!(matches!(
+        raft.propose(b"panic".to_vec()).await,
+        Err(Error::Fatal { .. })
+    ));
     let mut status = raft.subscribe();
-    let stopped = status.wait_for(|status| status.fatal.is_some()).await.unwrap().clone();
+    let stopped = status
+        .wait_for(|status| status.fatal.is_some())
+        .await
+        .unwrap()
+        .clone();
     assert_eq!((stopped.role, stopped.ready), (Role::Stopped, false));
-    assert!(matches!(raft.propose(b"a".to_vec()).await, Err(Error::Fatal { .. })));
+    assert!(matches!(
+        raft.propose(b"a".to_vec()).await,
+        Err(Error::Fatal { .. })
+    ));
     assert!(raft.read_barrier(Barrier::Lease).await.is_err());
     raft.shutdown().await;
 }
@@ -269,8 +355,14 @@ async fn after_shutdown_nothing_is_accepted() {
     let (raft, _) = start(dir.path()).await;
     raft.shutdown().await;
     raft.shutdown().await;
-    assert!(matches!(raft.propose(b"a".to_vec()).await, Err(Error::Fatal { .. })));
-    raft.subscribe().wait_for(|status| status.role == Role::Stopped).await.unwrap();
+    assert!(matches!(
+        raft.propose(b"a".to_vec()).await,
+        Err(Error::Fatal { .. })
+    ));
+    raft.subscribe()
+        .wait_for(|status| status.role == Role::Stopped)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -283,7 +375,11 @@ async fn many_proposers_are_each_answered_once_in_one_order() {
             tokio::spawn(async move {
                 let mut places = Vec::new();
                 for n in 0..20 {
-                    let answer = raft.propose(format!("{task}-{n}").into_bytes()).await.unwrap().answer;
+                    let answer = raft
+                        .propose(format!("{task}-{n}").into_bytes())
+                        .await
+                        .unwrap()
+                        .answer;
                     places.push(String::from_utf8(answer).unwrap());
                 }
                 places
@@ -295,7 +391,10 @@ async fn many_proposers_are_each_answered_once_in_one_order() {
         answers.extend(task.await.unwrap());
     }
     answers.sort_by_key(|answer| answer.split_once(':').unwrap().0.parse::<u32>().unwrap());
-    let expected: Vec<String> = (1..).zip(journal.lines()).map(|(place, line)| format!("{place}:{line}")).collect();
+    let expected: Vec<String> = (1..)
+        .zip(journal.lines())
+        .map(|(place, line)| format!("{place}:{line}"))
+        .collect();
     assert_eq!(answers, expected);
     raft.shutdown().await;
 }

@@ -27,16 +27,32 @@ pub(super) async fn stored(callboard: &Remote) -> Result<Option<Move>, Error> {
 }
 
 /// Both clusters with all their servers. Writes nothing.
-pub(super) async fn connect(given: &[Remote; 2], state: Option<&Move>) -> Result<[Remote; 2], Error> {
-    if given.iter().flat_map(|remote| remote.client.servers()).any(Address::is_unix) {
+pub(super) async fn connect(
+    given: &[Remote; 2],
+    state: Option<&Move>,
+) -> Result<[Remote; 2], Error> {
+    if given
+        .iter()
+        .flat_map(|remote| remote.client.servers())
+        .any(Address::is_unix)
+    {
         return Err(Error::Settings(
             "the bridge needs TCP addresses, at which each agent also reaches itself".to_owned(),
         ));
     }
     let remotes = on_both(async |side| {
-        let Some(state) = state else { return servers::with_peers(&given[side]).await };
-        let known = [state.consul.as_ref().map_or(&[][..], |consul| &consul.addresses), &state.agents];
-        servers::with_peers(&servers::with_known(&given[side], known[side], &state.id, side).await?).await
+        let Some(state) = state else {
+            return servers::with_peers(&given[side]).await;
+        };
+        let known = [
+            state
+                .consul
+                .as_ref()
+                .map_or(&[][..], |consul| &consul.addresses),
+            &state.agents,
+        ];
+        servers::with_peers(&servers::with_known(&given[side], known[side], &state.id, side).await?)
+            .await
     })
     .await?;
     management_tokens(&remotes).await?;
@@ -54,18 +70,30 @@ pub(super) async fn pair(remotes: &[Remote; 2]) -> Result<Move, Error> {
     let own = &remotes[Side::Callboard];
     let former: Option<Side> = store::load(own, FORMER_LEADER).await?;
     let leader = former.unwrap_or(Side::Consul);
-    if let Some(key) = locks::held_in_callboard(own).await?.first().filter(|_| leader == Side::Consul) {
+    if let Some(key) = locks::held_in_callboard(own)
+        .await?
+        .first()
+        .filter(|_| leader == Side::Consul)
+    {
         return Err(Error::Conflict(format!(
             "key {key} is locked in Callboard, but locks will belong to Consul; stop its holder"
         )));
     }
-    let pairings = on_both(async |side| store::load::<(String, Side)>(&remotes[side], PAIRING).await).await?;
-    let id = pairings[Side::Callboard].clone().map_or_else(|| uuid::Uuid::new_v4().to_string(), |(id, _)| id);
+    let pairings =
+        on_both(async |side| store::load::<(String, Side)>(&remotes[side], PAIRING).await).await?;
+    let id = pairings[Side::Callboard]
+        .clone()
+        .map_or_else(|| uuid::Uuid::new_v4().to_string(), |(id, _)| id);
     if matches!(pairings, [None, None | Some((_, Side::Callboard))]) && former.is_none() {
         store::save(own, PAIRING, &(&id, Side::Callboard)).await?;
-        if store::load::<Value>(&remotes[Side::Consul], PAIRING).await?.is_some() {
+        if store::load::<Value>(&remotes[Side::Consul], PAIRING)
+            .await?
+            .is_some()
+        {
             store::erase(own, PAIRING).await?;
-            return Err(Error::Settings("-from and -http-addr name the same cluster".to_owned()));
+            return Err(Error::Settings(
+                "-from and -http-addr name the same cluster".to_owned(),
+            ));
         }
         store::save(&remotes[Side::Consul], PAIRING, &(&id, Side::Consul)).await?;
     }

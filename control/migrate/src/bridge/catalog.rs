@@ -1,6 +1,7 @@
 //! Mirrors each host to the side on which it does not run.
 //!
-//! A mirror has no node id and no `serfHealth`, so neither side reaps it, and an agent of its name can take it over.
+//! A mirror has no node id and no `serfHealth`, so neither side reaps it, and an agent of its name
+//! can take it over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -43,35 +44,61 @@ pub(super) struct Catalog<'a> {
 
 impl<'a> Catalog<'a> {
     pub(super) fn new(context: &'a Context<'a>, stand_ins: &'a mut StandIns) -> Self {
-        Self { context, stand_ins, sides: Side::BOTH.map(|side| Mirrors::new(&context.remotes[side], side)) }
+        Self {
+            context,
+            stand_ins,
+            sides: Side::BOTH.map(|side| Mirrors::new(&context.remotes[side], side)),
+        }
     }
 
     /// Brings the mirrors of both sides up to date, and returns what the watchdogs have to cover.
     pub(super) async fn round(&mut self) -> Result<[watchdog::Cover; 2], Error> {
         let context = self.context;
-        context.report.send_modify(|report| report.begin(Part::Catalog));
+        context
+            .report
+            .send_modify(|report| report.begin(Part::Catalog));
         let hosts = read(&context.remotes).await?;
         let secrets = context.verify().await?;
-        self.stand_ins.retain(|name, stand_in| stand_in.follow(name, &hosts, Instant::now()));
-        let results = join_all(self.sides.each_mut().map(|side| side.update(&hosts, self.stand_ins))).await;
+        self.stand_ins
+            .retain(|name, stand_in| stand_in.follow(name, &hosts, Instant::now()));
+        let results = join_all(
+            self.sides
+                .each_mut()
+                .map(|side| side.update(&hosts, self.stand_ins)),
+        )
+        .await;
         let mut round = Round::default();
         for (side, result) in Side::BOTH.into_iter().zip(results) {
             let result = result?;
             round.written += result.written;
             round.findings.extend(result.findings);
-            round.counts[side] = hosts[side].values().filter(|host| !host.is_mirror()).count();
+            round.counts[side] = hosts[side]
+                .values()
+                .filter(|host| !host.is_mirror())
+                .count();
         }
         for name in self.stand_ins.keys() {
             round.add(Finding::Note, format!("node {name} is moving"));
         }
         // These end with time, and not with a change.
-        if !self.stand_ins.is_empty() || hosts.iter().flat_map(Hosts::values).any(|host| !host.leftovers.is_empty()) {
+        if !self.stand_ins.is_empty()
+            || hosts
+                .iter()
+                .flat_map(Hosts::values)
+                .any(|host| !host.leftovers.is_empty())
+        {
             context.due(Part::Catalog).notify_one();
         }
-        context.report.send_modify(|report| report.advance(Part::Catalog, round));
+        context
+            .report
+            .send_modify(|report| report.advance(Part::Catalog, round));
         Ok(Side::BOTH.map(|side| watchdog::Cover {
             mirrors: self.sides[side].names.clone(),
-            masked: self.stand_ins.values().map(|stand_in| stand_in.host.name.clone()).collect(),
+            masked: self
+                .stand_ins
+                .values()
+                .map(|stand_in| stand_in.host.name.clone())
+                .collect(),
             secret: secrets[side].clone(),
         }))
     }
@@ -79,22 +106,42 @@ impl<'a> Catalog<'a> {
     /// Returns once both sides have the stand-in.
     pub(super) async fn begin_move(&mut self, name: &str) -> Result<Response, Error> {
         let hosts = read(&self.context.remotes).await?;
-        let alive = |side: Side| Some((side, hosts[side].get(name).filter(|host| host.is_alive())?));
+        let alive =
+            |side: Side| Some((side, hosts[side].get(name).filter(|host| host.is_alive())?));
         let Some((from, host)) = Side::BOTH.into_iter().find_map(alive) else {
-            return Ok(Err(format!("no agent named {name} is alive on either side")));
+            return Ok(Err(format!(
+                "no agent named {name} is alive on either side"
+            )));
         };
         let stand_in = StandIn::new(host.clone(), from, Instant::now());
         let copy = stand_in.host().name.to_lowercase();
-        if hosts.iter().filter_map(|hosts| hosts.get(&copy)).any(|copy| !copy.is_mirror()) {
-            return Ok(Err(format!("the name of the stand-in, {copy}, belongs to another node")));
+        if hosts
+            .iter()
+            .filter_map(|hosts| hosts.get(&copy))
+            .any(|copy| !copy.is_mirror())
+        {
+            return Ok(Err(format!(
+                "the name of the stand-in, {copy}, belongs to another node"
+            )));
         }
         self.stand_ins.insert(name.to_owned(), stand_in);
         Box::pin(self.round()).await?;
-        if read(&self.context.remotes).await?.iter().any(|hosts| hosts.get(&copy).is_none_or(|copy| copy.is_masked)) {
+        if read(&self.context.remotes)
+            .await?
+            .iter()
+            .any(|hosts| hosts.get(&copy).is_none_or(|copy| copy.is_masked))
+        {
             self.stand_ins.remove(name);
-            return Ok(Err(format!("the stand-in was refused\n{}", self.context.report.borrow().details())));
+            return Ok(Err(format!(
+                "the stand-in was refused\n{}",
+                self.context.report.borrow().details()
+            )));
         }
-        Ok(Ok(format!("Stop {from} on {name} and start {} within {} seconds", from.other(), LIFETIME.as_secs())))
+        Ok(Ok(format!(
+            "Stop {from} on {name} and start {} within {} seconds",
+            from.other(),
+            LIFETIME.as_secs()
+        )))
     }
 }
 
@@ -134,18 +181,35 @@ impl<'a> Mirrors<'a> {
         let mut wanted = RegistryContents::default();
         let mut present = RegistryContents::default();
         mask::lift(remote, &hosts[side], stand_ins).await?;
-        let members = rows(remote.json("reading the members", Target::new("/v1/agent/members")).await?);
-        let gone = members.iter().filter(|member| GONE.iter().any(|status| member["Status"] == *status));
+        let members = rows(
+            remote
+                .json("reading the members", Target::new("/v1/agent/members"))
+                .await?,
+        );
+        let gone = members
+            .iter()
+            .filter(|member| GONE.iter().any(|status| member["Status"] == *status));
         let gone: BTreeSet<String> = gone.map(|member| text(member, "Name")).collect();
-        for (name, host) in hosts[side.other()].iter().filter(|(_, host)| !host.is_mirror()) {
+        for (name, host) in hosts[side.other()]
+            .iter()
+            .filter(|(_, host)| !host.is_mirror())
+        {
             match hosts[side].get(name).filter(|here| !here.is_mirror()) {
                 None => {}
-                Some(here) if has_moved(here, host) => hosts::deregister(remote, &json!({"Node": here.name})).await?,
-                Some(here) if side == Side::Callboard && is_imported(here, host) => here.put_into(&mut present),
+                Some(here) if has_moved(here, host) => {
+                    hosts::deregister(remote, &json!({"Node": here.name})).await?
+                }
+                Some(here) if side == Side::Callboard && is_imported(here, host) => {
+                    here.put_into(&mut present)
+                }
                 Some(here) => {
-                    let is_resolved = has_moved(host, here) || (side == Side::Consul && is_imported(host, here));
+                    let is_resolved =
+                        has_moved(host, here) || (side == Side::Consul && is_imported(host, here));
                     if !is_resolved && !host.services.is_empty() && !stand_ins.contains_key(name) {
-                        round.add(Finding::Conflict, format!("node {name}: both sides have it, so it is not mirrored"));
+                        round.add(
+                            Finding::Conflict,
+                            format!("node {name}: both sides have it, so it is not mirrored"),
+                        );
                     }
                     continue;
                 }
@@ -154,16 +218,23 @@ impl<'a> Mirrors<'a> {
                 // Consul removes or fails the node of such a member every minute.
                 let target = Target::of("/v1/agent/force-leave/", &host.name).flag("prune", true);
                 if let Err(failure) = remote.put("removing its former member", target, "").await {
-                    round.add(Finding::Refused, format!("node {name} in {side}: {failure}"));
+                    round.add(
+                        Finding::Refused,
+                        format!("node {name} in {side}: {failure}"),
+                    );
                 }
             }
             if host.services.values().any(is_proxy) {
-                round
-                    .add(Finding::Note, "proxies and gateways are not mirrored: each side has its own mesh".to_owned());
+                round.add(
+                    Finding::Note,
+                    "proxies and gateways are not mirrored: each side has its own mesh".to_owned(),
+                );
             }
             mirror(host.clone(), &side.other().to_string()).put_into(&mut wanted);
         }
-        hosts[side].values().for_each(|host| put_mirrored(host, &mut present));
+        hosts[side]
+            .values()
+            .for_each(|host| put_mirrored(host, &mut present));
         for (name, stand_in) in stand_ins {
             let host = &stand_in.host;
             // The new agent finds its node hidden, also when the old one has left before.
@@ -175,34 +246,59 @@ impl<'a> Mirrors<'a> {
             }
             mirror(stand_in.host(), MOVING).put_into(&mut wanted);
             for node in [&host.name, &stand_in.host().name] {
-                if wanted.get(RowKind::Node, node).is_some() && present.get(RowKind::Node, node).is_none() {
+                if wanted.get(RowKind::Node, node).is_some()
+                    && present.get(RowKind::Node, node).is_none()
+                {
                     wanted.put(RowKind::Check, format!("{node}/{MASK}"), mask::check(node));
                 }
             }
         }
         self.names = self.write(&wanted, &present, &mut round).await?;
-        for (name, stand_in) in stand_ins.iter().filter(|(_, one)| !self.incomplete.contains(&one.host().name)) {
+        for (name, stand_in) in stand_ins
+            .iter()
+            .filter(|(_, one)| !self.incomplete.contains(&one.host().name))
+        {
             mask::apply(remote, &hosts[side], name, stand_in).await?;
         }
-        self.leftovers.remove(remote, side, &hosts[side], &mut round).await;
+        self.leftovers
+            .remove(remote, side, &hosts[side], &mut round)
+            .await;
         Ok(round)
     }
 
     /// Reports the mirrors of external nodes that have changed although their originals have not.
-    fn note_undone(&mut self, changes: &[(Change, Row)], wanted: &RegistryContents, round: &mut Round) {
-        let is_external =
-            |name: &String| wanted.get(RowKind::Node, name).is_some_and(|node| !node["Meta"][EXTERNAL].is_null());
+    fn note_undone(
+        &mut self,
+        changes: &[(Change, Row)],
+        wanted: &RegistryContents,
+        round: &mut Round,
+    ) {
+        let is_external = |name: &String| {
+            wanted
+                .get(RowKind::Node, name)
+                .is_some_and(|node| !node["Meta"][EXTERNAL].is_null())
+        };
         if let Some(settled) = self.settled.take() {
-            let changed = changes.iter().map(|(_, row)| row).filter(|row| !row.name.ends_with(BRIDGE));
+            let changed = changes
+                .iter()
+                .map(|(_, row)| row)
+                .filter(|row| !row.name.ends_with(BRIDGE));
             let by_user = changed.filter(|row| settled.mark(&row.id()) == wanted.mark(&row.id()));
-            self.undone.extend(by_user.map(|row| hosts::place(row).0).filter(|node| !self.incomplete.contains(node)));
+            self.undone.extend(
+                by_user
+                    .map(|row| hosts::place(row).0)
+                    .filter(|node| !self.incomplete.contains(node)),
+            );
         }
         self.undone.retain(is_external);
         let side = self.side;
         for node in &self.undone {
             round.add(
                 Finding::Note,
-                format!("node {node}: a write to its mirror in {side} was undone; write in {}", side.other()),
+                format!(
+                    "node {node}: a write to its mirror in {side} was undone; write in {}",
+                    side.other()
+                ),
             );
         }
     }
@@ -222,18 +318,24 @@ impl<'a> Mirrors<'a> {
             if (*change, row.noun) != (Change::Changed, RowKind::Service) {
                 return *change != Change::Same;
             }
-            // An older Consul drops the fields that it does not know, and would do so in every round.
+            // An older Consul drops the fields that it does not know, and would do so in every
+            // round.
             let both = [wanted, present].map(|contents| contents.get(row.noun, &row.name));
             let is_futile = before.get(&row.id()) == Some(&both);
             if is_futile {
-                round.add(Finding::Note, format!("{row}: {side} does not store all of its fields"));
+                round.add(
+                    Finding::Note,
+                    format!("{row}: {side} does not store all of its fields"),
+                );
             }
             rewritten.insert(row.id(), both);
             !is_futile
         });
         self.note_undone(&changes, wanted, round);
         let refused = Writer::new(self.remote, present).apply(&changes).await?;
-        let failed = changes.iter().filter(|(_, row)| refused.contains_key(&row.id()));
+        let failed = changes
+            .iter()
+            .filter(|(_, row)| refused.contains_key(&row.id()));
         self.incomplete = failed.map(|(_, row)| hosts::place(row).0).collect();
         self.settled = Some(wanted.clone());
         rewritten.retain(|row, _| !refused.contains_key(row));
@@ -241,9 +343,17 @@ impl<'a> Mirrors<'a> {
         round.wrote(side, changes.len(), &refused);
         let exists = |name: &String| {
             present.get(RowKind::Node, name).is_some()
-                || !refused.contains_key(&RowId { noun: RowKind::Node, name: name.clone() })
+                || !refused.contains_key(&RowId {
+                    noun: RowKind::Node,
+                    name: name.clone(),
+                })
         };
-        Ok(wanted.of(RowKind::Node).into_iter().map(|(name, _)| name).filter(exists).collect())
+        Ok(wanted
+            .of(RowKind::Node)
+            .into_iter()
+            .map(|(name, _)| name)
+            .filter(exists)
+            .collect())
     }
 }
 
@@ -256,45 +366,74 @@ pub(super) fn put_mirrored(host: &Host, contents: &mut RegistryContents) {
     if host.is_mirror() {
         host.put_into(contents);
     } else if let Some(check) = host.checks.get(BRIDGE) {
-        contents.put(RowKind::Check, format!("{}/{BRIDGE}", host.name), check.clone());
+        contents.put(
+            RowKind::Check,
+            format!("{}/{BRIDGE}", host.name),
+            check.clone(),
+        );
     }
 }
 
-/// Whether the client agent of `old` was stopped without leaving, and the host now runs on the other side.
+/// Whether the client agent of `old` was stopped without leaving, and the host now runs on the
+/// other side.
 fn has_moved(old: &Host, new: &Host) -> bool {
     old.has_agent && !old.is_alive() && !old.is_server && new.is_alive()
 }
 
 /// Whether a node is only a copy of a host, as an import leaves it.
 fn is_imported(copy: &Host, host: &Host) -> bool {
-    !copy.has_agent && copy.services.keys().all(|id| host.services.contains_key(id))
+    !copy.has_agent
+        && copy
+            .services
+            .keys()
+            .all(|id| host.services.contains_key(id))
 }
 
 fn has_room(service: &Value) -> bool {
-    service["Meta"].as_object().is_none_or(|meta| meta.len() < META_PAIRS_MAX)
+    service["Meta"]
+        .as_object()
+        .is_none_or(|meta| meta.len() < META_PAIRS_MAX)
 }
 
 fn is_proxy(service: &Value) -> bool {
     !service["Kind"].is_null()
 }
 
-/// A host as the other side gets it: marked, outside the mesh, and with checks that are not run there.
+/// A host as the other side gets it: marked, outside the mesh, and with checks that are not run
+/// there.
 fn mirror(mut host: Host, origin: &str) -> Host {
     host.node["Meta"][BRIDGE] = json!(origin.to_lowercase());
     if !host.has_agent {
         host.node["Meta"][EXTERNAL] = json!("true");
     }
-    let services = host.services.into_iter().filter(|(_, service)| !is_proxy(service));
-    host.services = services.map(|(id, service)| (id, without(service, &["Connect", "Proxy"]))).collect();
-    host.checks.retain(|_, check| check["ServiceID"].as_str().is_none_or(|id| host.services.contains_key(id)));
+    let services = host
+        .services
+        .into_iter()
+        .filter(|(_, service)| !is_proxy(service));
+    host.services = services
+        .map(|(id, service)| (id, without(service, &["Connect", "Proxy"])))
+        .collect();
+    host.checks.retain(|_, check| {
+        check["ServiceID"]
+            .as_str()
+            .is_none_or(|id| host.services.contains_key(id))
+    });
     for check in host.checks.values_mut() {
         *check = without(check.take(), &["Definition", "Type"]);
         // An instance without room for the mark must not lose its checks as leftovers.
-        if host.services.get(&text(check, "ServiceID")).is_none_or(has_room) {
+        if host
+            .services
+            .get(&text(check, "ServiceID"))
+            .is_none_or(has_room)
+        {
             check["Notes"] = json!(format!("{} {MIRRORED}", text(check, "Notes")).trim_start());
         }
     }
-    for service in host.services.values_mut().filter(|service| has_room(service)) {
+    for service in host
+        .services
+        .values_mut()
+        .filter(|service| has_room(service))
+    {
         service["Meta"][BRIDGE] = json!(origin.to_lowercase());
     }
     let check = match host.checks.remove(SERF_HEALTH) {

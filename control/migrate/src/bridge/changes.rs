@@ -21,32 +21,59 @@ const WAIT: Duration = Duration::from_secs(300);
 const SHORT_WAIT: Duration = Duration::from_secs(20);
 /// The least time between two queries for one list.
 const PACE: Duration = Duration::from_millis(100);
-const ACCESS: [&str; 5] = ["tokens", "policies", "roles", "auth-methods", "binding-rules"];
+const ACCESS: [&str; 5] = [
+    "tokens",
+    "policies",
+    "roles",
+    "auth-methods",
+    "binding-rules",
+];
 
 /// Watches one side. After a failure, all queries begin again, at the server that responds.
 pub(super) async fn watch(context: &Context<'_>, side: Side) -> Infallible {
     let access = ACCESS.map(|list| (Part::Access, Target::of("/v1/acl/", list)));
     let entries = KINDS.map(|kind| (Part::Rules, Target::of("/v1/config/", kind)));
-    let others = ["/v1/query", "/v1/connect/intentions"].map(|path| (Part::Rules, Target::new(path)));
+    let others =
+        ["/v1/query", "/v1/connect/intentions"].map(|path| (Part::Rules, Target::new(path)));
     // Only the index is needed.
-    let catalog = (Part::Catalog, Target::new("/v1/internal/ui/nodes").parameter("filter", "Node == \"\""));
-    let lists = Vec::from_iter(access.into_iter().chain(entries).chain(others).chain([catalog]));
+    let catalog = (
+        Part::Catalog,
+        Target::new("/v1/internal/ui/nodes").parameter("filter", "Node == \"\""),
+    );
+    let lists = Vec::from_iter(
+        access
+            .into_iter()
+            .chain(entries)
+            .chain(others)
+            .chain([catalog]),
+    );
     loop {
-        let lists = lists.iter().map(|(part, target)| follow(context, side, *part, |_| target.clone()));
-        if let Err((part, error)) = tokio::try_join!(futures_util::future::try_join_all(lists), keys(context, side)) {
-            context.report.send_modify(|report| report.fail(part, &error));
+        let lists = lists
+            .iter()
+            .map(|(part, target)| follow(context, side, *part, |_| target.clone()));
+        if let Err((part, error)) = tokio::try_join!(
+            futures_util::future::try_join_all(lists),
+            keys(context, side)
+        ) {
+            context
+                .report
+                .send_modify(|report| report.fail(part, &error));
             context.due(part).notify_one();
         }
         sleep(RETRY).await;
     }
 }
 
-/// Watches the keys of the side that leads. Consul's are not watched while it responds to all reads itself, because it
-/// cannot say which key has changed.
+/// Watches the keys of the side that leads. Consul's are not watched while it responds to all reads
+/// itself, because it cannot say which key has changed.
 async fn keys(context: &Context<'_>, side: Side) -> Result<(), (Part, Error)> {
-    let is_needed = |state: &Move| state.phase == Phase::Leading(side) && (side == Side::Callboard || !state.forwards);
+    let is_needed = |state: &Move| {
+        state.phase == Phase::Leading(side) && (side == Side::Callboard || !state.forwards)
+    };
     let target = |index| match side {
-        Side::Consul => Target::new("/v1/kv/").flag("keys", true).parameter("separator", "/"),
+        Side::Consul => Target::new("/v1/kv/")
+            .flag("keys", true)
+            .parameter("separator", "/"),
         Side::Callboard => Keys::changed_since(index),
     };
     let mut state = context.state.subscribe();
@@ -66,16 +93,25 @@ async fn follow(
     part: Part,
     target: impl Fn(u64) -> Target,
 ) -> Result<(), (Part, Error)> {
-    let wait = if part == Part::Catalog { SHORT_WAIT } else { WAIT };
+    let wait = if part == Part::Catalog {
+        SHORT_WAIT
+    } else {
+        WAIT
+    };
     let mut seen = 0;
     loop {
-        let response = context.remotes[side].wait(target(seen), seen, wait).await.map_err(|error| (part, error))?;
+        let response = context.remotes[side]
+            .wait(target(seen), seen, wait)
+            .await
+            .map_err(|error| (part, error))?;
         if response.status == StatusCode::UNAUTHORIZED || is_unknown_kind(&response) {
             return Ok(());
         }
         let index = index_of(&response).unwrap_or_default().max(1);
         if ![StatusCode::NOT_FOUND, StatusCode::GONE].contains(&response.status) {
-            response.success("waiting for changes").map_err(|error| (part, error.into()))?;
+            response
+                .success("waiting for changes")
+                .map_err(|error| (part, error.into()))?;
         }
         if std::mem::replace(&mut seen, index) != index {
             context.due(part).notify_one();

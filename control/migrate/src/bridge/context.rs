@@ -1,4 +1,5 @@
-//! What all tasks of the active bridge share: the two clusters, the state of the move, and the report.
+//! What all tasks of the active bridge share: the two clusters, the state of the move, and the
+//! report.
 
 use std::time::Duration;
 
@@ -27,8 +28,18 @@ pub(super) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn new(remotes: [Remote; 2], state: Move, report: &'a watch::Sender<Report>) -> Self {
-        Self { remotes, report, state: watch::Sender::new(state), saving: Mutex::new(()), due: Default::default() }
+    pub(super) fn new(
+        remotes: [Remote; 2],
+        state: Move,
+        report: &'a watch::Sender<Report>,
+    ) -> Self {
+        Self {
+            remotes,
+            report,
+            state: watch::Sender::new(state),
+            saving: Mutex::new(()),
+            due: Default::default(),
+        }
     }
 
     pub(super) fn consul(&self) -> &Remote {
@@ -62,23 +73,31 @@ impl<'a> Context<'a> {
         change(&mut state);
         if state != *self.state.borrow() {
             store::save(self.callboard(), STATE, &state).await?;
-            self.report.send_modify(|report| report.leader = state.phase.leader());
+            self.report
+                .send_modify(|report| report.leader = state.phase.leader());
             self.state.send_replace(state);
         }
         Ok(())
     }
 
-    /// Confirms that what was just read is complete, and of the right clusters. Returns the secrets of the bridge's tokens.
+    /// Confirms that what was just read is complete, and of the right clusters. Returns the secrets
+    /// of the bridge's tokens.
     pub(super) async fn verify(&self) -> Result<[Option<String>; 2], Error> {
         let tokens = management_tokens(&self.remotes).await?;
         let id = self.state.borrow().id.clone();
         on_both(async |side| verify_pairing(&self.remotes[side], &id, side).await).await?;
-        let operator = tokens[Side::Callboard].clone().map(|(accessor, _)| accessor);
+        let operator = tokens[Side::Callboard]
+            .clone()
+            .map(|(accessor, _)| accessor);
         let secrets = tokens.map(|token| token.map(|(_, secret)| secret));
         // A token file may have been replaced.
         self.update(|state| {
             state.operator = operator;
-            state.consul.get_or_insert_default().token.clone_from(&secrets[Side::Consul]);
+            state
+                .consul
+                .get_or_insert_default()
+                .token
+                .clone_from(&secrets[Side::Consul]);
         })
         .await?;
         Ok(secrets)
@@ -86,22 +105,33 @@ impl<'a> Context<'a> {
 }
 
 /// Does the same on both sides at once.
-pub(super) async fn on_both<T>(work: impl AsyncFn(Side) -> Result<T, Error>) -> Result<[T; 2], Error> {
-    tokio::try_join!(Box::pin(work(Side::Consul)), Box::pin(work(Side::Callboard))).map(Into::into)
+pub(super) async fn on_both<T>(
+    work: impl AsyncFn(Side) -> Result<T, Error>,
+) -> Result<[T; 2], Error> {
+    tokio::try_join!(
+        Box::pin(work(Side::Consul)),
+        Box::pin(work(Side::Callboard))
+    )
+    .map(Into::into)
 }
 
-/// The accessor ids and secrets of the bridge's tokens. Fails if a token may miss rows, which would look like deletions.
-pub(super) async fn management_tokens(remotes: &[Remote; 2]) -> Result<[Option<(String, String)>; 2], Error> {
+/// The accessor ids and secrets of the bridge's tokens. Fails if a token may miss rows, which would
+/// look like deletions.
+pub(super) async fn management_tokens(
+    remotes: &[Remote; 2],
+) -> Result<[Option<(String, String)>; 2], Error> {
     let tokens = on_both(async |side| match rights(&remotes[side]).await? {
         Rights::Unchecked => Ok(None),
         Rights::Management { accessor, secret } => Ok(Some((accessor, secret))),
-        Rights::Limited => {
-            Err(Error::Denied(format!("{side}: the bridge needs a token with only the policy global-management")))
-        }
+        Rights::Limited => Err(Error::Denied(format!(
+            "{side}: the bridge needs a token with only the policy global-management"
+        ))),
     })
     .await?;
     if tokens[0].is_some() != tokens[1].is_some() {
-        return Err(Error::Settings("access control must be enabled on both sides or on neither".to_owned()));
+        return Err(Error::Settings(
+            "access control must be enabled on both sides or on neither".to_owned(),
+        ));
     }
     Ok(tokens)
 }
@@ -111,8 +141,8 @@ pub(super) async fn verify_pairing(remote: &Remote, id: &str, side: Side) -> Res
         return Ok(());
     }
     Err(Error::Settings(format!(
-        "{} is not the {side} of this move: an address is wrong, or a side has lost its data; \
-         to begin anew with Consul leading, delete the keys under {KEYS} on both sides",
+        "{} is not the {side} of this move: an address is wrong, or a side has lost its data; to \
+         begin anew with Consul leading, delete the keys under {KEYS} on both sides",
         remote.urls().join(",")
     )))
 }

@@ -35,7 +35,11 @@ pub(super) struct Copiers<'a>([Mutex<Copier<'a>>; 3]);
 impl<'a> Copiers<'a> {
     pub(super) async fn open(context: &'a Context<'a>) -> Result<Self, Error> {
         let open = async |part| Copier::open(context, part).await.map(Mutex::new);
-        Ok(Self([open(Part::Access).await?, open(Part::Rules).await?, open(Part::Keys).await?]))
+        Ok(Self([
+            open(Part::Access).await?,
+            open(Part::Rules).await?,
+            open(Part::Keys).await?,
+        ]))
     }
 
     pub(super) async fn round(&self, part: Part, scope: Scope) -> Result<(), Error> {
@@ -82,43 +86,81 @@ impl<'a> Copier<'a> {
 
     /// Brings the following side up to date.
     pub(super) async fn round(&mut self, scope: Scope) -> Result<(), Error> {
-        self.context.report.send_modify(|report| report.begin(self.part));
+        self.context
+            .report
+            .send_modify(|report| report.begin(self.part));
         let mut round = match self.part {
             Part::Keys => Box::pin(self.copy_keys(scope)).await?,
             _ => Box::pin(self.copy_objects(scope)).await?,
         };
         self.ledger.save(self.context.callboard()).await?;
         round.findings.extend(self.findings.values().cloned());
-        self.context.report.send_modify(|report| report.advance(self.part, round));
+        self.context
+            .report
+            .send_modify(|report| report.advance(self.part, round));
         Ok(())
     }
 
     /// Lets the side that leads next win all conflicts.
     pub(super) async fn yield_conflicts(&mut self) -> Result<(), Error> {
-        for (row, _) in self.findings.iter().filter(|(_, (finding, _))| *finding == Finding::Conflict) {
+        for (row, _) in self
+            .findings
+            .iter()
+            .filter(|(_, (finding, _))| *finding == Finding::Conflict)
+        {
             self.ledger.set(row, Some(Entry::Writing));
         }
         self.ledger.save(self.context.callboard()).await
     }
 
-    /// Decides about a row, and notes that in the ledger and the findings. Returns the step and the former entry.
+    /// Decides about a row, and notes that in the ledger and the findings. Returns the step and the
+    /// former entry.
     fn plan(&mut self, row: &RowId, now: Marks, lock: Lock, scope: Scope) -> (Step, Option<Entry>) {
         let leader = self.context.leader();
         let follower = leader.other();
-        let entry = self.ledger.get(row).or_else(|| self.ledger.inherited(row, now));
-        let step = decide(row, Case { leader, now, entry, lock, overwrites: scope == Scope::Overwrite });
+        let entry = self
+            .ledger
+            .get(row)
+            .or_else(|| self.ledger.inherited(row, now));
+        let step = decide(
+            row,
+            Case {
+                leader,
+                now,
+                entry,
+                lock,
+                overwrites: scope == Scope::Overwrite,
+            },
+        );
         self.findings.remove(row);
         let mut find = |finding, line| _ = self.findings.insert(row.clone(), (finding, line));
-        let how = if now[follower] == ABSENT { "missing" } else { "written" };
+        let how = if now[follower] == ABSENT {
+            "missing"
+        } else {
+            "written"
+        };
         match step {
             Step::Record | Step::Write => {}
             Step::Replace => {
-                self.context.say(&format!("{row}: {how} in {follower}; replacing it with the state in {leader}"));
+                self.context.say(&format!(
+                    "{row}: {how} in {follower}; replacing it with the state in {leader}"
+                ));
             }
-            Step::Revoke => self.context.say(&format!("{row}: deleted in Consul; deleting it in Callboard")),
-            Step::Own => find(Finding::Note, format!("{row}: only in Callboard, and not copied to Consul")),
-            Step::Altered => find(Finding::Refused, format!("{row} in {follower}: stored with other contents")),
-            Step::Conflict => find(Finding::Conflict, format!("{row}: {how} in {follower} while {leader} leads")),
+            Step::Revoke => self.context.say(&format!(
+                "{row}: deleted in Consul; deleting it in Callboard"
+            )),
+            Step::Own => find(
+                Finding::Note,
+                format!("{row}: only in Callboard, and not copied to Consul"),
+            ),
+            Step::Altered => find(
+                Finding::Refused,
+                format!("{row} in {follower}: stored with other contents"),
+            ),
+            Step::Conflict => find(
+                Finding::Conflict,
+                format!("{row}: {how} in {follower} while {leader} leads"),
+            ),
         }
         let next = match step {
             Step::Record => Some(Entry::Synced(now)),
@@ -135,7 +177,11 @@ impl<'a> Copier<'a> {
         self.findings.insert(row.clone(), (Finding::Refused, line));
     }
 
-    async fn read(&mut self, side: Side, contents: &mut [RegistryContents; 2]) -> Result<(), Error> {
+    async fn read(
+        &mut self,
+        side: Side,
+        contents: &mut [RegistryContents; 2],
+    ) -> Result<(), Error> {
         contents[side] = RegistryContents::default();
         if self.part == Part::Rules {
             return self.rules[side].read(&mut contents[side]).await;
@@ -144,16 +190,24 @@ impl<'a> Copier<'a> {
     }
 
     /// Reads these sides, in a form in which both can be compared.
-    async fn read_sides(&mut self, sides: &[Side], contents: &mut [RegistryContents; 2]) -> Result<(), Error> {
+    async fn read_sides(
+        &mut self,
+        sides: &[Side],
+        contents: &mut [RegistryContents; 2],
+    ) -> Result<(), Error> {
         for side in sides {
             self.read(*side, contents).await?;
         }
         let [consul, callboard] = contents;
-        self.access[Side::Callboard].confirm_secrets(callboard, consul).await?;
+        self.access[Side::Callboard]
+            .confirm_secrets(callboard, consul)
+            .await?;
         match_tokens(consul, callboard);
         self.context.verify().await?;
         if consul.has_acl != callboard.has_acl {
-            return Err(Error::Denied("access control could be read on one side only".to_owned()));
+            return Err(Error::Denied(
+                "access control could be read on one side only".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -165,7 +219,8 @@ impl<'a> Copier<'a> {
         let mut contents = Default::default();
         self.read_sides(&[follower, leader], &mut contents).await?;
         let differences = contents[leader].differences(&contents[follower]);
-        self.ledger.keep_only(differences.iter().map(|(_, row)| row.id()));
+        self.ledger
+            .keep_only(differences.iter().map(|(_, row)| row.id()));
         self.findings.clear();
         let mut writes = Vec::new();
         let mut before = Vec::new();
@@ -176,7 +231,8 @@ impl<'a> Copier<'a> {
             let now = contents.each_ref().map(|side| side.mark(&id));
             let (step, entry) = self.plan(&id, now, Lock::Free, scope);
             // A renamed object is two rows with one id.
-            *ownership.entry(id_in_path(&row)).or_insert(true) &= step == Step::Own && row.name != ANONYMOUS;
+            *ownership.entry(id_in_path(&row)).or_insert(true) &=
+                step == Step::Own && row.name != ANONYMOUS;
             match step {
                 Step::Write | Step::Replace => {
                     writes.push((change, row));
@@ -187,21 +243,33 @@ impl<'a> Copier<'a> {
             }
         }
         let mut round = Round::default();
-        let refused = Writer::new(&context.remotes[leader], &contents[leader]).apply(&revoked).await?;
+        let refused = Writer::new(&context.remotes[leader], &contents[leader])
+            .apply(&revoked)
+            .await?;
         round.wrote(leader, revoked.len(), &refused);
         if !writes.is_empty() {
             self.ledger.save(context.callboard()).await?;
-            let refused = Writer::new(&context.remotes[follower], &contents[follower]).apply(&writes).await?;
+            let refused = Writer::new(&context.remotes[follower], &contents[follower])
+                .apply(&writes)
+                .await?;
             round.written += writes.len() - refused.len();
             self.read_sides(&[follower], &mut contents).await?;
             for (row, then, entry) in before {
                 let mut now = contents.each_ref().map(|side| side.mark(&row));
                 if let Some(reason) = refused.get(&row) {
                     self.refuse(&row, reason);
-                    self.ledger.set(&row, if now == then { entry } else { Some(Entry::Writing) });
+                    self.ledger.set(
+                        &row,
+                        if now == then {
+                            entry
+                        } else {
+                            Some(Entry::Writing)
+                        },
+                    );
                     continue;
                 }
-                // A registry may store a row in a form of its own, but only a user deletes or creates it again.
+                // A registry may store a row in a form of its own, but only a user deletes or
+                // creates it again.
                 if now.contains(&ABSENT) {
                     now[follower] = now[leader];
                 }
@@ -212,14 +280,20 @@ impl<'a> Copier<'a> {
         context
             .update(|state| {
                 state.own.retain(|id| !ownership.contains_key(id));
-                state
-                    .own
-                    .extend(ownership.into_iter().filter(|(id, is_own)| *is_own && !id.is_empty()).map(|(id, _)| id));
+                state.own.extend(
+                    ownership
+                        .into_iter()
+                        .filter(|(id, is_own)| *is_own && !id.is_empty())
+                        .map(|(id, _)| id),
+                );
             })
             .await?;
         round.counts = contents.each_ref().map(RegistryContents::count);
         round.findings.extend(
-            contents[Side::Consul].lost.union(&contents[leader].lost).map(|line| (Finding::Note, line.clone())),
+            contents[Side::Consul]
+                .lost
+                .union(&contents[leader].lost)
+                .map(|line| (Finding::Note, line.clone())),
         );
         Ok(round)
     }
@@ -239,9 +313,13 @@ impl<'a> Copier<'a> {
         if scope == Scope::Changes && names.is_empty() {
             return Ok(names);
         }
-        context.verify().await.inspect_err(|_| self.keys.iter_mut().for_each(Keys::doubt))?;
+        context
+            .verify()
+            .await
+            .inspect_err(|_| self.keys.iter_mut().for_each(Keys::doubt))?;
         if scope != Scope::Changes {
-            self.ledger.keep_only(names.iter().map(|name| RowId::key(name)));
+            self.ledger
+                .keep_only(names.iter().map(|name| RowId::key(name)));
             self.findings.clear();
         }
         Ok(names)
@@ -252,8 +330,14 @@ impl<'a> Copier<'a> {
         let leader = context.leader();
         let follower = leader.other();
         let names = self.read_keys(scope).await?;
-        let has_locks = names.iter().any(|name| self.keys[Side::Consul].holder(name).is_some());
-        let blocker = if has_locks { locks::blocker(context.consul()).await? } else { None };
+        let has_locks = names
+            .iter()
+            .any(|name| self.keys[Side::Consul].holder(name).is_some());
+        let blocker = if has_locks {
+            locks::blocker(context.consul()).await?
+        } else {
+            None
+        };
         let mut writes = Vec::new();
         for name in &names {
             let lock = |side: Side| match self.keys[side].holder(name) {
@@ -264,12 +348,21 @@ impl<'a> Copier<'a> {
             let locks = Side::BOTH.map(lock);
             let row = RowId::key(name);
             let now = self.keys.each_ref().map(|keys| keys.mark(name));
-            if let (Step::Write | Step::Replace, entry) = self.plan(&row, now, locks[follower], scope) {
+            if let (Step::Write | Step::Replace, entry) =
+                self.plan(&row, now, locks[follower], scope)
+            {
                 writes.push((name, entry));
             }
-            if locks == [Lock::Held; 2] && self.keys[leader].holder(name) != self.keys[follower].holder(name) {
-                self.findings
-                    .insert(row, (Finding::Conflict, format!("key {name}: locked on both sides; stop one holder")));
+            if locks == [Lock::Held; 2]
+                && self.keys[leader].holder(name) != self.keys[follower].holder(name)
+            {
+                self.findings.insert(
+                    row,
+                    (
+                        Finding::Conflict,
+                        format!("key {name}: locked on both sides; stop one holder"),
+                    ),
+                );
             }
         }
         self.ledger.save(context.callboard()).await?;
@@ -277,11 +370,26 @@ impl<'a> Copier<'a> {
         let mut again = BTreeSet::new();
         for piece in writes.chunks(PIECE) {
             let mut names: Vec<&String> = piece.iter().map(|(name, _)| *name).collect();
-            let present = Vec::from_iter(names.iter().copied().filter(|name| self.keys[leader].mark(name) != ABSENT));
-            let values = self.keys[leader].fetch(&context.remotes[leader], &present).await?;
+            let present = Vec::from_iter(
+                names
+                    .iter()
+                    .copied()
+                    .filter(|name| self.keys[leader].mark(name) != ABSENT),
+            );
+            let values = self.keys[leader]
+                .fetch(&context.remotes[leader], &present)
+                .await?;
             // Whether a key that has just vanished is deleted is for the next round to decide.
-            again.extend(names.extract_if(.., |name| present.contains(name) && !values.contains_key(*name)).cloned());
-            let refused = self.keys[follower].write(&context.remotes[follower], &names, &values).await?;
+            again.extend(
+                names
+                    .extract_if(.., |name| {
+                        present.contains(name) && !values.contains_key(*name)
+                    })
+                    .cloned(),
+            );
+            let refused = self.keys[follower]
+                .write(&context.remotes[follower], &names, &values)
+                .await?;
             round.written += names.len() - refused.len();
             for (name, entry) in piece.iter().filter(|(name, _)| names.contains(name)) {
                 let row = RowId::key(name);
@@ -289,7 +397,8 @@ impl<'a> Copier<'a> {
                     self.refuse(&row, reason);
                     self.ledger.set(&row, *entry);
                 } else {
-                    self.ledger.set(&row, Some(Entry::Synced([self.keys[leader].mark(name); 2])));
+                    self.ledger
+                        .set(&row, Some(Entry::Synced([self.keys[leader].mark(name); 2])));
                 }
             }
         }
@@ -299,7 +408,12 @@ impl<'a> Copier<'a> {
             locks::repair(context, &self.keys).await?;
         }
         round.counts = self.keys.each_ref().map(|keys| keys.names().len());
-        round.findings.extend(self.keys[leader].lost.iter().map(|line| (Finding::Refused, line.clone())));
+        round.findings.extend(
+            self.keys[leader]
+                .lost
+                .iter()
+                .map(|line| (Finding::Refused, line.clone())),
+        );
         Ok(round)
     }
 }

@@ -1,6 +1,7 @@
 //! Changes the side that leads.
 //!
-//! Requests at Callboard wait while the phase is [`Phase::Switching`]. A bridge that finds this phase completes the cutover.
+//! Requests at Callboard wait while the phase is [`Phase::Switching`]. A bridge that finds this
+//! phase completes the cutover.
 
 use callboard_proto::bridge::{DRAIN, Phase, Side};
 use tokio::time::sleep;
@@ -17,12 +18,18 @@ async fn objection(context: &Context<'_>, to: Side, force: bool) -> Result<Optio
     if to == Side::Consul
         && let Some(key) = locks::held_in_callboard(context.callboard()).await?.first()
     {
-        return Ok(Some(format!("key {key} is locked, and sessions cannot move to Consul; stop its holder first")));
+        return Ok(Some(format!(
+            "key {key} is locked, and sessions cannot move to Consul; stop its holder first"
+        )));
     }
     let report = context.report.borrow();
     let differs = report.data_differs() && !force;
-    Ok(differs
-        .then(|| format!("the sides differ; resolve that, or keep the rows of {to} with -force\n{}", report.details())))
+    Ok(differs.then(|| {
+        format!(
+            "the sides differ; resolve that, or keep the rows of {to} with -force\n{}",
+            report.details()
+        )
+    }))
 }
 
 /// An error leaves the phase unknown, so the bridge must begin again.
@@ -39,14 +46,22 @@ pub(super) async fn run(
         copiers.rounds(Scope::Everything).await?;
         objection(context, to, force).await
     };
-    let refusal = async || check().await.unwrap_or_else(|error| Some(error.to_string()));
+    let refusal = async || {
+        check()
+            .await
+            .unwrap_or_else(|error| Some(error.to_string()))
+    };
     if let Some(reason) = refusal().await {
         return Ok(Err(reason));
     }
-    context.update(|state| state.phase = Phase::Switching(to)).await?;
+    context
+        .update(|state| state.phase = Phase::Switching(to))
+        .await?;
     sleep(DRAIN).await;
     if let Some(reason) = refusal().await {
-        context.update(|state| state.phase = Phase::Leading(to.other())).await?;
+        context
+            .update(|state| state.phase = Phase::Leading(to.other()))
+            .await?;
         return Ok(Err(reason));
     }
     complete(context, copiers, to, force).await?;
@@ -55,16 +70,27 @@ pub(super) async fn run(
 
 /// Continues the cutover of an earlier bridge.
 pub(super) async fn resume(context: &Context<'_>, copiers: &Copiers<'_>) -> Result<(), Error> {
-    let Phase::Switching(to) = context.phase() else { return Ok(()) };
+    let Phase::Switching(to) = context.phase() else {
+        return Ok(());
+    };
     sleep(DRAIN).await;
     copiers.rounds(Scope::Everything).await?;
     match objection(context, to, true).await? {
-        Some(_) => context.update(|state| state.phase = Phase::Leading(to.other())).await,
+        Some(_) => {
+            context
+                .update(|state| state.phase = Phase::Leading(to.other()))
+                .await
+        }
         None => complete(context, copiers, to, false).await,
     }
 }
 
-async fn complete(context: &Context<'_>, copiers: &Copiers<'_>, to: Side, force: bool) -> Result<(), Error> {
+async fn complete(
+    context: &Context<'_>,
+    copiers: &Copiers<'_>,
+    to: Side,
+    force: bool,
+) -> Result<(), Error> {
     let mut paused = copiers.pause().await;
     let [keys, ..] = &mut paused;
     let mut carried = Vec::new();
@@ -76,7 +102,9 @@ async fn complete(context: &Context<'_>, copiers: &Copiers<'_>, to: Side, force:
             keys.round(Scope::Everything).await?;
         }
     }
-    context.update(|state| state.phase = Phase::Leading(to)).await?;
+    context
+        .update(|state| state.phase = Phase::Leading(to))
+        .await?;
     context.say(&format!("{to} leads"));
     for copier in paused.iter_mut().filter(|_| force) {
         copier.yield_conflicts().await?;

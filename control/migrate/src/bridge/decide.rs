@@ -45,10 +45,17 @@ pub(super) enum Step {
 }
 
 pub(super) fn decide(row: &RowId, case: Case) -> Step {
-    let Case { leader, now, entry, lock, overwrites } = case;
+    let Case {
+        leader,
+        now,
+        entry,
+        lock,
+        overwrites,
+    } = case;
     let follower = leader.other();
     let is_token = row.noun == RowKind::Token;
-    let is_own = now[Side::Consul] == ABSENT && entry.map_or(leader == Side::Consul, |entry| entry == Entry::Own);
+    let is_own = now[Side::Consul] == ABSENT
+        && entry.map_or(leader == Side::Consul, |entry| entry == Entry::Own);
     let then = match (lock, entry) {
         _ if now[leader] == now[follower] => return Step::Record,
         // Deleting the key would end the block.
@@ -62,14 +69,23 @@ pub(super) fn decide(row: &RowId, case: Case) -> Step {
         (_, Some(Entry::Own) | None) => [ABSENT; 2],
     };
     if now[follower] == then[follower] {
-        return if now == then && !now.contains(&ABSENT) { Step::Altered } else { Step::Write };
+        return if now == then && !now.contains(&ABSENT) {
+            Step::Altered
+        } else {
+            Step::Write
+        };
     }
     if is_token && now[follower] == ABSENT && leader == Side::Callboard {
         return Step::Revoke;
     }
     // A conflict must not hold up a revocation.
-    let changes_rights = row.grants() && ![ABSENT, now[leader]].contains(&then[leader]) && now[follower] != ABSENT;
-    if overwrites || changes_rights { Step::Replace } else { Step::Conflict }
+    let changes_rights =
+        row.grants() && ![ABSENT, now[leader]].contains(&then[leader]) && now[follower] != ABSENT;
+    if overwrites || changes_rights {
+        Step::Replace
+    } else {
+        Step::Conflict
+    }
 }
 
 #[cfg(test)]
@@ -87,20 +103,69 @@ mod tests {
             (Key, Consul, None, [1, 2], [Step::Conflict, Step::Replace]),
             (Token, Consul, synced, [0, 1], [Step::Write; 2]),
             (Token, Consul, synced, [0, 2], [Step::Replace; 2]),
-            (Token, Consul, synced, [1, 0], [Step::Conflict, Step::Replace]),
+            (
+                Token,
+                Consul,
+                synced,
+                [1, 0],
+                [Step::Conflict, Step::Replace],
+            ),
             (Token, Callboard, synced, [0, 1], [Step::Revoke; 2]),
             (Token, Callboard, synced, [0, 2], [Step::Revoke; 2]),
             (Token, Callboard, None, [0, 1], [Step::Write; 2]),
             (Token, Callboard, Some(Entry::Own), [0, 1], [Step::Own; 2]),
-            (Policy, Callboard, Some(Entry::Own), [0, 1], [Step::Own, Step::Write]),
-            (Key, Callboard, None, [1, 0], [Step::Conflict, Step::Replace]),
-            (Key, Callboard, synced, [2, 3], [Step::Conflict, Step::Replace]),
-            (Key, Callboard, Some(Entry::Writing), [2, 3], [Step::Write; 2]),
-            (Config, Callboard, Some(Entry::Synced([1, 2])), [1, 2], [Step::Altered; 2]),
+            (
+                Policy,
+                Callboard,
+                Some(Entry::Own),
+                [0, 1],
+                [Step::Own, Step::Write],
+            ),
+            (
+                Key,
+                Callboard,
+                None,
+                [1, 0],
+                [Step::Conflict, Step::Replace],
+            ),
+            (
+                Key,
+                Callboard,
+                synced,
+                [2, 3],
+                [Step::Conflict, Step::Replace],
+            ),
+            (
+                Key,
+                Callboard,
+                Some(Entry::Writing),
+                [2, 3],
+                [Step::Write; 2],
+            ),
+            (
+                Config,
+                Callboard,
+                Some(Entry::Synced([1, 2])),
+                [1, 2],
+                [Step::Altered; 2],
+            ),
         ] {
-            let row = RowId { noun, name: "a".to_owned() };
-            let found =
-                [false, true].map(|overwrites| decide(&row, Case { leader, now, entry, lock: Lock::Free, overwrites }));
+            let row = RowId {
+                noun,
+                name: "a".to_owned(),
+            };
+            let found = [false, true].map(|overwrites| {
+                decide(
+                    &row,
+                    Case {
+                        leader,
+                        now,
+                        entry,
+                        lock: Lock::Free,
+                        overwrites,
+                    },
+                )
+            });
             assert_eq!(found, steps, "{noun:?} {leader} {entry:?} {now:?}");
         }
     }

@@ -1,4 +1,5 @@
-//! Sessions that last while the bridge works: one makes it the only active bridge, two hold back the watchdogs.
+//! Sessions that last while the bridge works: one makes it the only active bridge, two hold back
+//! the watchdogs.
 
 use std::time::Duration;
 
@@ -23,13 +24,18 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Takes [`ALIVE`] from its last holder. It outlasts other leases, so that a successor is ahead of the watchdog.
+    /// Takes [`ALIVE`] from its last holder. It outlasts other leases, so that a successor is ahead
+    /// of the watchdog.
     pub(super) async fn alive(remote: &Remote) -> Result<Self, Error> {
         Self::take(remote, ALIVE, 20, "delete", &true).await
     }
 
     /// Writes a key; fails if it exists.
-    pub(super) async fn exclusive(remote: &Remote, key: &str, value: &impl Serialize) -> Result<Self, Error> {
+    pub(super) async fn exclusive(
+        remote: &Remote,
+        key: &str,
+        value: &impl Serialize,
+    ) -> Result<Self, Error> {
         Self::take(remote, key, 10, "check-not-exists", value).await
     }
 
@@ -43,14 +49,31 @@ impl Lease {
         let session = create_session(remote, key, Some(seconds)).await?;
         let value = callboard_proto::api::kv::Base64(json!(value).to_string().into());
         let lock = json!({"KV": {"Verb": "lock", "Key": key, "Session": session, "Value": value}});
-        remote.transact("taking a lease", [json!({"KV": {"Verb": first, "Key": key}}), lock]).await?;
-        Ok(Self { remote: remote.clone(), session, ttl: Duration::from_secs(seconds) })
+        remote
+            .transact(
+                "taking a lease",
+                [json!({"KV": {"Verb": first, "Key": key}}), lock],
+            )
+            .await?;
+        Ok(Self {
+            remote: remote.clone(),
+            session,
+            ttl: Duration::from_secs(seconds),
+        })
     }
 
     /// Renews the lease until it may have ended.
     pub(super) async fn keep(&self) -> Error {
         let renew = async || loop {
-            match self.remote.put("renewing a lease", Target::of("/v1/session/renew/", &self.session), "").await {
+            match self
+                .remote
+                .put(
+                    "renewing a lease",
+                    Target::of("/v1/session/renew/", &self.session),
+                    "",
+                )
+                .await
+            {
                 Err(error) if error.is_transient() => sleep(self.ttl / 20).await,
                 result => return result,
             }
@@ -61,7 +84,10 @@ impl Lease {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return error,
                 Err(_) => {
-                    return Error::failed(format!("renewing a lease at {} timed out", self.remote.urls().join(",")));
+                    return Error::failed(format!(
+                        "renewing a lease at {} timed out",
+                        self.remote.urls().join(",")
+                    ));
                 }
             }
         }
@@ -72,26 +98,51 @@ impl Lease {
     }
 }
 
-/// Creates a session on the bridge's own node, so that it depends on no agent. With a TTL, its keys end with it.
-pub(super) async fn create_session(remote: &Remote, name: &str, seconds: Option<u64>) -> Result<String, Error> {
+/// Creates a session on the bridge's own node, so that it depends on no agent. With a TTL, its keys
+/// end with it.
+pub(super) async fn create_session(
+    remote: &Remote,
+    name: &str,
+    seconds: Option<u64>,
+) -> Result<String, Error> {
     let doing = "creating a session";
     remote
-        .put_json(doing, Target::new("/v1/catalog/register"), &json!({"Node": BRIDGE, "Address": "127.0.0.1"}))
+        .put_json(
+            doing,
+            Target::new("/v1/catalog/register"),
+            &json!({"Node": BRIDGE, "Address": "127.0.0.1"}),
+        )
         .await?;
     let request = SessionRequest {
         name: name.to_owned(),
         node: BRIDGE.to_owned(),
         lock_delay: Some(LockDelay(Duration::ZERO)),
-        behavior: if seconds.is_some() { "delete" } else { "release" }.to_owned(),
-        ttl: seconds.map(|seconds| format!("{seconds}s")).unwrap_or_default(),
+        behavior: if seconds.is_some() {
+            "delete"
+        } else {
+            "release"
+        }
+        .to_owned(),
+        ttl: seconds
+            .map(|seconds| format!("{seconds}s"))
+            .unwrap_or_default(),
         checks: Some(Vec::new()),
         node_checks: Some(Vec::new()),
         ..SessionRequest::default()
     };
-    let response = remote.put_json(doing, Target::new("/v1/session/create"), &json!(request)).await?;
+    let response = remote
+        .put_json(doing, Target::new("/v1/session/create"), &json!(request))
+        .await?;
     decode(doing, &response).map(|created: SessionCreated| created.id)
 }
 
 pub(super) async fn destroy_session(remote: &Remote, id: &str) -> Result<(), Error> {
-    remote.put("ending a session", Target::of("/v1/session/destroy/", id), "").await.map(drop)
+    remote
+        .put(
+            "ending a session",
+            Target::of("/v1/session/destroy/", id),
+            "",
+        )
+        .await
+        .map(drop)
 }

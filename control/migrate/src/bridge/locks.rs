@@ -1,7 +1,8 @@
 //! Gives each lock one holder across both sides.
 //!
-//! While Consul leads, all sessions are there. A cutover carries those of the moved hosts to Callboard. From then on, a key
-//! is claimed before Callboard locks it: a session of the bridge blocks it in Consul until Consul leads again.
+//! While Consul leads, all sessions are there. A cutover carries those of the moved hosts to
+//! Callboard. From then on, a key is claimed before Callboard locks it: a session of the bridge
+//! blocks it in Consul until Consul leads again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,8 +29,13 @@ const DOING: &str = "reading sessions";
 
 /// The session that blocks keys. It has no TTL, so that they stay blocked while no bridge runs.
 pub(super) async fn blocker(remote: &Remote) -> Result<Option<String>, Error> {
-    let sessions: Vec<Session> = remote.json(DOING, Target::of("/v1/session/node/", BRIDGE)).await?;
-    Ok(sessions.into_iter().find(|session| session.name == BLOCKER).map(|session| session.id))
+    let sessions: Vec<Session> = remote
+        .json(DOING, Target::of("/v1/session/node/", BRIDGE))
+        .await?;
+    Ok(sessions
+        .into_iter()
+        .find(|session| session.name == BLOCKER)
+        .map(|session| session.id))
 }
 
 async fn open_blocker(remote: &Remote) -> Result<String, Error> {
@@ -61,22 +67,54 @@ pub(super) async fn held_in_callboard(callboard: &Remote) -> Result<Vec<String>,
         #[serde(default)]
         locked_keys: Vec<String>,
     }
-    let holders: Vec<Holder> = callboard.json(DOING, Target::new("/v1/session/list").flag("locks", true)).await?;
-    Ok(holders.into_iter().filter(|holder| holder.node != BRIDGE).flat_map(|holder| holder.locked_keys).collect())
+    let holders: Vec<Holder> = callboard
+        .json(DOING, Target::new("/v1/session/list").flag("locks", true))
+        .await?;
+    Ok(holders
+        .into_iter()
+        .filter(|holder| holder.node != BRIDGE)
+        .flat_map(|holder| holder.locked_keys)
+        .collect())
 }
 
-/// Blocks a key in Consul, unless it is locked there by another session than `from`. A new key gets `flags`.
-pub(super) async fn claim(context: &Context<'_>, key: &str, flags: u64, from: Option<&str>) -> Result<bool, Error> {
+/// Blocks a key in Consul, unless it is locked there by another session than `from`. A new key gets
+/// `flags`.
+pub(super) async fn claim(
+    context: &Context<'_>,
+    key: &str,
+    flags: u64,
+    from: Option<&str>,
+) -> Result<bool, Error> {
     let blocker = open_blocker(context.consul()).await?;
     let mut keys = Keys::default();
-    let value =
-        keys.fetch(context.consul(), &[key]).await?.remove(key).unwrap_or(KeyValue { flags, value: String::new() });
-    let release = from.filter(|_| keys.holder(key) == from).map(|session| value.operation("unlock", key, session));
-    let operations = [Some(keys.guard(key)), release, Some(value.operation("lock", key, &blocker))];
-    match context.consul().transact("blocking a lock", operations.into_iter().flatten()).await {
-        Ok(()) => store::save(context.callboard(), &claim_key(key), &key).await.map(|()| true),
+    let value = keys
+        .fetch(context.consul(), &[key])
+        .await?
+        .remove(key)
+        .unwrap_or(KeyValue {
+            flags,
+            value: String::new(),
+        });
+    let release = from
+        .filter(|_| keys.holder(key) == from)
+        .map(|session| value.operation("unlock", key, session));
+    let operations = [
+        Some(keys.guard(key)),
+        release,
+        Some(value.operation("lock", key, &blocker)),
+    ];
+    match context
+        .consul()
+        .transact("blocking a lock", operations.into_iter().flatten())
+        .await
+    {
+        Ok(()) => store::save(context.callboard(), &claim_key(key), &key)
+            .await
+            .map(|()| true),
         Err(error) if error.status() == Some(StatusCode::CONFLICT) => {
-            store::erase(context.callboard(), &claim_key(key)).await.map(|()| false)
+            store::erase(context.callboard(), &claim_key(key))
+                .await
+                .map(|()| false)
         }
         Err(error) => Err(error),
     }
@@ -85,9 +123,20 @@ pub(super) async fn claim(context: &Context<'_>, key: &str, flags: u64, from: Op
 /// Claims again the keys whose block was removed in Consul.
 pub(super) async fn repair(context: &Context<'_>, keys: &[Keys; 2]) -> Result<(), Error> {
     let blocker = blocker(context.consul()).await?;
-    let claimed: BTreeSet<String> = store::load_all(context.callboard(), CLAIMS).await?.into_values().collect();
-    for key in BTreeSet::from_iter(keys[Side::Callboard].locked().map(|(key, _)| key).chain(&claimed)) {
-        if blocker.is_none() || keys[Side::Consul].holder(key) != blocker.as_deref() || !claimed.contains(key) {
+    let claimed: BTreeSet<String> = store::load_all(context.callboard(), CLAIMS)
+        .await?
+        .into_values()
+        .collect();
+    for key in BTreeSet::from_iter(
+        keys[Side::Callboard]
+            .locked()
+            .map(|(key, _)| key)
+            .chain(&claimed),
+    ) {
+        if blocker.is_none()
+            || keys[Side::Consul].holder(key) != blocker.as_deref()
+            || !claimed.contains(key)
+        {
             claim(context, key, 0, None).await?;
         }
     }
@@ -95,29 +144,51 @@ pub(super) async fn repair(context: &Context<'_>, keys: &[Keys; 2]) -> Result<()
 }
 
 /// Creates the sessions of the moved hosts in Callboard, with their ids and locks. Returns the ids.
-pub(super) async fn carry_over(context: &Context<'_>, in_consul: &Keys) -> Result<Vec<String>, Error> {
+pub(super) async fn carry_over(
+    context: &Context<'_>,
+    in_consul: &Keys,
+) -> Result<Vec<String>, Error> {
     let own = context.callboard();
     open_blocker(context.consul()).await?;
     let hosts = hosts::read(context.consul()).await?;
     let mut sessions = of_applications(context.consul()).await?;
-    sessions.retain(|session| hosts.get(&session.node.as_str().to_lowercase()).is_some_and(Host::is_mirror));
+    sessions.retain(|session| {
+        hosts
+            .get(&session.node.as_str().to_lowercase())
+            .is_some_and(Host::is_mirror)
+    });
     let present = of_applications(own).await?;
-    for outdated in present.iter().filter(|old| sessions.iter().all(|session| session.id != old.id)) {
+    for outdated in present
+        .iter()
+        .filter(|old| sessions.iter().all(|session| session.id != old.id))
+    {
         destroy_session(own, &outdated.id).await?;
     }
     let nodes = hosts::read(own).await?;
     let mut carried = Vec::new();
     for session in sessions {
         let id = &session.id;
-        let has_agent = nodes.get(&session.node.as_str().to_lowercase()).is_some_and(|host| host.has_agent);
+        let has_agent = nodes
+            .get(&session.node.as_str().to_lowercase())
+            .is_some_and(|host| host.has_agent);
         let carry = async {
             if present.iter().all(|old| old.id != *id) {
                 let target = Target::new("/v1/session/create").parameter("import", id);
-                own.put_json("creating it", target, &json!(unmirrored(&session, has_agent))).await?;
+                own.put_json(
+                    "creating it",
+                    target,
+                    &json!(unmirrored(&session, has_agent)),
+                )
+                .await?;
             }
             for (key, _) in in_consul.locked().filter(|(_, holder)| holder == id) {
-                let value = Keys::default().fetch(own, &[key]).await?.remove(key).unwrap_or_default();
-                own.transact("locking its key", [value.operation("lock", key, id)]).await?;
+                let value = Keys::default()
+                    .fetch(own, &[key])
+                    .await?
+                    .remove(key)
+                    .unwrap_or_default();
+                own.transact("locking its key", [value.operation("lock", key, id)])
+                    .await?;
                 if !claim(context, key, value.flags, Some(id)).await? {
                     return Err(Error::Conflict(format!("it has lost the lock of {key}")));
                 }
@@ -137,15 +208,22 @@ pub(super) async fn carry_over(context: &Context<'_>, in_consul: &Keys) -> Resul
 }
 
 fn unmirrored(session: &Session, has_agent: bool) -> SessionRequest {
-    let checks = session.node_checks.iter().flatten().filter_map(|id| match id.as_str() {
-        BRIDGE => has_agent.then_some(SERF_HEALTH),
-        id => Some(id),
-    });
+    let checks = session
+        .node_checks
+        .iter()
+        .flatten()
+        .filter_map(|id| match id.as_str() {
+            BRIDGE => has_agent.then_some(SERF_HEALTH),
+            id => Some(id),
+        });
     SessionRequest {
         name: session.name.clone(),
         node: session.node.to_string(),
         lock_delay: Some(LockDelay(Duration::from_nanos(session.lock_delay))),
-        behavior: json!(session.behavior).as_str().unwrap_or_default().to_owned(),
+        behavior: json!(session.behavior)
+            .as_str()
+            .unwrap_or_default()
+            .to_owned(),
         ttl: session.ttl.clone(),
         node_checks: Some(checks.map(str::to_owned).collect()),
         service_checks: session.service_checks.clone(),

@@ -1,10 +1,11 @@
 //! Keeps Consul and Callboard in step while hosts move from one to the other.
 //!
-//! `run` holds the `lease` of the active bridge, `begin` checks the two sides, and `work` repeats a round whenever
-//! `changes` reports one. `catalog` mirrors each host to the side on which it does not run, with a `stand_in` while it
-//! moves, and a `watchdog` for the case that the bridge dies. A `copier` copies the other rows from the leading side as
-//! `decide` says. `cutover` changes the leader and hands over the `locks`; `end` removes the bridge's rows. Commands reach
-//! the running bridge through a `request`. All state is in keys, so that another process can take over.
+//! `run` holds the `lease` of the active bridge, `begin` checks the two sides, and `work` repeats a
+//! round whenever `changes` reports one. `catalog` mirrors each host to the side on which it does
+//! not run, with a `stand_in` while it moves, and a `watchdog` for the case that the bridge dies. A
+//! `copier` copies the other rows from the leading side as `decide` says. `cutover` changes the
+//! leader and hands over the `locks`; `end` removes the bridge's rows. Commands reach the running
+//! bridge through a `request`. All state is in keys, so that another process can take over.
 
 mod begin;
 mod catalog;

@@ -75,7 +75,12 @@ impl Report {
     /// `print` gets the lines for the operator.
     #[must_use]
     pub fn new(print: fn(&str)) -> Self {
-        let mut report = Self { print, leader: None, parts: Default::default(), setup: Round::default() };
+        let mut report = Self {
+            print,
+            leader: None,
+            parts: Default::default(),
+            setup: Round::default(),
+        };
         report.resign();
         report
     }
@@ -88,7 +93,9 @@ impl Report {
     }
 
     pub(super) fn begin(&mut self, part: Part) {
-        self.parts[part as usize].behind.get_or_insert_with(Instant::now);
+        self.parts[part as usize]
+            .behind
+            .get_or_insert_with(Instant::now);
     }
 
     /// Takes the result of a round, and prints the findings that are new.
@@ -96,7 +103,11 @@ impl Report {
         let last = &self.parts[part as usize].round;
         self.print_new(last, &round);
         round.written += last.written;
-        self.parts[part as usize] = Progress { round, behind: None, failure: None };
+        self.parts[part as usize] = Progress {
+            round,
+            behind: None,
+            failure: None,
+        };
     }
 
     pub(super) fn advance_setup(&mut self, round: Round) {
@@ -105,13 +116,23 @@ impl Report {
     }
 
     fn print_new(&self, last: &Round, next: &Round) {
-        next.findings.difference(&last.findings).for_each(|finding| (self.print)(&line(finding)));
+        next.findings
+            .difference(&last.findings)
+            .for_each(|finding| (self.print)(&line(finding)));
     }
 
     pub(super) fn fail(&mut self, part: Part, error: &Error) {
-        let failure = format!("copying {} failed; retrying: {error}", format!("{part:?}").to_lowercase());
+        let failure = format!(
+            "copying {} failed; retrying: {error}",
+            format!("{part:?}").to_lowercase()
+        );
         self.begin(part);
-        if self.parts[part as usize].failure.replace(failure.clone()).as_ref() != Some(&failure) {
+        if self.parts[part as usize]
+            .failure
+            .replace(failure.clone())
+            .as_ref()
+            != Some(&failure)
+        {
             (self.print)(&failure);
         }
     }
@@ -122,11 +143,17 @@ impl Report {
     }
 
     pub(super) fn count(&self, parts: &[Part], wanted: Finding) -> usize {
-        self.rounds(parts).flat_map(|round| &round.findings).filter(|(finding, _)| *finding == wanted).count()
+        self.rounds(parts)
+            .flat_map(|round| &round.findings)
+            .filter(|(finding, _)| *finding == wanted)
+            .count()
     }
 
     fn lag(&self, parts: &[Part]) -> f64 {
-        let since = parts.iter().filter_map(|part| self.parts[*part as usize].behind).min();
+        let since = parts
+            .iter()
+            .filter_map(|part| self.parts[*part as usize].behind)
+            .min();
         since.map_or(0.0, |since| since.elapsed().as_secs_f64())
     }
 
@@ -141,13 +168,16 @@ impl Report {
     /// One line with the progress and the lag.
     pub(super) fn summary(&self) -> String {
         let lag = self.lag(ALL);
-        let Some(leader) = self.leader else { return format!("not active; lag {lag:.1} s") };
+        let Some(leader) = self.leader else {
+            return format!("not active; lag {lag:.1} s");
+        };
         let [consul, callboard] = self.parts[Part::Catalog as usize].round.counts;
         let rows: usize = self.rounds(DATA).map(|round| round.counts[leader]).sum();
-        let [conflicts, refused] = [Finding::Conflict, Finding::Refused].map(|finding| self.count(ALL, finding));
+        let [conflicts, refused] =
+            [Finding::Conflict, Finding::Refused].map(|finding| self.count(ALL, finding));
         format!(
-            "hosts: {consul} in Consul, {callboard} in Callboard; {leader} leads with {rows} rows; \
-             {conflicts} conflicts, {refused} refused; lag {lag:.1} s"
+            "hosts: {consul} in Consul, {callboard} in Callboard; {leader} leads with {rows} \
+             rows; {conflicts} conflicts, {refused} refused; lag {lag:.1} s"
         )
     }
 
@@ -155,33 +185,73 @@ impl Report {
     pub(super) fn details(&self) -> String {
         let mut findings: Vec<_> = self.rounds(ALL).flat_map(|round| &round.findings).collect();
         findings.sort_by_key(|(finding, _)| *finding);
-        let more =
-            (findings.len() > LISTED).then(|| format!("and {} more in the bridge's output", findings.len() - LISTED));
-        let lines = std::iter::once(self.summary()).chain(findings.into_iter().take(LISTED).map(line));
+        let more = (findings.len() > LISTED).then(|| {
+            format!(
+                "and {} more in the bridge's output",
+                findings.len() - LISTED
+            )
+        });
+        let lines =
+            std::iter::once(self.summary()).chain(findings.into_iter().take(LISTED).map(line));
         Vec::from_iter(lines.chain(more)).join("\n")
     }
 
     /// The metrics, in the text format of Prometheus.
     #[must_use]
     pub fn metrics(&self) -> String {
-        let by_part =
-            |value: &dyn Fn(&[Part]) -> String| [("part=\"catalog\"", value(CATALOG)), ("part=\"data\"", value(DATA))];
+        let by_part = |value: &dyn Fn(&[Part]) -> String| {
+            [
+                ("part=\"catalog\"", value(CATALOG)),
+                ("part=\"data\"", value(DATA)),
+            ]
+        };
         let written = |parts: &[Part]| self.rounds(parts).map(|round| round.written).sum::<usize>();
         let by_side = |value: &dyn Fn(Side) -> usize| {
-            [("side=\"consul\"", Side::Consul), ("side=\"callboard\"", Side::Callboard)]
-                .map(|(label, side)| (label, value(side).to_string()))
+            [
+                ("side=\"consul\"", Side::Consul),
+                ("side=\"callboard\"", Side::Callboard),
+            ]
+            .map(|(label, side)| (label, value(side).to_string()))
         };
         let families = [
-            ("leading", "gauge", by_side(&|side| usize::from(self.leader == Some(side)))),
-            ("hosts", "gauge", by_side(&|side| self.parts[Part::Catalog as usize].round.counts[side])),
-            ("lag_seconds", "gauge", by_part(&|parts| self.lag(parts).to_string())),
-            ("conflicts", "gauge", by_part(&|parts| self.count(parts, Finding::Conflict).to_string())),
-            ("refused", "gauge", by_part(&|parts| self.count(parts, Finding::Refused).to_string())),
-            ("writes_total", "counter", by_part(&|parts| written(parts).to_string())),
+            (
+                "leading",
+                "gauge",
+                by_side(&|side| usize::from(self.leader == Some(side))),
+            ),
+            (
+                "hosts",
+                "gauge",
+                by_side(&|side| self.parts[Part::Catalog as usize].round.counts[side]),
+            ),
+            (
+                "lag_seconds",
+                "gauge",
+                by_part(&|parts| self.lag(parts).to_string()),
+            ),
+            (
+                "conflicts",
+                "gauge",
+                by_part(&|parts| self.count(parts, Finding::Conflict).to_string()),
+            ),
+            (
+                "refused",
+                "gauge",
+                by_part(&|parts| self.count(parts, Finding::Refused).to_string()),
+            ),
+            (
+                "writes_total",
+                "counter",
+                by_part(&|parts| written(parts).to_string()),
+            ),
         ];
         let texts = families.map(|(name, kind, samples)| {
-            let samples = samples.map(|(label, value)| format!("callboard_bridge_{name}{{{label}}} {value}\n"));
-            format!("# TYPE callboard_bridge_{name} {kind}\n{}", samples.concat())
+            let samples = samples
+                .map(|(label, value)| format!("callboard_bridge_{name}{{{label}}} {value}\n"));
+            format!(
+                "# TYPE callboard_bridge_{name} {kind}\n{}",
+                samples.concat()
+            )
         });
         texts.concat()
     }

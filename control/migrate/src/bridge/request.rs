@@ -1,4 +1,5 @@
-//! Requests of commands to the running bridge. They pass through keys in Callboard, so the bridge needs no port.
+//! Requests of commands to the running bridge. They pass through keys in Callboard, so the bridge
+//! needs no port.
 
 use std::time::Duration;
 
@@ -58,10 +59,15 @@ pub async fn send(callboard: &Remote, request: &Request) -> Result<Response, Err
         Some(Phase::GivenUp) => return Err(Error::Ended("was given up")),
         _ => {}
     }
-    timeout(START, store::until::<bool>(&own, ACTIVE, |found| !found.is_empty()))
-        .await
-        .map_err(|_| Error::NoBridge)??;
-    exchange(&own, request, std::future::pending::<Result<(), _>>()).await?.ok_or(Error::Silent)
+    timeout(
+        START,
+        store::until::<bool>(&own, ACTIVE, |found| !found.is_empty()),
+    )
+    .await
+    .map_err(|_| Error::NoBridge)??;
+    exchange(&own, request, std::future::pending::<Result<(), _>>())
+        .await?
+        .ok_or(Error::Silent)
 }
 
 /// Returns `None` if `stop` comes before the response.

@@ -21,7 +21,8 @@ use crate::store;
 /// The pause between two lines of progress.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-/// Runs until `stop`, or until the move has ended. `tls` has the settings with which the servers reach Consul.
+/// Runs until `stop`, or until the move has ended. `tls` has the settings with which the servers
+/// reach Consul.
 ///
 /// # Errors
 /// Only for wrong settings at the start.
@@ -33,7 +34,14 @@ pub async fn run(
     stop: impl Future,
 ) -> Result<(), Error> {
     let remotes = [consul, callboard.unforwarded()];
-    let mut bridge = Bridge { remotes, tls, report, lease: None, stand_ins: StandIns::new(), is_first: true };
+    let mut bridge = Bridge {
+        remotes,
+        tls,
+        report,
+        lease: None,
+        stand_ins: StandIns::new(),
+        is_first: true,
+    };
     let result = tokio::select! {
         result = Box::pin(bridge.persist()) => result,
         never = show_progress(report) => match never {},
@@ -96,12 +104,16 @@ impl Bridge<'_> {
         let own = &self.remotes[Side::Callboard].clone();
         let mut stored = begin::stored(own).await?;
         if store::load::<bool>(own, ACTIVE).await?.is_some() {
-            if let Some(state) = stored.as_ref().filter(|state| state.phase.leader().is_some()) {
+            if let Some(state) = stored
+                .as_ref()
+                .filter(|state| state.phase.leader().is_some())
+            {
                 self.remotes = begin::connect(&self.remotes, Some(state)).await?;
             }
             self.is_first = false;
             self.say("waiting: another bridge is active; this one takes over when it ends");
-            store::until::<bool>(&self.remotes[Side::Callboard], ACTIVE, BTreeMap::is_empty).await?;
+            store::until::<bool>(&self.remotes[Side::Callboard], ACTIVE, BTreeMap::is_empty)
+                .await?;
             stored = begin::stored(&self.remotes[Side::Callboard]).await?;
         }
         match &stored {
@@ -114,7 +126,9 @@ impl Bridge<'_> {
             _ => self.remotes = begin::connect(&self.remotes, stored.as_ref()).await?,
         }
         let own = &self.remotes[Side::Callboard];
-        let lease = self.lease.insert(Lease::exclusive(own, ACTIVE, &true).await?);
+        let lease = self
+            .lease
+            .insert(Lease::exclusive(own, ACTIVE, &true).await?);
         let work = async {
             let state = match begin::stored(own).await? {
                 Some(state) if state.phase.leader().is_none() => return Ok(state),
@@ -122,8 +136,14 @@ impl Bridge<'_> {
                 None => begin::pair(&self.remotes).await?,
             };
             let context = Context::new(self.remotes.clone(), state, self.report);
-            let [token, _] = management_tokens(&self.remotes).await?.map(|token| token.map(|(_, secret)| secret));
-            let consul = Connection { addresses: context.consul().urls(), token, ..self.tls.clone() };
+            let [token, _] = management_tokens(&self.remotes)
+                .await?
+                .map(|token| token.map(|(_, secret)| secret));
+            let consul = Connection {
+                addresses: context.consul().urls(),
+                token,
+                ..self.tls.clone()
+            };
             context
                 .update(|state| {
                     state.consul = Some(consul);
@@ -149,7 +169,10 @@ impl Bridge<'_> {
         for left in Box::pin(end::clean_up(&self.remotes, state, false)).await? {
             self.say(&format!("not removed: {left}"));
         }
-        self.say(&format!("{}. Only `callboard bridge reset` lets a bridge begin again", end::outcome(phase)));
+        self.say(&format!(
+            "{}. Only `callboard bridge reset` lets a bridge begin again",
+            end::outcome(phase)
+        ));
         Ok(())
     }
 }

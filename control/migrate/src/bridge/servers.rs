@@ -29,26 +29,48 @@ pub(super) async fn at_each<T>(
             server: url.clone(),
             after: AGENT_TIMEOUT,
         };
-        timeout(AGENT_TIMEOUT, work(&remote.at(std::slice::from_ref(url))?)).await.map_err(late)?
+        timeout(AGENT_TIMEOUT, work(&remote.at(std::slice::from_ref(url))?))
+            .await
+            .map_err(late)?
     };
-    join_all(urls.into_iter().map(async |url| (url.clone(), at(&url).await))).await
+    join_all(
+        urls.into_iter()
+            .map(async |url| (url.clone(), at(&url).await)),
+    )
+    .await
 }
 
 /// The addresses at which the servers talk to each other.
 pub(super) async fn peers(remote: &Remote) -> Result<BTreeSet<String>, Error> {
-    remote.json("listing the servers", Target::new("/v1/status/peers")).await
+    remote
+        .json("listing the servers", Target::new("/v1/status/peers"))
+        .await
 }
 
-/// Adds the addresses that earlier bridges of the move have used. Those that now lead elsewhere are left out; a given
-/// one is an error then.
-pub(super) async fn with_known(given: &Remote, known: &[String], id: &str, side: Side) -> Result<Remote, Error> {
+/// Adds the addresses that earlier bridges of the move have used. Those that now lead elsewhere are
+/// left out; a given one is an error then.
+pub(super) async fn with_known(
+    given: &Remote,
+    known: &[String],
+    id: &str,
+    side: Side,
+) -> Result<Remote, Error> {
     let mut urls = given.urls();
     let is_https = |url: &String| url.starts_with("https://");
-    let all = urls.iter().chain(known).filter(|url| is_https(url) == is_https(&urls[0])).cloned();
-    for (url, result) in
-        at_each(given, BTreeSet::from_iter(all), async |agent| verify_pairing(agent, id, side).await).await
+    let all = urls
+        .iter()
+        .chain(known)
+        .filter(|url| is_https(url) == is_https(&urls[0]))
+        .cloned();
+    for (url, result) in at_each(given, BTreeSet::from_iter(all), async |agent| {
+        verify_pairing(agent, id, side).await
+    })
+    .await
     {
-        match (result.err().filter(|error| !error.is_transient()), urls.contains(&url)) {
+        match (
+            result.err().filter(|error| !error.is_transient()),
+            urls.contains(&url),
+        ) {
             (Some(error), true) => return Err(error),
             (None, false) => urls.push(url),
             _ => {}
@@ -57,7 +79,8 @@ pub(super) async fn with_known(given: &Remote, known: &[String], id: &str, side:
     given.at(&urls)
 }
 
-/// Adds the servers that serve the API on the same port as the first address. No cluster publishes that port.
+/// Adds the servers that serve the API on the same port as the first address. No cluster publishes
+/// that port.
 pub(super) async fn with_peers(remote: &Remote) -> Result<Remote, Error> {
     let all = peers(remote).await?;
     let mut urls = remote.urls();
@@ -65,16 +88,22 @@ pub(super) async fn with_peers(remote: &Remote) -> Result<Remote, Error> {
     let scheme = if first.is_https() { "https" } else { "http" };
     let port = first.authority().rsplit(':').next().unwrap_or_default();
     let hosts = all.iter().filter_map(|peer| Some(peer.rsplit_once(':')?.0));
-    let guesses = hosts.map(|host| format!("{scheme}://{host}:{port}")).filter(|url| !urls.contains(url));
+    let guesses = hosts
+        .map(|host| format!("{scheme}://{host}:{port}"))
+        .filter(|url| !urls.contains(url));
     // The token is sent only after an address has proved to be one of this cluster.
     let results = at_each(&remote.with_token(""), BTreeSet::from_iter(guesses), peers).await;
     urls.extend(
-        results.into_iter().filter(|(_, seen)| seen.as_ref().is_ok_and(|seen| *seen == all)).map(|(url, _)| url),
+        results
+            .into_iter()
+            .filter(|(_, seen)| seen.as_ref().is_ok_and(|seen| *seen == all))
+            .map(|(url, _)| url),
     );
     remote.at(&urls)
 }
 
-/// Has Callboard's servers forward requests if all of them reach Consul. Otherwise returns why they do not.
+/// Has Callboard's servers forward requests if all of them reach Consul. Otherwise returns why they
+/// do not.
 pub(super) async fn start_forwarding(context: &Context<'_>) -> Result<Option<String>, Error> {
     if context.state.borrow().forwards {
         return Ok(None);
@@ -83,12 +112,22 @@ pub(super) async fn start_forwarding(context: &Context<'_>) -> Result<Option<Str
     let all = peers(own).await?;
     let is_spread = all.len() > 1 && !all.iter().all(|peer| is_loopback(peer));
     if is_spread && context.consul().urls().iter().all(|url| is_loopback(url)) {
-        return Ok(Some("Consul is known only by a loopback address; add another to -from".to_owned()));
+        return Ok(Some(
+            "Consul is known only by a loopback address; add another to -from".to_owned(),
+        ));
     }
     let target = Target::of("/v1/kv/", PAIRING).parameter(PARAMETER, Side::Consul);
     let probe = async |agent: &Remote| {
-        let response = agent.client.request(Method::GET, target.as_str(), "").await?.success("asking Consul")?;
-        let outdated = || Error::Settings("a Callboard server runs an earlier release; upgrade it first".to_owned());
+        let response = agent
+            .client
+            .request(Method::GET, target.as_str(), "")
+            .await?
+            .success("asking Consul")?;
+        let outdated = || {
+            Error::Settings(
+                "a Callboard server runs an earlier release; upgrade it first".to_owned(),
+            )
+        };
         response.header(FORWARDED).map(drop).ok_or_else(outdated)
     };
     for (_, result) in at_each(own, own.urls(), probe).await {
@@ -98,5 +137,8 @@ pub(super) async fn start_forwarding(context: &Context<'_>) -> Result<Option<Str
             Err(error) => return Ok(Some(error.to_string())),
         }
     }
-    context.update(|state| state.forwards = true).await.map(|()| None)
+    context
+        .update(|state| state.forwards = true)
+        .await
+        .map(|()| None)
 }

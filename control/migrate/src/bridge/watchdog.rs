@@ -1,7 +1,8 @@
 //! Makes mirrored hosts critical when no bridge updates them.
 //!
-//! Rows in Consul's catalog never expire, so every known agent of each side does this: an HTTP check sends a transaction
-//! to the agent itself. The transaction fails while the key of [`ALIVE`] exists. After that it succeeds once.
+//! Rows in Consul's catalog never expire, so every known agent of each side does this: an HTTP
+//! check sends a transaction to the agent itself. The transaction fails while the key of [`ALIVE`]
+//! exists. After that it succeeds once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,8 @@ const NODES: usize = 60;
 pub(super) const ARMED: &str = "callboard-bridge/armed/";
 const DOING: &str = "setting up the watchdog";
 
-/// The check of a mirrored node. It takes the place of `serfHealth`, for which Consul would reap a node without a member.
+/// The check of a mirrored node. It takes the place of `serfHealth`, for which Consul would reap a
+/// node without a member.
 pub(super) fn host_check(node: &str, status: &str, output: &str) -> Value {
     json!({"Node": node, "CheckID": BRIDGE, "Name": "Mirrored host", "Status": status, "Output": output})
 }
@@ -41,13 +43,29 @@ pub(super) struct Cover {
 impl Cover {
     /// The bodies of the transactions, by an id that changes with them.
     fn transactions(&self) -> BTreeMap<String, String> {
-        let failed = self.mirrors.iter().map(|node| host_check(node, "critical", "No bridge updates this host"));
+        let failed = self
+            .mirrors
+            .iter()
+            .map(|node| host_check(node, "critical", "No bridge updates this host"));
         let failed = failed.map(|check| json!({"Check": {"Verb": "set", "Check": check}}));
-        let writes = Vec::from_iter(failed.chain(self.masked.iter().map(|node| mask::operation("delete", node))));
+        let writes = Vec::from_iter(
+            failed.chain(
+                self.masked
+                    .iter()
+                    .map(|node| mask::operation("delete", node)),
+            ),
+        );
         let transaction = |writes: &[Value]| {
-            let id = format!("{:016x}", digest(&[json!([writes, self.secret]).to_string().as_bytes()]));
+            let id = format!(
+                "{:016x}",
+                digest(&[json!([writes, self.secret]).to_string().as_bytes()])
+            );
             let armed = format!("{ARMED}{id}");
-            let guards = [("check-not-exists", ALIVE), ("get", &armed), ("delete", &armed)];
+            let guards = [
+                ("check-not-exists", ALIVE),
+                ("get", &armed),
+                ("delete", &armed),
+            ];
             let guards = guards.map(|(verb, key)| json!({"KV": {"Verb": verb, "Key": key}}));
             (id, json!([&guards, writes].concat()).to_string())
         };
@@ -56,40 +74,72 @@ impl Cover {
 }
 
 /// Brings the watchdogs of a side up to date, and reports those that do not work.
-pub(super) async fn arm(remote: &Remote, side: Side, cover: &Cover, round: &mut Round) -> Result<(), Error> {
+pub(super) async fn arm(
+    remote: &Remote,
+    side: Side,
+    cover: &Cover,
+    round: &mut Round,
+) -> Result<(), Error> {
     let transactions = cover.transactions();
     let armed: BTreeMap<String, bool> = store::load_all(remote, ARMED).await?;
     for id in transactions.keys().filter(|id| !armed.contains_key(*id)) {
         store::save(remote, &format!("{ARMED}{id}"), &true).await?;
     }
-    let register = async |agent: &Remote| register(agent, cover.secret.as_deref(), &transactions).await;
+    let register =
+        async |agent: &Remote| register(agent, cover.secret.as_deref(), &transactions).await;
     let results = servers::at_each(remote, remote.urls(), register).await;
     // This disarms the watchdogs at agents that were not reached.
     for id in armed.keys().filter(|id| !transactions.contains_key(*id)) {
         store::erase(remote, &format!("{ARMED}{id}")).await?;
     }
-    let finding = if results.iter().any(|(_, result)| result.is_ok()) { Finding::Note } else { Finding::Refused };
-    for (url, error) in results.iter().filter_map(|(url, result)| Some((url, result.as_ref().err()?))) {
-        round.add(finding, format!("the watchdog in {side} does not work at {url}: {error}"));
+    let finding = if results.iter().any(|(_, result)| result.is_ok()) {
+        Finding::Note
+    } else {
+        Finding::Refused
+    };
+    for (url, error) in results
+        .iter()
+        .filter_map(|(url, result)| Some((url, result.as_ref().err()?)))
+    {
+        round.add(
+            finding,
+            format!("the watchdog in {side} does not work at {url}: {error}"),
+        );
     }
     if results.len() == 1 && servers::peers(remote).await?.len() > 1 {
         let flag = ["-from", "-http-addr"][side];
-        round.add(Finding::Note, format!("the bridge depends on one agent of {side}; list all servers in {flag}"));
+        round.add(
+            Finding::Note,
+            format!("the bridge depends on one agent of {side}; list all servers in {flag}"),
+        );
     }
     Ok(())
 }
 
-async fn register(agent: &Remote, secret: Option<&str>, transactions: &BTreeMap<String, String>) -> Result<(), Error> {
-    let own = Target::new("/v1/agent/checks").parameter("filter", format!("ServiceID == \"{BRIDGE}\""));
+async fn register(
+    agent: &Remote,
+    secret: Option<&str>,
+    transactions: &BTreeMap<String, String>,
+) -> Result<(), Error> {
+    let own =
+        Target::new("/v1/agent/checks").parameter("filter", format!("ServiceID == \"{BRIDGE}\""));
     let present: BTreeMap<String, Value> = agent.json(DOING, own).await?;
     let check_id = |id: &String| format!("{BRIDGE}:{id}");
-    if present.keys().cloned().eq(transactions.keys().map(check_id)) {
+    if present
+        .keys()
+        .cloned()
+        .eq(transactions.keys().map(check_id))
+    {
         let mut outputs = present.values().map(|check| text(check, "Output"));
         return outputs
             .find(|output| !output.is_empty() && !output.contains(BRIDGE))
             .map_or(Ok(()), |output| Err(Error::Failed(output)));
     }
-    let url = format!("{}{}", agent.urls()[0], agent.complete(Target::new("/v1/txn")).as_str());
+    let url = format!(
+        "{}{}",
+        agent.urls()[0],
+        agent.complete(Target::new("/v1/txn")).as_str()
+    );
     let checks = transactions.iter().map(|(id, body)| {
         json!({
             "CheckID": check_id(id),
@@ -104,8 +154,16 @@ async fn register(agent: &Remote, secret: Option<&str>, transactions: &BTreeMap<
             "TLSSkipVerify": true,
         })
     });
-    let target = Target::new("/v1/agent/service/register").parameter("replace-existing-checks", true);
-    agent.put_json(DOING, target, &json!({"Name": BRIDGE, "Checks": Value::from_iter(checks)})).await.map(drop)
+    let target =
+        Target::new("/v1/agent/service/register").parameter("replace-existing-checks", true);
+    agent
+        .put_json(
+            DOING,
+            target,
+            &json!({"Name": BRIDGE, "Checks": Value::from_iter(checks)}),
+        )
+        .await
+        .map(drop)
 }
 
 /// Removes the watchdogs of a side. Returns those that are left.
@@ -113,13 +171,28 @@ pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<Str
     let doing = "removing it";
     store::erase(remote, ARMED).await?;
     let remove = async |agent: &Remote| {
-        let removed = agent.put(doing, Target::of("/v1/agent/service/deregister/", BRIDGE), "").await;
+        let removed = agent
+            .put(
+                doing,
+                Target::of("/v1/agent/service/deregister/", BRIDGE),
+                "",
+            )
+            .await;
         // Versions differ in their response for a service that is already gone.
-        let services: BTreeMap<String, Value> = agent.json(doing, Target::new("/v1/agent/services")).await?;
-        if services.contains_key(BRIDGE) { removed.map(drop) } else { Ok(()) }
+        let services: BTreeMap<String, Value> =
+            agent.json(doing, Target::new("/v1/agent/services")).await?;
+        if services.contains_key(BRIDGE) {
+            removed.map(drop)
+        } else {
+            Ok(())
+        }
     };
     let results = servers::at_each(remote, urls, remove).await;
-    for row in rows(remote.json(doing, Target::of("/v1/catalog/service/", BRIDGE)).await?) {
+    for row in rows(
+        remote
+            .json(doing, Target::of("/v1/catalog/service/", BRIDGE))
+            .await?,
+    ) {
         hosts::deregister(remote, &json!({"Node": row["Node"], "ServiceID": BRIDGE})).await?;
     }
     Ok(results

@@ -38,7 +38,10 @@ struct Work<'a> {
 }
 
 /// Works until a command ends the move, and returns its last phase.
-pub(super) async fn run<'a>(context: &'a Context<'a>, stand_ins: &'a mut StandIns) -> Result<Phase, Error> {
+pub(super) async fn run<'a>(
+    context: &'a Context<'a>,
+    stand_ins: &'a mut StandIns,
+) -> Result<Phase, Error> {
     let work = Work {
         context,
         copiers: Copiers::open(context).await?,
@@ -46,12 +49,20 @@ pub(super) async fn run<'a>(context: &'a Context<'a>, stand_ins: &'a mut StandIn
         covered: watch::Sender::new(None),
         guarding: Mutex::new(()),
     };
-    context.report.send_modify(|report| report.leader = Some(context.leader()));
+    context
+        .report
+        .send_modify(|report| report.leader = Some(context.leader()));
     context.say(&format!("The bridge is active; {} leads", context.leader()));
     let endless = async {
         let watches = join_all(Side::BOTH.map(|side| changes::watch(context, side)));
         let copies = join_all([Part::Access, Part::Rules, Part::Keys].map(|part| work.copy(part)));
-        tokio::join!(watches, copies, Box::pin(work.mirror()), Box::pin(work.keep_guard())).2
+        tokio::join!(
+            watches,
+            copies,
+            Box::pin(work.mirror()),
+            Box::pin(work.keep_guard())
+        )
+        .2
     };
     tokio::select! {
         never = Box::pin(endless) => match never {},
@@ -62,16 +73,33 @@ pub(super) async fn run<'a>(context: &'a Context<'a>, stand_ins: &'a mut StandIn
 
 impl Work<'_> {
     async fn failed(&self, part: Part, error: &Error) {
-        self.context.report.send_modify(|report| report.fail(part, error));
+        self.context
+            .report
+            .send_modify(|report| report.fail(part, error));
         sleep(RETRY).await;
     }
 
-    /// Waits until a round is due. Returns whether a change is the reason, and not the time since `last`.
+    /// Waits until a round is due. Returns whether a change is the reason, and not the time since
+    /// `last`.
     async fn next_round(&self, part: Part, last: Instant) -> bool {
         sleep(PAUSE).await;
-        let interval = if self.context.report.borrow().count(&[part], Finding::Refused) > 0 { REVIEW } else { RESYNC };
-        let Some(left) = interval.checked_sub(last.elapsed()) else { return false };
-        timeout(left, self.context.due(part).notified()).await.is_ok()
+        let interval = if self
+            .context
+            .report
+            .borrow()
+            .count(&[part], Finding::Refused)
+            > 0
+        {
+            REVIEW
+        } else {
+            RESYNC
+        };
+        let Some(left) = interval.checked_sub(last.elapsed()) else {
+            return false;
+        };
+        timeout(left, self.context.due(part).notified())
+            .await
+            .is_ok()
     }
 
     async fn copy(&self, part: Part) -> Infallible {
@@ -105,11 +133,13 @@ impl Work<'_> {
     /// Repeats the round of the catalog. The watchdogs are held back only while it succeeds.
     async fn mirror_while_alive(&self) -> Result<Infallible, Error> {
         self.catalog.lock().await.round().await?;
-        let [consul, callboard] = on_both(async |side| Lease::alive(&self.context.remotes[side]).await).await?;
+        let [consul, callboard] =
+            on_both(async |side| Lease::alive(&self.context.remotes[side]).await).await?;
         let rounds = async {
             loop {
                 let cover = Some(self.catalog.lock().await.round().await?);
-                self.covered.send_if_modified(|known| std::mem::replace(known, cover.clone()) != cover);
+                self.covered
+                    .send_if_modified(|known| std::mem::replace(known, cover.clone()) != cover);
                 self.next_round(Part::Catalog, Instant::now()).await;
             }
         };
@@ -137,19 +167,27 @@ impl Work<'_> {
     async fn guard(&self) -> Result<(), Error> {
         let _guarding = self.guarding.lock().await;
         let context = self.context;
-        let Some(covers) = self.covered.borrow().clone() else { return Ok(()) };
+        let Some(covers) = self.covered.borrow().clone() else {
+            return Ok(());
+        };
         let mut round = Round::default();
         for side in Side::BOTH {
             watchdog::arm(&context.remotes[side], side, &covers[side], &mut round).await?;
         }
         if let Some(reason) = servers::start_forwarding(context).await? {
-            round.add(Finding::Note, format!("Callboard refuses the writes that belong to Consul: {reason}"));
+            round.add(
+                Finding::Note,
+                format!("Callboard refuses the writes that belong to Consul: {reason}"),
+            );
         }
-        context.report.send_modify(|report| report.advance_setup(round));
+        context
+            .report
+            .send_modify(|report| report.advance_setup(round));
         Ok(())
     }
 
-    /// Does the tasks for which requests wait at the servers. A server withdraws one that takes too long.
+    /// Does the tasks for which requests wait at the servers. A server withdraws one that takes too
+    /// long.
     async fn serve_servers(&self) -> Result<Infallible, Error> {
         let context = self.context;
         loop {
@@ -160,7 +198,9 @@ impl Work<'_> {
                     Task::CopyAccess => self.copiers.round(Part::Access, Scope::Changes).await,
                     Task::CopyRules => self.copiers.round(Part::Rules, Scope::Changes).await,
                     Task::Claim(..) if context.phase() != Phase::Leading(Side::Callboard) => Ok(()),
-                    Task::Claim(key, flags) => locks::claim(context, key, *flags, None).await.map(drop),
+                    Task::Claim(key, flags) => {
+                        locks::claim(context, key, *flags, None).await.map(drop)
+                    }
                 };
                 if let Err(error) = done {
                     context.say(&format!("a request at Callboard has to wait: {error}"));
@@ -182,26 +222,48 @@ impl Work<'_> {
             let response = match request {
                 Request::Status => self.status(Scope::Everything).await,
                 Request::Overwrite => self.status(Scope::Overwrite).await,
-                Request::Move(name) => self.catalog.lock().await.begin_move(&name.to_lowercase()).await,
-                Request::Cutover { to, force } => Ok(Box::pin(cutover::run(context, &self.copiers, to, force)).await?),
+                Request::Move(name) => {
+                    self.catalog
+                        .lock()
+                        .await
+                        .begin_move(&name.to_lowercase())
+                        .await
+                }
+                Request::Cutover { to, force } => {
+                    Ok(Box::pin(cutover::run(context, &self.copiers, to, force)).await?)
+                }
                 Request::End { phase, force } => match self.prepare_end(phase, force).await {
                     Ok(()) => return Ok(phase),
                     Err(error) => Err(error),
                 },
             };
-            request::respond(context.callboard(), &id, response.unwrap_or_else(|error| Err(error.to_string()))).await?;
+            request::respond(
+                context.callboard(),
+                &id,
+                response.unwrap_or_else(|error| Err(error.to_string())),
+            )
+            .await?;
         }
     }
 
     async fn status(&self, scope: Scope) -> Result<Response, Error> {
         self.copiers.rounds(scope).await?;
         self.catalog.lock().await.round().await?;
-        if timeout(REVIEW, self.covered.subscribe().wait_for(Option::is_some)).await.is_err() {
-            return Err(Error::failed("the bridge cannot take its leases; read its output"));
+        if timeout(REVIEW, self.covered.subscribe().wait_for(Option::is_some))
+            .await
+            .is_err()
+        {
+            return Err(Error::failed(
+                "the bridge cannot take its leases; read its output",
+            ));
         }
         self.guard().await?;
         let report = self.context.report.borrow();
-        Ok(if report.has_problems() { Err(report.details()) } else { Ok(report.details()) })
+        Ok(if report.has_problems() {
+            Err(report.details())
+        } else {
+            Ok(report.details())
+        })
     }
 
     async fn prepare_end(&self, phase: Phase, force: bool) -> Result<(), Error> {

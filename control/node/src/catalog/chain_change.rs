@@ -1,7 +1,7 @@
 //! Checks that a change of an entry leaves every discovery chain usable.
 //!
-//! The registry checks each reference alone, and its rules are fixed by the logs that it must replay. They miss cycles and
-//! absent subsets behind a datacenter or another spelling of a name.
+//! The registry checks each reference alone, and its rules are fixed by the logs that it must
+//! replay. They miss cycles and absent subsets behind a datacenter or another spelling of a name.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,7 +12,11 @@ use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use callboard_registry::Registry;
 
 /// The kinds of entries that refer to other services.
-const KINDS: [EntryKind; 3] = [EntryKind::ServiceRouter, EntryKind::ServiceSplitter, EntryKind::ServiceResolver];
+const KINDS: [EntryKind; 3] = [
+    EntryKind::ServiceRouter,
+    EntryKind::ServiceSplitter,
+    EntryKind::ServiceResolver,
+];
 
 /// The entries of a registry with one of them changed.
 pub struct ChainChange<'a> {
@@ -29,7 +33,11 @@ pub struct ChainChange<'a> {
 impl Entries for ChainChange<'_> {
     fn entry(&self, kind: EntryKind, name: &str) -> Option<&ConfigEntry> {
         let is_changed = kind == self.kind && name.eq_ignore_ascii_case(self.name);
-        if is_changed { self.entry } else { self.registry.config(kind, name).map(|row| &*row.entry) }
+        if is_changed {
+            self.entry
+        } else {
+            self.registry.config(kind, name).map(|row| &*row.entry)
+        }
     }
 }
 
@@ -37,18 +45,32 @@ impl ChainChange<'_> {
     /// Compiles the chains that lead to the entry.
     ///
     /// # Errors
-    /// Describes the first chain that the change breaks, unless the registry will refuse the change itself.
+    /// Describes the first chain that the change breaks, unless the registry will refuse the change
+    /// itself.
     pub fn check(&self, datacenter: &str) -> Result<(), String> {
         if !KINDS.contains(&self.kind) {
             return Ok(());
         }
         let (affected, request) = (self.affected(), &ChainRequest::default());
         let broken = affected.iter().find_map(|service| {
-            let asked = || Asked { service, datacenter, trust_domain: "", request };
-            compile(self, asked()).err().filter(|_| self.registry.chain(asked()).is_ok())
+            let asked = || Asked {
+                service,
+                datacenter,
+                trust_domain: "",
+                request,
+            };
+            compile(self, asked())
+                .err()
+                .filter(|_| self.registry.chain(asked()).is_ok())
         });
         match broken {
-            Some(error) if affected.iter().all(|service| chain::check(self, service).is_ok()) => Err(error.0),
+            Some(error)
+                if affected
+                    .iter()
+                    .all(|service| chain::check(self, service).is_ok()) =>
+            {
+                Err(error.0)
+            }
             _ => Ok(()),
         }
     }
@@ -56,15 +78,25 @@ impl ChainChange<'_> {
     /// The service of the entry, and those that send calls to it, directly or not.
     fn affected(&self) -> BTreeSet<&str> {
         let mut senders: HashMap<String, Vec<&str>> = HashMap::new();
-        for row in KINDS.into_iter().flat_map(|kind| self.registry.configs(kind)) {
+        for row in KINDS
+            .into_iter()
+            .flat_map(|kind| self.registry.configs(kind))
+        {
             for destination in row.entry.destinations() {
-                senders.entry(destination.to_ascii_lowercase()).or_default().push(row.entry.name());
+                senders
+                    .entry(destination.to_ascii_lowercase())
+                    .or_default()
+                    .push(row.entry.name());
             }
         }
         let (mut found, mut left) = (BTreeSet::new(), vec![self.name]);
         while let Some(service) = left.pop() {
             found.insert(service);
-            left.extend(senders.remove(&service.to_ascii_lowercase()).unwrap_or_default());
+            left.extend(
+                senders
+                    .remove(&service.to_ascii_lowercase())
+                    .unwrap_or_default(),
+            );
         }
         found
     }

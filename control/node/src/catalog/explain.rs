@@ -19,8 +19,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 /// The kinds of config entries that clients follow.
-pub const RULE_KINDS: [EntryKind; 4] =
-    [EntryKind::ServiceResolver, EntryKind::ServiceSplitter, EntryKind::ServiceRouter, EntryKind::ServiceDefaults];
+pub const RULE_KINDS: [EntryKind; 4] = [
+    EntryKind::ServiceResolver,
+    EntryKind::ServiceSplitter,
+    EntryKind::ServiceRouter,
+    EntryKind::ServiceDefaults,
+];
 
 /// Everything that decides about the calls of a service.
 #[derive(Debug)]
@@ -87,13 +91,19 @@ pub struct Instance {
 /// The conditions of the routes as JSON, if an entry is the router of the service.
 #[must_use]
 pub fn routes(entry: &ConfigEntry, service: &str) -> Vec<String> {
-    let ConfigEntry::Router(router) = entry else { return Vec::new() };
+    let ConfigEntry::Router(router) = entry else {
+        return Vec::new();
+    };
     if !router.name.eq_ignore_ascii_case(service) {
         return Vec::new();
     }
     let condition = |route: &Route| {
-        let http = route.matches.as_ref().and_then(|matches| matches.http.as_ref());
-        http.and_then(|http| serde_json::to_string(http).ok()).unwrap_or_else(|| "every call".to_owned())
+        let http = route
+            .matches
+            .as_ref()
+            .and_then(|matches| matches.http.as_ref());
+        http.and_then(|http| serde_json::to_string(http).ok())
+            .unwrap_or_else(|| "every call".to_owned())
     };
     router.routes.iter().map(condition).collect()
 }
@@ -101,7 +111,11 @@ pub fn routes(entry: &ConfigEntry, service: &str) -> Vec<String> {
 /// The first line of a check's output that is not blank.
 #[must_use]
 pub fn first_line(output: &str) -> &str {
-    output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("no output yet")
+    output
+        .lines()
+        .map(str::trim)
+        .find(|line| !line.is_empty())
+        .unwrap_or("no output yet")
 }
 
 /// Shares by service and identity.
@@ -111,8 +125,17 @@ type Shares = BTreeMap<(String, String, String), f64>;
 ///
 /// # Errors
 /// If the SDK cannot build the rules.
-pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Explanation, callboard::Error> {
-    let Facts { rules, routes, instances, cut_off } = facts;
+pub fn explain(
+    facts: Facts,
+    service: &str,
+    caller: &Caller<'_>,
+) -> Result<Explanation, callboard::Error> {
+    let Facts {
+        rules,
+        routes,
+        instances,
+        cut_off,
+    } = facts;
     let Caller { call, zone, key } = caller;
     let key = key.map(|key| hash::key(key.as_bytes()));
     let catalog = Catalog::default();
@@ -133,7 +156,9 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
     let mut standby: BTreeSet<String> = BTreeSet::new();
     let watched = catalog.clone();
     let resolved = match rules {
-        Some(rules) => Some(ResolvedRules::build(rules, &settings, &move |name| Ok(watched.watch(name)))?),
+        Some(rules) => Some(ResolvedRules::build(rules, &settings, &move |name| {
+            Ok(watched.watch(name))
+        })?),
         None => None,
     };
     match &resolved {
@@ -149,27 +174,52 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
         Some(resolved) => {
             let chosen = resolved.choose(call, key, 0);
             match routes.get(chosen.route) {
-                Some(route) => steps.push(format!("route {} of {} matches: {route}", chosen.route + 1, routes.len())),
+                Some(route) => steps.push(format!(
+                    "route {} of {} matches: {route}",
+                    chosen.route + 1,
+                    routes.len()
+                )),
                 None if routes.is_empty() => {}
-                None => steps.push(format!("none of {} routes matches: calls go to {service}", routes.len())),
+                None => steps.push(format!(
+                    "none of {} routes matches: calls go to {service}",
+                    routes.len()
+                )),
             }
-            follow(resolved, &chosen, key.is_some(), &cut_off, &mut steps, &mut shares, &mut reached);
-            let parts = chosen.action.shares().flat_map(|(target, _)| &resolved.rules().targets()[target].failover);
-            standby.extend(parts.map(|target| resolved.rules().targets()[*target].service.to_string()));
+            follow(
+                resolved,
+                &chosen,
+                key.is_some(),
+                &cut_off,
+                &mut steps,
+                &mut shares,
+                &mut reached,
+            );
+            let parts = chosen
+                .action
+                .shares()
+                .flat_map(|(target, _)| &resolved.rules().targets()[target].failover);
+            standby.extend(
+                parts.map(|target| resolved.rules().targets()[*target].service.to_string()),
+            );
         }
     }
     let mut rows = Vec::new();
     for (name, entries) in &instances {
         // A service can be reached by several of its subsets.
         let is_reached = reached.iter().any(|(reached, _)| reached == name);
-        let targets: Vec<&Target> =
-            reached.iter().filter(|(reached, _)| reached == name).filter_map(|(_, target)| *target).collect();
+        let targets: Vec<&Target> = reached
+            .iter()
+            .filter(|(reached, _)| reached == name)
+            .filter_map(|(_, target)| *target)
+            .collect();
         for entry in entries {
             let found = endpoint(entry);
             let share = share(&shares, name, &found);
             let reason = match is_reached {
                 _ if share > 0.0 => String::new(),
-                false if standby.contains(name) => format!("{name} is a failover, which is not needed"),
+                false if standby.contains(name) => {
+                    format!("{name} is a failover, which is not needed")
+                }
                 false => format!("the rules do not lead this call to {name}"),
                 true => why_not(entry, &found, &targets, &settings),
             };
@@ -186,11 +236,20 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
             });
         }
     }
-    rows.sort_by(|a, b| b.share.total_cmp(&a.share).then_with(|| (&a.service, &a.id).cmp(&(&b.service, &b.id))));
-    Ok(Explanation { service: service.to_owned(), steps, instances: rows })
+    rows.sort_by(|a, b| {
+        b.share
+            .total_cmp(&a.share)
+            .then_with(|| (&a.service, &a.id).cmp(&(&b.service, &b.id)))
+    });
+    Ok(Explanation {
+        service: service.to_owned(),
+        steps,
+        instances: rows,
+    })
 }
 
-/// Follows the splits and the failover of a route. `has_key` says whether the application chooses by a key.
+/// Follows the splits and the failover of a route. `has_key` says whether the application chooses
+/// by a key.
 fn follow<'a>(
     resolved: &'a ResolvedRules,
     chosen: &Chosen<'_>,
@@ -210,18 +269,35 @@ fn follow<'a>(
     for (target, part) in parts {
         let label = label(&targets[target]);
         if part == 0.0 {
-            steps.push(format!("{label} has no healthy instance: the other subsets get its share"));
+            steps.push(format!(
+                "{label} has no healthy instance: the other subsets get its share"
+            ));
             reached.push((targets[target].service.to_string(), Some(&targets[target])));
             continue;
         }
-        let sticky = if hash.is_some() { ", always the same for this call's key" } else { "" };
+        let sticky = if hash.is_some() {
+            ", always the same for this call's key"
+        } else {
+            ""
+        };
         steps.push(format!("{} go to {label}{sticky}", percent(part)));
         let mut divided = resolved.shares(target, cut_off);
         let keeps_some = divided.iter().any(|(serving, _)| *serving == target);
         for (serving, share) in divided.iter().filter(|(serving, _)| *serving != target) {
-            let lack = if keeps_some { "too few healthy instances" } else { "no healthy instance" };
-            let extent = if divided.len() > 1 { format!(" for {}", percent(*share)) } else { String::new() };
-            steps.push(format!("{label} has {lack}: its failover {} is used{extent}", self::label(&targets[*serving])));
+            let lack = if keeps_some {
+                "too few healthy instances"
+            } else {
+                "no healthy instance"
+            };
+            let extent = if divided.len() > 1 {
+                format!(" for {}", percent(*share))
+            } else {
+                String::new()
+            };
+            steps.push(format!(
+                "{label} has {lack}: its failover {} is used{extent}",
+                self::label(&targets[*serving])
+            ));
         }
         if let Some(hash) = hash {
             divided = vec![(ResolvedRules::pick(&divided, hash), 1.0)];
@@ -248,7 +324,9 @@ fn follow<'a>(
 fn add(shares: &mut Shares, service: &str, balancer: &Balancer, part: f64) {
     for (member, share) in balancer.shares() {
         let (id, node) = member.endpoint().identity();
-        *shares.entry((service.to_owned(), id.to_owned(), node.to_owned())).or_default() += part * share;
+        *shares
+            .entry((service.to_owned(), id.to_owned(), node.to_owned()))
+            .or_default() += part * share;
     }
 }
 
@@ -256,13 +334,18 @@ fn add(shares: &mut Shares, service: &str, balancer: &Balancer, part: f64) {
 fn add_picked(shares: &mut Shares, service: &str, balancer: &Balancer, hash: u64, part: f64) {
     if let Ok(member) = balancer.choose(&PickRequest::hash(hash), Arc::clone) {
         let (id, node) = member.endpoint().identity();
-        *shares.entry((service.to_owned(), id.to_owned(), node.to_owned())).or_default() += part;
+        *shares
+            .entry((service.to_owned(), id.to_owned(), node.to_owned()))
+            .or_default() += part;
     }
 }
 
 fn share(shares: &Shares, service: &str, endpoint: &Endpoint) -> f64 {
     let (id, node) = endpoint.identity();
-    shares.get(&(service.to_owned(), id.to_owned(), node.to_owned())).copied().unwrap_or_default()
+    shares
+        .get(&(service.to_owned(), id.to_owned(), node.to_owned()))
+        .copied()
+        .unwrap_or_default()
 }
 
 /// A service with its subset.
@@ -277,31 +360,64 @@ fn label(target: &Target) -> String {
 #[must_use]
 pub fn percent(share: f64) -> String {
     let percent = share * 100.0;
-    let text = if percent < 10.0 { format!("{percent:.2}") } else { format!("{percent:.1}") };
+    let text = if percent < 10.0 {
+        format!("{percent:.2}")
+    } else {
+        format!("{percent:.1}")
+    };
     format!("{} %", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// Why an instance of a service that is called gets no calls.
-fn why_not(entry: &ServiceEntry, endpoint: &Endpoint, targets: &[&Target], settings: &BalancerSettings) -> String {
+fn why_not(
+    entry: &ServiceEntry,
+    endpoint: &Endpoint,
+    targets: &[&Target],
+    settings: &BalancerSettings,
+) -> String {
     if entry.status() == AggregatedStatus::Maintenance {
-        let is_maintenance = |id: &str| id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
-        let notes = entry.checks.iter().find(|check| is_maintenance(check.id.as_str())).map(|check| &*check.notes);
-        return format!("in maintenance: {}", first_line(notes.unwrap_or("no reason")));
+        let is_maintenance =
+            |id: &str| id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
+        let notes = entry
+            .checks
+            .iter()
+            .find(|check| is_maintenance(check.id.as_str()))
+            .map(|check| &*check.notes);
+        return format!(
+            "in maintenance: {}",
+            first_line(notes.unwrap_or("no reason"))
+        );
     }
-    let critical = entry.checks.iter().find(|check| check.status == CheckStatus::Critical);
+    let critical = entry
+        .checks
+        .iter()
+        .find(|check| check.status == CheckStatus::Critical);
     if let Some(check) = critical {
         return format!("critical: {}: {}", check.name, first_line(&check.output));
     }
-    let subsets: Vec<_> = targets.iter().map(|target| target.subset.as_ref()).collect();
-    if !subsets.is_empty() && subsets.iter().all(|subset| subset.is_some_and(|subset| !subset.holds(endpoint))) {
-        let names: Vec<&str> = subsets.iter().flatten().map(|subset| subset.name()).collect();
+    let subsets: Vec<_> = targets
+        .iter()
+        .map(|target| target.subset.as_ref())
+        .collect();
+    if !subsets.is_empty()
+        && subsets
+            .iter()
+            .all(|subset| subset.is_some_and(|subset| !subset.holds(endpoint)))
+    {
+        let names: Vec<&str> = subsets
+            .iter()
+            .flatten()
+            .map(|subset| subset.name())
+            .collect();
         return format!("not in subset {}", names.join(" or "));
     }
     if endpoint.weight_effective() == 0 {
         return "drained: its weight is 0".to_owned();
     }
     match &settings.zone {
-        Some(zone) if endpoint.zone() != Some(zone) => format!("in another zone; the instances of {zone} suffice"),
+        Some(zone) if endpoint.zone() != Some(zone) => {
+            format!("in another zone; the instances of {zone} suffice")
+        }
         _ => "the key of the call belongs to another instance".to_owned(),
     }
 }

@@ -1,4 +1,5 @@
-//! The values of added headers. Envoy reads `%` as the start of a variable, and rejects the routes if it is not one.
+//! The values of added headers. Envoy reads `%` as the start of a variable, and rejects the routes
+//! if it is not one.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -36,5 +37,8 @@ pub fn for_envoy(value: &str) -> Cow<'_, str> {
 
 /// The first variable in a value that is not supported.
 pub(super) fn unknown_variable(value: &str) -> Option<String> {
-    PERCENT.captures_iter(value).find(|found| found.name("unknown").is_some()).map(|found| found[0].to_owned())
+    PERCENT
+        .captures_iter(value)
+        .find(|found| found.name("unknown").is_some())
+        .map(|found| found[0].to_owned())
 }

@@ -19,7 +19,9 @@ pub fn service_entry(
     ServiceEntry {
         node: NodeShown::of(node, datacenter),
         service: NodeService::of(instance),
-        checks: instance_checks(registry, node, instance).map(|check| HealthCheck::of(check)).collect(),
+        checks: instance_checks(registry, node, instance)
+            .map(|check| HealthCheck::of(check))
+            .collect(),
     }
 }
 
@@ -29,5 +31,7 @@ pub fn instance_checks<'a>(
     node: &Node,
     instance: &Instance,
 ) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
-    registry.checks_of(&node.name, &InstanceId::none()).chain(registry.checks_of(&node.name, &instance.id))
+    registry
+        .checks_of(&node.name, &InstanceId::none())
+        .chain(registry.checks_of(&node.name, &instance.id))
 }

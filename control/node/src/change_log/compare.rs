@@ -45,7 +45,11 @@ impl Difference {
             };
             self.touch_node(after, &node.name);
             let row = ChangeRow::new(after.index(), RowKind::Node, action);
-            self.rows.push(ChangeRow { node: node.name.clone(), address: node.address.clone(), ..row });
+            self.rows.push(ChangeRow {
+                node: node.name.clone(),
+                address: node.address.clone(),
+                ..row
+            });
         }
     }
 
@@ -66,7 +70,11 @@ impl Difference {
             let row = after.node(node).or_else(|| before.node(node));
             let node = row.map_or_else(|| node.clone(), |row| row.name.clone());
             self.subjects.add(Subject::Node(Some(node.clone())));
-            let host = if instance.address.is_empty() { row.map(|row| &row.address) } else { Some(&instance.address) };
+            let host = if instance.address.is_empty() {
+                row.map(|row| &row.address)
+            } else {
+                Some(&instance.address)
+            };
             rows.push(ChangeRow {
                 node,
                 service: instance.service.clone(),
@@ -101,14 +109,20 @@ impl Difference {
                 }
                 // A check that is removed with its instance or its node is not worth a row.
                 RowChange::Removed(check) => {
-                    self.removed_checks.push((check.node.clone(), check.id.clone()));
-                    (check, is_registered(after, check).then_some(Change::Removed), Some(check.status))
+                    self.removed_checks
+                        .push((check.node.clone(), check.id.clone()));
+                    (
+                        check,
+                        is_registered(after, check).then_some(Change::Removed),
+                        Some(check.status),
+                    )
                 }
             };
             match check.service.is_none() {
                 true => self.touch_node(after, &check.node),
                 false => {
-                    self.subjects.add(Subject::Service(Some(check.service.clone())));
+                    self.subjects
+                        .add(Subject::Service(Some(check.service.clone())));
                     self.subjects.add(Subject::Node(Some(check.node.clone())));
                 }
             }
@@ -140,7 +154,10 @@ impl Difference {
             };
             self.subjects.add(Subject::Key(Some(entry.key.clone())));
             let row = ChangeRow::new(after.index(), RowKind::Key, action);
-            self.rows.push(ChangeRow { key: entry.key.clone(), ..row });
+            self.rows.push(ChangeRow {
+                key: entry.key.clone(),
+                ..row
+            });
         }
     }
 
@@ -153,9 +170,15 @@ impl Difference {
         note(&Registry::sessions_index, Subject::Sessions);
         note(&Registry::queries_index, Subject::Queries);
         note(&Registry::ca_index, Subject::Roots);
-        note(&|registry| registry.autopilot().map_or(Index::ZERO, |row| row.modified), Subject::Autopilot);
+        note(
+            &|registry| registry.autopilot().map_or(Index::ZERO, |row| row.modified),
+            Subject::Autopilot,
+        );
         for kind in EntryKind::ALL {
-            note(&|registry| registry.config_index(kind), Subject::Config(kind));
+            note(
+                &|registry| registry.config_index(kind),
+                Subject::Config(kind),
+            );
         }
         use AclTopic::{AuthMethods, BindingRules, Policies, Roles, Tokens};
         for table in [Tokens, Policies, Roles, AuthMethods, BindingRules] {
@@ -167,14 +190,17 @@ impl Difference {
     fn touch_node(&mut self, registry: &Registry, node: &NodeName) {
         self.subjects.add(Subject::Node(Some(node.clone())));
         for instance in registry.instances_on(node) {
-            self.subjects.add(Subject::Service(Some(instance.service.clone())));
+            self.subjects
+                .add(Subject::Service(Some(instance.service.clone())));
         }
     }
 }
 
 /// Whether the instance of a check, or for a check of a node the node, is registered.
 fn is_registered(registry: &Registry, check: &Check) -> bool {
-    let found = registry.instance(&check.node, check.instance.as_str()).is_some();
+    let found = registry
+        .instance(&check.node, check.instance.as_str())
+        .is_some();
     found || check.instance.is_none() && registry.node(&check.node).is_some()
 }
 
@@ -190,7 +216,10 @@ fn address(host: Option<&Text>, instance: &Instance) -> Text {
 
 fn key_action(before: &KvEntry, after: &KvEntry) -> Change {
     let is_same_value = before.value == after.value && before.flags == after.flags;
-    match (is_same_value && before.session != after.session, after.session.is_empty()) {
+    match (
+        is_same_value && before.session != after.session,
+        after.session.is_empty(),
+    ) {
         (true, true) => Change::Unlocked,
         (true, false) => Change::Locked,
         (false, _) => Change::Set,
@@ -207,7 +236,9 @@ mod tests {
     use callboard_proto::{CheckId, CheckStatus, InstanceId, Node, ServiceName};
 
     use super::*;
-    use callboard_registry::{ChangedTopics, Command, KvCondition, Missing, NodeUpdate, Prune, Registration};
+    use callboard_registry::{
+        ChangedTopics, Command, KvCondition, Missing, NodeUpdate, Prune, Registration,
+    };
 
     fn register(instance: Option<(&str, u16)>, status: CheckStatus) -> Command {
         let id = instance.map_or_else(InstanceId::none, |(id, _)| InstanceId::parse(id).unwrap());
@@ -229,7 +260,11 @@ mod tests {
             modified: Index::ZERO,
         };
         Command::Register(Box::new(Registration {
-            node: Node { name: check.node.clone(), address: "10.0.0.1".into(), ..Node::default() },
+            node: Node {
+                name: check.node.clone(),
+                address: "10.0.0.1".into(),
+                ..Node::default()
+            },
             node_update: NodeUpdate::Put,
             instance: instance.map(|(_, port)| Instance {
                 id,
@@ -237,14 +272,22 @@ mod tests {
                 port,
                 ..Instance::default()
             }),
-            checks: vec![NewCheck { check, status_given: true }],
+            checks: vec![NewCheck {
+                check,
+                status_given: true,
+            }],
             checks_replace: false,
         }))
     }
 
     fn set(value: &str) -> Command {
         let value = Arc::from(value.as_bytes());
-        Command::KvSet { key: "app/a".into(), value, flags: 0, condition: KvCondition::Always }
+        Command::KvSet {
+            key: "app/a".into(),
+            value,
+            flags: 0,
+            condition: KvCondition::Always,
+        }
     }
 
     #[test]
@@ -256,8 +299,22 @@ mod tests {
             let found = compare(&before, &registry);
             let shown = |row: &ChangeRow| {
                 let row = serde_json::to_value(row).unwrap();
-                let fields = ["Kind", "Action", "Node", "Service", "ServiceID", "CheckID", "Before", "Address", "Key"];
-                fields.iter().filter_map(|field| row[field].as_str()).collect::<Vec<_>>().join(" ")
+                let fields = [
+                    "Kind",
+                    "Action",
+                    "Node",
+                    "Service",
+                    "ServiceID",
+                    "CheckID",
+                    "Before",
+                    "Address",
+                    "Key",
+                ];
+                fields
+                    .iter()
+                    .filter_map(|field| row[field].as_str())
+                    .collect::<Vec<_>>()
+                    .join(" ")
             };
             assert_eq!(found.rows.iter().map(shown).collect::<Vec<_>>(), rows);
             assert_eq!(serde_json::to_string(&found.subjects).unwrap(), subjects);
@@ -273,25 +330,50 @@ mod tests {
             ],
             both,
         );
-        check(register(Some(("web-1", 80)), CheckStatus::Passing), &[], "[]");
+        check(
+            register(Some(("web-1", 80)), CheckStatus::Passing),
+            &[],
+            "[]",
+        );
         check(
             register(Some(("web-1", 81)), CheckStatus::Critical),
-            &["instance changed n1 web web-1 10.0.0.1:81", "check critical n1 web web-1 ping passing"],
+            &[
+                "instance changed n1 web web-1 10.0.0.1:81",
+                "check critical n1 web web-1 ping passing",
+            ],
             both,
         );
-        check(register(None, CheckStatus::Warning), &["check warning n1 disk"], both);
+        check(
+            register(None, CheckStatus::Warning),
+            &["check warning n1 disk"],
+            both,
+        );
         let (node, missing) = (NodeName::parse("N1").unwrap(), Missing::Refuse);
         let id = InstanceId::parse("web-1").unwrap();
         check(
-            Command::DeregisterInstance { node: node.clone(), id, prune: Prune::Keep, missing },
-            &["service removed web", "instance deregistered n1 web web-1 10.0.0.1:81"],
+            Command::DeregisterInstance {
+                node: node.clone(),
+                id,
+                prune: Prune::Keep,
+                missing,
+            },
+            &[
+                "service removed web",
+                "instance deregistered n1 web web-1 10.0.0.1:81",
+            ],
             both,
         );
         let id = CheckId::parse("disk").unwrap();
-        check(Command::DeregisterCheck { node, id, missing }, &["check removed n1 disk warning"], r#"[["node","n1"]]"#);
+        check(
+            Command::DeregisterCheck { node, id, missing },
+            &["check removed n1 disk warning"],
+            r#"[["node","n1"]]"#,
+        );
         check(set("1"), &["key set app/a"], r#"[["kv","app/a"]]"#);
         check(set("2"), &["key set app/a"], r#"[["kv","app/a"]]"#);
-        let delete = Command::KvDeletePrefix { prefix: "app/".into() };
+        let delete = Command::KvDeletePrefix {
+            prefix: "app/".into(),
+        };
         check(delete, &["key deleted app/a"], r#"[["kv","app/a"]]"#);
     }
 }

@@ -63,7 +63,9 @@ impl ChangeLog {
     /// Records rows before subjects: a client that learns of a subject finds the rows.
     fn record(&self, index: Index, rows: Vec<ChangeRow>, mut subjects: Subjects) {
         if !rows.is_empty() {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
             let now = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
             let mut journal = self.shared.journal.lock();
             rows.into_iter().for_each(|row| journal.add(row, now));
@@ -124,10 +126,18 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             (rows, removed_checks) = (found.rows, found.removed_checks);
         } else {
             log.restart(now.index());
-            rows.push(ChangeRow::new(now.index(), RowKind::Registry, Change::Restored));
+            rows.push(ChangeRow::new(
+                now.index(),
+                RowKind::Registry,
+                Change::Restored,
+            ));
         }
         seen = now;
-        let leads = leadership.borrow_and_update().leader.as_ref().and_then(|peer| cluster.name_of(peer));
+        let leads = leadership
+            .borrow_and_update()
+            .leader
+            .as_ref()
+            .and_then(|peer| cluster.name_of(peer));
         if leads != leader {
             subjects.add(Subject::Leader);
             let (action, node) = match &leads {
@@ -135,14 +145,19 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
                 None => (Change::Lost, leader.as_ref()),
             };
             let row = ChangeRow::new(seen.index(), RowKind::Leader, action);
-            rows.push(ChangeRow { node: node.cloned().unwrap_or_else(NodeName::none), ..row });
+            rows.push(ChangeRow {
+                node: node.cloned().unwrap_or_else(NodeName::none),
+                ..row
+            });
             leader = leads;
         }
         if !records_rows {
             rows.clear();
         }
         log.record(seen.index(), rows, subjects);
-        removed_checks.iter().for_each(|(node, check)| log.shared.journal.lock().check_removed(node, check));
+        removed_checks
+            .iter()
+            .for_each(|(node, check)| log.shared.journal.lock().check_removed(node, check));
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(GATHER) => {}

@@ -1,7 +1,7 @@
 //! The last changes. Pure.
 //!
-//! Each group of kinds has its own limit, so that many written keys do not push out a failed check. Of each check the
-//! last changes are kept, however often others change.
+//! Each group of kinds has its own limit, so that many written keys do not push out a failed check.
+//! Of each check the last changes are kept, however often others change.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -50,16 +50,21 @@ impl Journal {
 
     /// Records that a check is no longer registered, after its last row.
     pub(super) fn check_removed(&mut self, node: &NodeName, check: &CheckId) {
-        self.checks.removed.push_back(((node.folded(), check.clone()), self.last));
+        self.checks
+            .removed
+            .push_back(((node.folded(), check.clone()), self.last));
         if self.checks.removed.len() > REMOVED_MAX {
             self.checks.forget_oldest_removed();
         }
     }
 
-    /// The selected rows after an id, oldest first. Unless one check is selected, only the last rows of all checks.
+    /// The selected rows after an id, oldest first. Unless one check is selected, only the last
+    /// rows of all checks.
     pub(super) fn list(&self, filter: &RowFilter, after: u64) -> Vec<Arc<ChangeRow>> {
         let groups = [&self.catalog, &self.keys, &self.cluster];
-        let others = groups.into_iter().flat_map(|rows| rows.iter().rev().take_while(|row| row.id > after));
+        let others = groups
+            .into_iter()
+            .flat_map(|rows| rows.iter().rev().take_while(|row| row.id > after));
         let checks = self
             .checks
             .by_id
@@ -67,7 +72,11 @@ impl Journal {
             .rev()
             .map(|(_, row)| row)
             .filter(|row| filter.selects(row));
-        let most = if filter.check.is_empty() { ROWS_MAX } else { CHECKS_MAX };
+        let most = if filter.check.is_empty() {
+            ROWS_MAX
+        } else {
+            CHECKS_MAX
+        };
         let others = others.filter(|row| filter.selects(row));
         let mut found: Vec<_> = checks.take(most).chain(others).cloned().collect();
         found.sort_unstable_by_key(|row| row.id);
@@ -91,27 +100,44 @@ impl CheckRows {
             row.output = row.output[..row.output.floor_char_boundary(OUTPUT_MAX)].into();
         }
         self.bytes += row.output.len();
-        let ids = self.of_check.entry((row.node.folded(), row.check.clone())).or_default();
+        let ids = self
+            .of_check
+            .entry((row.node.folded(), row.check.clone()))
+            .or_default();
         ids.push_back(row.id);
-        let surplus = if ids.len() > CHECK_ROWS_MAX { ids.front().copied() } else { None };
+        let surplus = if ids.len() > CHECK_ROWS_MAX {
+            ids.front().copied()
+        } else {
+            None
+        };
         self.by_id.insert(row.id, Arc::new(row));
         surplus.into_iter().for_each(|id| self.remove(id));
         while self.by_id.len() > CHECKS_MAX || self.bytes > OUTPUTS_MAX {
-            let Some(oldest) = self.by_id.keys().next().copied() else { break };
+            let Some(oldest) = self.by_id.keys().next().copied() else {
+                break;
+            };
             self.remove(oldest);
         }
     }
 
     /// A check with a newer row has returned, and keeps its history.
     fn forget_oldest_removed(&mut self) {
-        let Some((key, last)) = self.removed.pop_front() else { return };
-        let ids = self.of_check.get(&key).filter(|ids| ids.back() <= Some(&last)).cloned();
+        let Some((key, last)) = self.removed.pop_front() else {
+            return;
+        };
+        let ids = self
+            .of_check
+            .get(&key)
+            .filter(|ids| ids.back() <= Some(&last))
+            .cloned();
         ids.into_iter().flatten().for_each(|id| self.remove(id));
     }
 
     /// Removes the oldest row of some check.
     fn remove(&mut self, id: u64) {
-        let Some(row) = self.by_id.remove(&id) else { return };
+        let Some(row) = self.by_id.remove(&id) else {
+            return;
+        };
         self.bytes -= row.output.len();
         let key = (row.node.folded(), row.check.clone());
         if let Some(ids) = self.of_check.get_mut(&key) {
@@ -149,7 +175,13 @@ mod tests {
         for now in [100, 50, 50, 200] {
             journal.add(row(RowKind::Leader, Change::Lost), now);
         }
-        let ids = |after| journal.list(&RowFilter::default(), after).iter().map(|row| row.id).collect::<Vec<_>>();
+        let ids = |after| {
+            journal
+                .list(&RowFilter::default(), after)
+                .iter()
+                .map(|row| row.id)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(ids(0), [100, 101, 102, 200]);
         assert_eq!(ids(101), [102, 200]);
     }
@@ -159,7 +191,10 @@ mod tests {
         let mut journal = Journal::default();
         journal.add(row(RowKind::Service, Change::Added), 1);
         (0..3000).for_each(|n| journal.add(row(RowKind::Key, Change::Set), n));
-        let kinds = |kind| RowFilter { kinds: vec![kind], ..RowFilter::default() };
+        let kinds = |kind| RowFilter {
+            kinds: vec![kind],
+            ..RowFilter::default()
+        };
         assert_eq!(journal.list(&kinds(RowKind::Service), 0).len(), 1);
         assert_eq!(journal.list(&kinds(RowKind::Key), 0).len(), ROWS_MAX);
     }
@@ -169,7 +204,15 @@ mod tests {
         let mut journal = Journal::default();
         journal.add(check("calm", "é".repeat(OUTPUT_MAX).as_str()), 1);
         (0..3000).for_each(|n| journal.add(check("flaps", ""), n));
-        let of = |check: &str| journal.list(&RowFilter { check: check.into(), ..RowFilter::default() }, 0);
+        let of = |check: &str| {
+            journal.list(
+                &RowFilter {
+                    check: check.into(),
+                    ..RowFilter::default()
+                },
+                0,
+            )
+        };
         assert_eq!(of("flaps").len(), CHECK_ROWS_MAX);
         assert_eq!(of("calm").len(), 1);
         assert_eq!(of("calm")[0].output.len(), OUTPUT_MAX);
@@ -179,14 +222,26 @@ mod tests {
     fn only_the_last_removed_checks_keep_their_history() {
         let mut journal = Journal::default();
         let come_and_go = |journal: &mut Journal, id: &str| {
-            let ChangeRow { node, check: name, .. } = check(id, "");
+            let ChangeRow {
+                node, check: name, ..
+            } = check(id, "");
             journal.add(check(id, ""), 1);
             journal.check_removed(&node, &name);
         };
         come_and_go(&mut journal, "returns");
         journal.add(check("returns", ""), 1);
         (0..=REMOVED_MAX).for_each(|n| come_and_go(&mut journal, &n.to_string()));
-        let rows = |check: &str| journal.list(&RowFilter { check: check.into(), ..RowFilter::default() }, 0).len();
+        let rows = |check: &str| {
+            journal
+                .list(
+                    &RowFilter {
+                        check: check.into(),
+                        ..RowFilter::default()
+                    },
+                    0,
+                )
+                .len()
+        };
         assert_eq!(["returns", "0", "1"].map(rows), [2, 0, 1]);
     }
 

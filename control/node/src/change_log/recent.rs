@@ -1,4 +1,5 @@
-//! The subjects that changed lately, in steps, so that a client that was away for some seconds learns what it missed. Pure.
+//! The subjects that changed lately, in steps, so that a client that was away for some seconds
+//! learns what it missed. Pure.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -68,21 +69,38 @@ impl Recent {
         let mut subjects = Subjects::default();
         match position.0.checked_sub(self.dropped) {
             Some(seen) => {
-                let unseen = self.steps.iter().skip(usize::try_from(seen).unwrap_or(usize::MAX));
+                let unseen = self
+                    .steps
+                    .iter()
+                    .skip(usize::try_from(seen).unwrap_or(usize::MAX));
                 unseen.for_each(|(_, step)| subjects.add_readable(step, access));
             }
             None => subjects.add(Subject::All),
         }
-        News { index: self.index, subjects, position: Position(self.end()) }
+        News {
+            index: self.index,
+            subjects,
+            position: Position(self.end()),
+        }
     }
 
     /// The changes after an index, which may come from another server; without one, nothing.
     pub(super) fn since_index(&self, index: Option<Index>, access: &Access) -> News {
-        let Some(index) = index else { return self.since(Position(self.end()), access) };
+        let Some(index) = index else {
+            return self.since(Position(self.end()), access);
+        };
         if index < self.dropped_to || index > self.index {
-            return News { index: self.index, subjects: Subjects::all(), position: Position(self.end()) };
+            return News {
+                index: self.index,
+                subjects: Subjects::all(),
+                position: Position(self.end()),
+            };
         }
-        let seen = self.steps.iter().take_while(|(step, _)| *step <= index).count() as u64;
+        let seen = self
+            .steps
+            .iter()
+            .take_while(|(step, _)| *step <= index)
+            .count() as u64;
         self.since(Position(self.dropped + seen), access)
     }
 }
@@ -98,7 +116,11 @@ mod tests {
     }
 
     fn shown(news: &News) -> String {
-        format!("{} {}", news.index.0, serde_json::to_string(&news.subjects).unwrap())
+        format!(
+            "{} {}",
+            news.index.0,
+            serde_json::to_string(&news.subjects).unwrap()
+        )
     }
 
     #[test]
@@ -127,6 +149,9 @@ mod tests {
         assert!(shown(&recent.since(first, &access)).ends_with(r#" [["all"]]"#));
         assert!(shown(&recent.since_index(Some(Index(1)), &access)).ends_with(r#" [["all"]]"#));
         recent.restart(Index(3));
-        assert_eq!(shown(&recent.since_index(Some(Index(2)), &access)), r#"3 [["all"]]"#);
+        assert_eq!(
+            shown(&recent.since_index(Some(Index(2)), &access)),
+            r#"3 [["all"]]"#
+        );
     }
 }

@@ -55,11 +55,14 @@ impl RowKind {
     /// # Errors
     /// Names the accepted texts.
     pub fn parse(text: &str) -> Result<RowKind, String> {
-        RowKind::ALL.into_iter().find(|kind| kind.as_str() == text).ok_or_else(|| {
-            let known = RowKind::ALL.map(RowKind::as_str).join(", ");
-            let text: String = text.chars().take(64).collect();
-            format!("Invalid kind {text:?}: it must be one of {known}")
-        })
+        RowKind::ALL
+            .into_iter()
+            .find(|kind| kind.as_str() == text)
+            .ok_or_else(|| {
+                let known = RowKind::ALL.map(RowKind::as_str).join(", ");
+                let text: String = text.chars().take(64).collect();
+                format!("Invalid kind {text:?}: it must be one of {known}")
+            })
     }
 }
 
@@ -126,7 +129,8 @@ impl Serialize for Moment {
 #[serde(rename_all = "PascalCase")]
 pub struct ChangeRow {
     #[serde(rename = "ID")]
-    /// Increases from row to row: the time at which this server learned of the change, in microseconds since 1970.
+    /// Increases from row to row: the time at which this server learned of the change, in
+    /// microseconds since 1970.
     pub id: u64,
     /// The same time, in RFC 3339 format.
     pub time: Moment,
@@ -194,7 +198,8 @@ impl ChangeRow {
     #[must_use]
     pub fn is_readable(&self, access: &Access) -> bool {
         (self.node.is_none() || access.allows(Resource::Node, self.node.as_str(), Level::Read))
-            && (self.service.is_none() || access.allows(Resource::Service, self.service.as_str(), Level::Read))
+            && (self.service.is_none()
+                || access.allows(Resource::Service, self.service.as_str(), Level::Read))
             && (self.kind != RowKind::Key || access.allows(Resource::Key, &self.key, Level::Read))
     }
 }
@@ -214,7 +219,8 @@ pub struct RowFilter {
 
 impl RowFilter {
     pub(super) fn selects(&self, row: &ChangeRow) -> bool {
-        let fits = |wanted: &str, found: &str| wanted.is_empty() || wanted.eq_ignore_ascii_case(found);
+        let fits =
+            |wanted: &str, found: &str| wanted.is_empty() || wanted.eq_ignore_ascii_case(found);
         (self.kinds.is_empty() || self.kinds.contains(&row.kind))
             && fits(&self.node, row.node.as_str())
             && fits(&self.service, row.service.as_str())

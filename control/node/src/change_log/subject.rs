@@ -50,7 +50,9 @@ impl Subject {
     /// Whether a caller may know of it. A subject without a name tells no more than the index does.
     fn is_readable(&self, access: &Access) -> bool {
         match self {
-            Subject::Service(Some(name)) => access.may(Resource::Service, name.as_str(), Level::Read),
+            Subject::Service(Some(name)) => {
+                access.may(Resource::Service, name.as_str(), Level::Read)
+            }
             Subject::Node(Some(name)) => access.may(Resource::Node, name.as_str(), Level::Read),
             Subject::Key(Some(key)) => access.may(Resource::Key, key, Level::Read),
             _ => true,
@@ -114,7 +116,10 @@ impl Subjects {
     /// Anything may have changed.
     #[must_use]
     pub fn all() -> Subjects {
-        Subjects { set: BTreeSet::from([Subject::All]), ..Subjects::default() }
+        Subjects {
+            set: BTreeSet::from([Subject::All]),
+            ..Subjects::default()
+        }
     }
 
     /// Adds a subject.
@@ -141,19 +146,27 @@ impl Subjects {
         *count += 1;
         if *count > NAMES_MAX || subject == every {
             let kind = std::mem::discriminant(&every);
-            self.set.retain(|subject| std::mem::discriminant(subject) != kind);
+            self.set
+                .retain(|subject| std::mem::discriminant(subject) != kind);
             self.set.insert(every);
         }
     }
 
     /// Adds all subjects of another set.
     pub fn add_all(&mut self, others: &Subjects) {
-        others.set.iter().for_each(|subject| self.add(subject.clone()));
+        others
+            .set
+            .iter()
+            .for_each(|subject| self.add(subject.clone()));
     }
 
     /// Adds all subjects of another set that a caller may know of.
     pub fn add_readable(&mut self, others: &Subjects, access: &Access) {
-        others.set.iter().filter(|subject| subject.is_readable(access)).for_each(|subject| self.add(subject.clone()));
+        others
+            .set
+            .iter()
+            .filter(|subject| subject.is_readable(access))
+            .for_each(|subject| self.add(subject.clone()));
     }
 
     /// Whether nothing changed.
@@ -175,11 +188,16 @@ mod tests {
     fn too_many_names_become_one_subject_for_all() {
         let mut subjects = Subjects::default();
         subjects.add(Subject::Service(ServiceName::parse("web").ok()));
-        (0..NAMES_MAX).chain(0..NAMES_MAX).for_each(|n| subjects.add(key(n)));
+        (0..NAMES_MAX)
+            .chain(0..NAMES_MAX)
+            .for_each(|n| subjects.add(key(n)));
         assert_eq!(subjects.set.len(), NAMES_MAX + 1);
         subjects.add(key(NAMES_MAX));
         subjects.add(key(0));
-        assert_eq!(serde_json::to_string(&subjects).unwrap(), r#"[["service","web"],["kv"]]"#);
+        assert_eq!(
+            serde_json::to_string(&subjects).unwrap(),
+            r#"[["service","web"],["kv"]]"#
+        );
         subjects.add(Subject::All);
         subjects.add(key(1));
         assert_eq!(serde_json::to_string(&subjects).unwrap(), r#"[["all"]]"#);

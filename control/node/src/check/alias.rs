@@ -1,8 +1,9 @@
 //! The status of alias checks, from the checks that their token may read. Pure.
 //!
-//! An alias check shows the output of other checks to every reader of its own service. So it reads with the permissions
-//! of the token that registered it. Without a recorded token (a check of a configuration file, or registered without
-//! access control) it follows the status of its target, and shows only what the node's own token may read.
+//! An alias check shows the output of other checks to every reader of its own service. So it reads
+//! with the permissions of the token that registered it. Without a recorded token (a check of a
+//! configuration file, or registered without access control) it follows the status of its target,
+//! and shows only what the node's own token may read.
 
 use std::collections::HashSet;
 
@@ -34,17 +35,25 @@ impl Reader {
     fn finds(&self, registry: &Registry, (node, instance): (&NodeName, &InstanceId)) -> bool {
         !self.has_token
             || match registry.instance(node, instance.as_str()) {
-                Some(instance) => self.access.may(Resource::Service, instance.service.as_str(), Level::Read),
+                Some(instance) => {
+                    self.access
+                        .may(Resource::Service, instance.service.as_str(), Level::Read)
+                }
                 None => self.access.may(Resource::Node, node.as_str(), Level::Read),
             }
     }
 }
 
-/// The status and output of an alias check, derived from its target; `None` if the check is not an alias.
+/// The status and output of an alias check, derived from its target; `None` if the check is not an
+/// alias.
 ///
-/// An alias among the checks of the target counts as the checks that it follows itself. So aliases in a ring neither
-/// keep one another critical for ever nor quote one another without end.
-pub(super) fn alias_status(registry: &Registry, alias: &Check, reader: &Reader) -> Option<(CheckStatus, String)> {
+/// An alias among the checks of the target counts as the checks that it follows itself. So aliases
+/// in a ring neither keep one another critical for ever nor quote one another without end.
+pub(super) fn alias_status(
+    registry: &Registry,
+    alias: &Check,
+    reader: &Reader,
+) -> Option<(CheckStatus, String)> {
     let first = target(alias)?;
     if !reader.finds(registry, first) {
         return Some(match first.1.is_none() {
@@ -63,7 +72,11 @@ pub(super) fn alias_status(registry: &Registry, alias: &Check, reader: &Reader) 
         if !instance.is_none() && registry.instance(node, instance.as_str()).is_none() {
             return Some(match shown {
                 true => alias::missing(instance.as_str(), node.as_str()),
-                false => alias::follow([Aliased { name: HIDDEN.0, status: CheckStatus::Critical, output: HIDDEN.1 }]),
+                false => alias::follow([Aliased {
+                    name: HIDDEN.0,
+                    status: CheckStatus::Critical,
+                    output: HIDDEN.1,
+                }]),
             });
         }
         let of_node = registry.checks_of(node, &InstanceId::none());
@@ -77,8 +90,16 @@ pub(super) fn alias_status(registry: &Registry, alias: &Check, reader: &Reader) 
         }
     }
     Some(alias::follow(found.into_iter().map(|(check, shown)| {
-        let (name, output) = if shown { (&*check.name, &*check.output) } else { HIDDEN };
-        Aliased { name, status: check.status, output }
+        let (name, output) = if shown {
+            (&*check.name, &*check.output)
+        } else {
+            HIDDEN
+        };
+        Aliased {
+            name,
+            status: check.status,
+            output,
+        }
     })))
 }
 
@@ -105,47 +126,110 @@ mod tests {
         let name = NodeName::parse("n1").unwrap();
         let request: ServiceRequest = from_slice(body.as_bytes(), Unknown::Refuse).unwrap();
         let (instance, checks) = request.validate(&name).unwrap();
-        let node = callboard_proto::Node { name, address: "10.0.0.1".into(), ..callboard_proto::Node::default() };
+        let node = callboard_proto::Node {
+            name,
+            address: "10.0.0.1".into(),
+            ..callboard_proto::Node::default()
+        };
         let node_update = NodeUpdate::Ensure;
-        let registration = Registration { node, node_update, instance: Some(instance), checks, checks_replace: false };
-        registry.apply(Command::Register(Box::new(registration)), &mut ChangedTopics::default());
+        let registration = Registration {
+            node,
+            node_update,
+            instance: Some(instance),
+            checks,
+            checks_replace: false,
+        };
+        registry.apply(
+            Command::Register(Box::new(registration)),
+            &mut ChangedTopics::default(),
+        );
     }
 
     fn says(registry: &Registry, id: &str, reader: &Reader) -> (CheckStatus, String) {
-        alias_status(registry, registry.check(&NodeName::parse("n1").unwrap(), id).unwrap(), reader).unwrap()
+        alias_status(
+            registry,
+            registry.check(&NodeName::parse("n1").unwrap(), id).unwrap(),
+            reader,
+        )
+        .unwrap()
     }
 
     fn unrestricted() -> Reader {
-        Reader { access: Access::unrestricted(), has_token: false }
+        Reader {
+            access: Access::unrestricted(),
+            has_token: false,
+        }
     }
 
     #[test]
     fn aliases_in_a_ring_follow_the_other_checks_of_the_ring() {
         let mut registry = Registry::default();
         let says = |registry: &Registry, id: &str| says(registry, id, &unrestricted());
-        register(&mut registry, r#"{"name":"a","checks":[{"CheckID":"to-b","alias_service":"b"}]}"#);
-        assert_eq!(says(&registry, "to-b").1, "Service b could not be found on node n1");
-        register(&mut registry, r#"{"name":"b","checks":[{"CheckID":"to-a","alias_service":"a"}]}"#);
-        assert_eq!(says(&registry, "to-b"), (CheckStatus::Passing, "No checks found.".to_owned()));
+        register(
+            &mut registry,
+            r#"{"name":"a","checks":[{"CheckID":"to-b","alias_service":"b"}]}"#,
+        );
+        assert_eq!(
+            says(&registry, "to-b").1,
+            "Service b could not be found on node n1"
+        );
+        register(
+            &mut registry,
+            r#"{"name":"b","checks":[{"CheckID":"to-a","alias_service":"a"}]}"#,
+        );
+        assert_eq!(
+            says(&registry, "to-b"),
+            (CheckStatus::Passing, "No checks found.".to_owned())
+        );
         register(
             &mut registry,
             r#"{"name":"b","checks":[{"CheckID":"own","name":"own","ttl":"9s","status":"warning"},{"CheckID":"to-a","alias_service":"a"}]}"#,
         );
-        assert_eq!(says(&registry, "to-b"), (CheckStatus::Warning, "Aliased check \"own\" failing: ".to_owned()));
+        assert_eq!(
+            says(&registry, "to-b"),
+            (
+                CheckStatus::Warning,
+                "Aliased check \"own\" failing: ".to_owned()
+            )
+        );
         assert_eq!(says(&registry, "to-a"), says(&registry, "to-b"));
     }
 
     #[test]
     fn an_alias_shows_only_what_its_token_may_read() {
         let mut registry = Registry::default();
-        register(&mut registry, r#"{"name":"a","checks":[{"CheckID":"to-b","alias_service":"b"}]}"#);
-        register(&mut registry, r#"{"name":"b","checks":[{"name":"own","ttl":"9s","status":"warning"}]}"#);
-        let settings = AclSettings { enabled: true, fallback: Fallback::Deny, ..AclSettings::default() };
+        register(
+            &mut registry,
+            r#"{"name":"a","checks":[{"CheckID":"to-b","alias_service":"b"}]}"#,
+        );
+        register(
+            &mut registry,
+            r#"{"name":"b","checks":[{"name":"own","ttl":"9s","status":"warning"}]}"#,
+        );
+        let settings = AclSettings {
+            enabled: true,
+            fallback: Fallback::Deny,
+            ..AclSettings::default()
+        };
         let acl = Acl::new(settings).unwrap();
-        let reader = |has_token| Reader { access: acl.access(&registry, None).unwrap(), has_token };
-        let missing = (CheckStatus::Critical, "Service b could not be found on node n1".to_owned());
-        assert_eq!(says(&registry, "to-b", &reader(true)), missing, "like an instance that does not exist");
-        let hidden = "Aliased check \"(hidden)\" failing: the token of this check may not read it".to_owned();
-        assert_eq!(says(&registry, "to-b", &reader(false)), (CheckStatus::Warning, hidden));
+        let reader = |has_token| Reader {
+            access: acl.access(&registry, None).unwrap(),
+            has_token,
+        };
+        let missing = (
+            CheckStatus::Critical,
+            "Service b could not be found on node n1".to_owned(),
+        );
+        assert_eq!(
+            says(&registry, "to-b", &reader(true)),
+            missing,
+            "like an instance that does not exist"
+        );
+        let hidden = "Aliased check \"(hidden)\" failing: the token of this check may not read it"
+            .to_owned();
+        assert_eq!(
+            says(&registry, "to-b", &reader(false)),
+            (CheckStatus::Warning, hidden)
+        );
     }
 }

@@ -28,9 +28,11 @@ use crate::presence::{Dependent, Presences};
 /// Settings for checks on this node.
 #[derive(Debug, Clone, Copy)]
 pub struct CheckSettings {
-    /// Whether this node runs the scripts of every source, and not only those of its own configuration files.
+    /// Whether this node runs the scripts of every source, and not only those of its own
+    /// configuration files.
     pub scripts: bool,
-    /// How long a change of the output alone is delayed; each is written after 50 to 150 % of this time.
+    /// How long a change of the output alone is delayed; each is written after 50 to 150 % of this
+    /// time.
     pub update_interval: Duration,
     /// The largest stored output, in bytes, whatever a check asks for; 0 stores none.
     pub output_max: usize,
@@ -102,14 +104,20 @@ pub(super) struct State {
     /// The checks whose timers are about to fire because their process has ended.
     pub(super) ended: HashSet<Key>,
     pub(super) outputs: DelayedOutputs,
-    /// The checks with a heartbeat or registration since the start, until the watcher has first seen this node lead.
+    /// The checks with a heartbeat or registration since the start, until the watcher has first
+    /// seen this node lead.
     pub(super) heard_early: Option<HashSet<Key>>,
     /// Recent measurements of TTL checks with limits.
     pub(super) qualities: HashMap<Key, Quality>,
 }
 
 impl CheckTimers for Checks {
-    fn renew_check(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome {
+    fn renew_check(
+        &self,
+        node: &NodeName,
+        check: &CheckId,
+        presence: Option<PresenceId>,
+    ) -> HeartbeatOutcome {
         self.renew_local(&(node.folded(), check.clone()), presence)
     }
 
@@ -126,8 +134,15 @@ impl Checks {
     /// The checks of a cluster; `watch` runs them.
     #[must_use]
     pub fn new(cluster: Cluster, settings: CheckSettings, acl: Arc<Acl>) -> Checks {
-        let state = State { heard_early: Some(HashSet::new()), ..State::default() };
-        let (scripts, state, sooner) = (Scripts::new(settings.scripts), Mutex::new(state), Notify::new());
+        let state = State {
+            heard_early: Some(HashSet::new()),
+            ..State::default()
+        };
+        let (scripts, state, sooner) = (
+            Scripts::new(settings.scripts),
+            Mutex::new(state),
+            Notify::new(),
+        );
         Checks {
             shared: Arc::new(Shared {
                 cluster,
@@ -142,7 +157,8 @@ impl Checks {
         }
     }
 
-    /// Sets the checks of this node's configuration files: their scripts are run even if others are not.
+    /// Sets the checks of this node's configuration files: their scripts are run even if others are
+    /// not.
     pub fn set_own<'a>(&self, checks: impl Iterator<Item = &'a Check>) {
         self.shared.scripts.set_own(checks);
     }
@@ -151,8 +167,14 @@ impl Checks {
     pub(super) fn reader(&self, registry: &Registry, alias: &Check) -> Reader {
         let acl = &self.shared.acl;
         match alias.reader() {
-            "" => Reader { access: acl.definitions_access(registry), has_token: false },
-            accessor => Reader { access: acl.access_of(registry, accessor), has_token: true },
+            "" => Reader {
+                access: acl.definitions_access(registry),
+                has_token: false,
+            },
+            accessor => Reader {
+                access: acl.access_of(registry, accessor),
+                has_token: true,
+            },
         }
     }
 
@@ -161,9 +183,16 @@ impl Checks {
     /// # Errors
     /// For a script check, if scripts are disabled.
     pub fn allows(&self, check: &Check) -> Result<(), InvalidRequest> {
-        let script = matches!(check.definition.as_deref(), Some(CheckDefinition { probe: Probe::Script { .. }, .. }));
+        let script = matches!(
+            check.definition.as_deref(),
+            Some(CheckDefinition {
+                probe: Probe::Script { .. },
+                ..
+            })
+        );
         if script && !self.shared.settings.scripts {
-            let text = "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true";
+            let text = "Scripts are disabled on this agent from remote calls; to enable, \
+                        configure 'enable_script_checks' to true";
             return Err(InvalidRequest(text.to_owned()));
         }
         Ok(())
@@ -178,7 +207,10 @@ impl Checks {
             && let Err(error) = cluster.checks_registered(self, node.clone(), ids).await
         {
             // The registration is written. The next leader restarts every timer.
-            debug!(error = &error as &dyn std::error::Error, "could not restart the check's TTL timer on the leader");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                "could not restart the check's TTL timer on the leader"
+            );
         }
     }
 
@@ -187,7 +219,8 @@ impl Checks {
         let registry = self.shared.cluster.registry();
         for id in ids {
             if let Some(check) = registry.check(node, id.as_str()) {
-                // The registration may come from a new process, so the old presence no longer applies.
+                // The registration may come from a new process, so the old presence no longer
+                // applies.
                 self.bind(&key_of(check), None);
                 self.shared.state.lock().note_heard(&key_of(check));
                 self.start_timer(check);
@@ -197,7 +230,12 @@ impl Checks {
 
     pub(super) fn start_timer(&self, check: &Check) {
         if let Some(ttl) = ttl_of(check) {
-            let is_sooner = self.shared.state.lock().timers.start(key_of(check), ttl, Instant::now());
+            let is_sooner =
+                self.shared
+                    .state
+                    .lock()
+                    .timers
+                    .start(key_of(check), ttl, Instant::now());
             self.shared.renewed.notify_one();
             if is_sooner {
                 self.shared.sooner.notify_one();
@@ -205,10 +243,12 @@ impl Checks {
         }
     }
 
-    /// Restarts a timer that has fired without making its check critical: a heartbeat was being written, or the expiry
-    /// could not be written. It would never fire again otherwise.
+    /// Restarts a timer that has fired without making its check critical: a heartbeat was being
+    /// written, or the expiry could not be written. It would never fire again otherwise.
     pub(super) fn restart_if_missed(&self, check: &Check) {
-        if check.status != CheckStatus::Critical && self.shared.state.lock().timers.has_fired(&key_of(check)) {
+        if check.status != CheckStatus::Critical
+            && self.shared.state.lock().timers.has_fired(&key_of(check))
+        {
             self.start_timer(check);
         }
     }
@@ -216,7 +256,8 @@ impl Checks {
     /// Records a heartbeat.
     ///
     /// # Errors
-    /// If the check is unknown (the application should register again), has no TTL, or the registry cannot be written.
+    /// If the check is unknown (the application should register again), has no TTL, or the registry
+    /// cannot be written.
     pub async fn heartbeat(&self, beat: Heartbeat) -> Result<(), HeartbeatError> {
         let cluster = &self.shared.cluster;
         let mut registry = cluster.registry();
@@ -233,7 +274,11 @@ impl Checks {
         let key = key_of(check);
         let beaten = match cluster.is_leader() {
             true => self.renew_local(&key, beat.presence),
-            false => cluster.heartbeat(self, key.0.clone(), key.1.clone(), beat.presence).await?,
+            false => {
+                cluster
+                    .heartbeat(self, key.0.clone(), key.1.clone(), beat.presence)
+                    .await?
+            }
         };
         let (status, output) = self.judge(&registry, &beat)?;
         let known = match beaten {
@@ -249,15 +294,31 @@ impl Checks {
     ///
     /// # Errors
     /// If the check is unknown or has no TTL.
-    pub fn judge(&self, registry: &Registry, beat: &Heartbeat) -> Result<(CheckStatus, Text), HeartbeatError> {
+    pub fn judge(
+        &self,
+        registry: &Registry,
+        beat: &Heartbeat,
+    ) -> Result<(CheckStatus, Text), HeartbeatError> {
         let unknown = || Error::Refused(Refusal::UnknownCheck(beat.id.clone()));
-        let check = registry.check(&beat.node, beat.id.as_str()).ok_or_else(unknown)?;
-        let Some(definition) = check.definition.as_deref().filter(|_| ttl_of(check).is_some()) else {
+        let check = registry
+            .check(&beat.node, beat.id.as_str())
+            .ok_or_else(unknown)?;
+        let Some(definition) = check
+            .definition
+            .as_deref()
+            .filter(|_| ttl_of(check).is_some())
+        else {
             return Err(HeartbeatError::NotTtl(beat.id.clone()));
         };
         let output = truncate_output(beat.output.clone(), definition.output_max);
         let mut state = self.shared.state.lock();
-        let (status, output) = state.assess(&key_of(check), definition, beat.figures, beat.status, output);
+        let (status, output) = state.assess(
+            &key_of(check),
+            definition,
+            beat.figures,
+            beat.status,
+            output,
+        );
         Ok((status, output.into()))
     }
 
@@ -265,7 +326,9 @@ impl Checks {
     pub fn renew_local(&self, key: &Key, presence: Option<PresenceId>) -> HeartbeatOutcome {
         let mut state = self.shared.state.lock();
         state.note_heard(key);
-        let Some(renewal) = state.timers.renew(key, Instant::now()) else { return HeartbeatOutcome::Unknown };
+        let Some(renewal) = state.timers.renew(key, Instant::now()) else {
+            return HeartbeatOutcome::Unknown;
+        };
         self.bind(key, presence);
         self.shared.renewed.notify_one();
         match renewal {
@@ -288,7 +351,9 @@ impl Checks {
     }
 
     pub(super) fn bind(&self, key: &Key, presence: Option<PresenceId>) {
-        self.shared.presences.bind(&Dependent::Check(key.clone()), presence);
+        self.shared
+            .presences
+            .bind(&Dependent::Check(key.clone()), presence);
     }
 
     /// Lets the TTL of a check run out now.
@@ -299,7 +364,8 @@ impl Checks {
         self.shared.sooner.notify_one();
     }
 
-    /// Records a result. `known` is the check's present row in the registry, if it can be relied on.
+    /// Records a result. `known` is the check's present row in the registry, if it can be relied
+    /// on.
     pub(super) async fn found(
         &self,
         key: Key,
@@ -317,11 +383,20 @@ impl Checks {
                 self.shared.state.lock().outputs.remove(&key);
                 return Ok(());
             }
-            // A check begins as critical, so its first failure changes no status; operators need the reason at once.
+            // A check begins as critical, so its first failure changes no status; operators need
+            // the reason at once.
             Some(known) if known.output.is_empty() && status != CheckStatus::Passing => {}
             Some(known) if known.status == status => {
-                let wait = self.shared.settings.update_interval.mul_f64(0.5 + fastrand::f64());
-                self.shared.state.lock().outputs.put(key, output, Instant::now() + wait);
+                let wait = self
+                    .shared
+                    .settings
+                    .update_interval
+                    .mul_f64(0.5 + fastrand::f64());
+                self.shared
+                    .state
+                    .lock()
+                    .outputs
+                    .put(key, output, Instant::now() + wait);
                 self.shared.sooner.notify_one();
                 return Ok(());
             }
@@ -329,7 +404,15 @@ impl Checks {
         }
         self.shared.state.lock().outputs.remove(&key);
         let (node, id) = key;
-        self.shared.cluster.propose(Command::UpdateCheck { node, id, status, output }).await?;
+        self.shared
+            .cluster
+            .propose(Command::UpdateCheck {
+                node,
+                id,
+                status,
+                output,
+            })
+            .await?;
         Ok(())
     }
 
@@ -365,7 +448,10 @@ impl State {
             return (status, output);
         }
         let figures = figures.unwrap_or_default();
-        let quality = self.qualities.entry(key.clone()).or_insert_with(|| Quality::new(definition.limits.clone()));
+        let quality = self
+            .qualities
+            .entry(key.clone())
+            .or_insert_with(|| Quality::new(definition.limits.clone()));
         if *quality.limits() != definition.limits {
             *quality = Quality::new(definition.limits.clone());
         }

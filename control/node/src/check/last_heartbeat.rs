@@ -1,5 +1,6 @@
-//! When a single server last received a heartbeat, kept across restarts and crashes as the modification time of an empty
-//! file. No other server can have received one since, so every TTL check has been silent for at least that long.
+//! When a single server last received a heartbeat, kept across restarts and crashes as the
+//! modification time of an empty file. No other server can have received one since, so every TTL
+//! check has been silent for at least that long.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,10 @@ const GRACE_MAX: Duration = Duration::from_secs(3);
 /// The time since the last heartbeat; zero if it is not known.
 pub(super) fn silence(file: &Path) -> Duration {
     let modified = std::fs::metadata(file).and_then(|file| file.modified());
-    modified.ok().and_then(|time| time.elapsed().ok()).unwrap_or_default()
+    modified
+        .ok()
+        .and_then(|time| time.elapsed().ok())
+        .unwrap_or_default()
 }
 
 /// What is left of a TTL after a silence.
@@ -39,10 +43,15 @@ pub(super) async fn keep(file: PathBuf, cluster: &Cluster, heartbeat: &Notify) {
             }
         }
         let path = file.clone();
-        let updated =
-            tokio::task::spawn_blocking(move || update(&path, is_alone)).await.map_err(io::Error::other).flatten();
+        let updated = tokio::task::spawn_blocking(move || update(&path, is_alone))
+            .await
+            .map_err(io::Error::other)
+            .flatten();
         if let (Err(error), false) = (&updated, has_failed) {
-            warn!(error = error as &dyn std::error::Error, "could not store the time of the last heartbeat");
+            warn!(
+                error = error as &dyn std::error::Error,
+                "could not store the time of the last heartbeat"
+            );
         }
         has_failed = updated.is_err();
         tokio::time::sleep(INTERVAL).await;

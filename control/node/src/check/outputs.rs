@@ -1,7 +1,7 @@
 //! Outputs that changed while the status did not. Pure: time is an argument.
 //!
-//! This node shows them at once, but writes them to the registry only after a delay: a check whose output contains the
-//! time of day must not wake every reader at every run.
+//! This node shows them at once, but writes them to the registry only after a delay: a check whose
+//! output contains the time of day must not wake every reader at every run.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
@@ -55,7 +55,9 @@ impl DelayedOutputs {
     pub(super) fn due(&mut self, now: Instant) -> Vec<(Key, Text)> {
         let mut due = Vec::new();
         while self.queue.first().is_some_and(|(at, _)| *at <= now) {
-            let Some((_, key)) = self.queue.pop_first() else { break };
+            let Some((_, key)) = self.queue.pop_first() else {
+                break;
+            };
             if let Some(pending) = self.pending.remove(&key) {
                 due.push((key, pending.output));
             }

@@ -1,7 +1,8 @@
 //! Decides which script checks this node runs.
 //!
-//! A check of another source is run only if the settings allow every source, whichever node took its registration. The
-//! scripts of this node's own configuration files are known by their definitions.
+//! A check of another source is run only if the settings allow every source, whichever node took
+//! its registration. The scripts of this node's own configuration files are known by their
+//! definitions.
 
 use std::collections::HashMap;
 
@@ -22,7 +23,11 @@ pub(super) struct Scripts {
 
 impl Scripts {
     pub(super) fn new(any: bool) -> Scripts {
-        Scripts { any, own: RwLock::default(), changed: Notify::new() }
+        Scripts {
+            any,
+            own: RwLock::default(),
+            changed: Notify::new(),
+        }
     }
 
     /// Whether this node may run a check. Checks without a script always pass.
@@ -33,14 +38,19 @@ impl Scripts {
         }
     }
 
-    /// Whether a check is one of the configuration files, whose scripts get this process's whole environment.
+    /// Whether a check is one of the configuration files, whose scripts get this process's whole
+    /// environment.
     pub(super) fn is_own(&self, check: &Check) -> bool {
-        check.definition.as_deref().is_some_and(|definition| self.own.read().get(&check.id) == Some(definition))
+        check
+            .definition
+            .as_deref()
+            .is_some_and(|definition| self.own.read().get(&check.id) == Some(definition))
     }
 
     /// Replaces the scripts of the configuration files.
     pub(super) fn set_own<'a>(&self, checks: impl Iterator<Item = &'a Check>) {
-        let definitions = checks.filter_map(|check| Some((check.id.clone(), check.definition.as_deref()?)));
+        let definitions =
+            checks.filter_map(|check| Some((check.id.clone(), check.definition.as_deref()?)));
         let own: HashMap<CheckId, CheckDefinition> = definitions
             .filter(|(_, definition)| is_script(definition))
             .map(|(id, definition)| (id, definition.clone()))
@@ -70,8 +80,21 @@ mod tests {
 
     fn check(id: &str, program: &str) -> Check {
         let interval = callboard_proto::duration::GoDuration(10_000_000_000);
-        let request = CheckRequest { name: id.into(), args: vec![program.into()], interval, ..CheckRequest::default() };
-        request.validate(&NodeName::parse("n1").unwrap(), InstanceId::none(), None, None).unwrap().check
+        let request = CheckRequest {
+            name: id.into(),
+            args: vec![program.into()],
+            interval,
+            ..CheckRequest::default()
+        };
+        request
+            .validate(
+                &NodeName::parse("n1").unwrap(),
+                InstanceId::none(),
+                None,
+                None,
+            )
+            .unwrap()
+            .check
     }
 
     #[test]
@@ -81,7 +104,10 @@ mod tests {
         assert!(!scripts.allows(&own));
         scripts.set_own([&own].into_iter());
         assert!(scripts.allows(&own));
-        assert!(!scripts.allows(&check("disk", "rm")), "another program under the same id");
+        assert!(
+            !scripts.allows(&check("disk", "rm")),
+            "another program under the same id"
+        );
         assert!(!scripts.allows(&check("other", "df")));
         assert!(Scripts::new(true).allows(&check("other", "df")));
     }

@@ -1,8 +1,8 @@
 //! Follows the registry and runs what its checks need.
 //!
-//! One task per node compares successive states of the registry, which share most of their memory. It keeps a probe for
-//! every check that this node runs, restarts TTL timers, evaluates alias checks, writes delayed outputs, and
-//! deregisters instances that stay critical for too long.
+//! One task per node compares successive states of the registry, which share most of their memory.
+//! It keeps a probe for every check that this node runs, restarts TTL timers, evaluates alias
+//! checks, writes delayed outputs, and deregisters instances that stay critical for too long.
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -27,18 +27,20 @@ use super::key::{Key, key_of, ttl_of};
 use super::{last_heartbeat, owner};
 use crate::host::child_process::TOKEN_VARIABLES;
 
-/// The maximum number of results that wait to be written. A result beyond this is dropped; the next run of the check
-/// repeats it.
+/// The maximum number of results that wait to be written. A result beyond this is dropped; the next
+/// run of the check repeats it.
 const VERDICTS_MAX: usize = 4096;
 /// The output of a check whose presence has ended.
-const PROCESS_ENDED: &str = "Process ended: its connection to the registry closed, and no heartbeat followed";
+const PROCESS_ENDED: &str =
+    "Process ended: its connection to the registry closed, and no heartbeat followed";
 
 /// Runs the checks of a cluster until `stop` is cancelled.
 pub async fn watch(checks: Checks, stop: CancellationToken) {
     watch_with(checks, None, Context::new(), stop).await;
 }
 
-/// As [`watch`], with the file in which a single server keeps the time of the last heartbeat, and the context of probes.
+/// As [`watch`], with the file in which a single server keeps the time of the last heartbeat, and
+/// the context of probes.
 pub fn watch_with(
     checks: Checks,
     file: Option<PathBuf>,
@@ -49,7 +51,8 @@ pub fn watch_with(
         let mut silence = file.as_deref().map(last_heartbeat::silence);
         if let Some(file) = file {
             let shared = checks.shared.clone();
-            let keep = async move { last_heartbeat::keep(file, &shared.cluster, &shared.renewed).await };
+            let keep =
+                async move { last_heartbeat::keep(file, &shared.cluster, &shared.renewed).await };
             tokio::spawn(stop.clone().run_until_cancelled_owned(keep));
         }
         let (verdicts, found) = mpsc::channel(VERDICTS_MAX);
@@ -64,7 +67,8 @@ pub fn watch_with(
             context,
             verdicts,
         };
-        // An alias check also depends on the instance that it follows, and on the permissions of its token.
+        // An alias check also depends on the instance that it follows, and on the permissions of
+        // its token.
         let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
         let mut subscription = cluster.hub().subscribe(&topics);
         let mut members = cluster.gossip().subscribe();
@@ -137,10 +141,13 @@ impl Watcher {
     }
 
     fn start_check(&mut self, check: &Check, stop: &CancellationToken) {
-        let Some(definition) = check.definition.as_deref() else { return };
+        let Some(definition) = check.definition.as_deref() else {
+            return;
+        };
         let key = key_of(check);
         if let Some(after) = definition.reap_after.filter(|_| !check.instance.is_none()) {
-            self.reaps.insert(key.clone(), Reap::new(after, check.status, Instant::now()));
+            self.reaps
+                .insert(key.clone(), Reap::new(after, check.status, Instant::now()));
         }
         if matches!(definition.probe, Probe::Ttl { .. }) {
             self.checks.start_timer(check);
@@ -160,7 +167,9 @@ impl Watcher {
     fn reassign(&mut self, stop: &CancellationToken) {
         let seen = self.seen.clone();
         for change in seen.checks_since(&Registry::default()) {
-            let CheckChange::Added(check) = change else { continue };
+            let CheckChange::Added(check) = change else {
+                continue;
+            };
             let key = key_of(check);
             if !self.runs_here(&key) || !self.checks.shared.scripts.allows(check) {
                 self.aliases.remove(&key);
@@ -171,27 +180,37 @@ impl Watcher {
         }
     }
 
-    /// Restarts every TTL timer: the former leader kept them in its memory. No server received a heartbeat during
-    /// `silence`.
+    /// Restarts every TTL timer: the former leader kept them in its memory. No server received a
+    /// heartbeat during `silence`.
     fn start_timers(&self, silence: Duration) {
         let (mut state, now) = (self.checks.shared.state.lock(), Instant::now());
         let heard = state.heard_early.take().unwrap_or_default();
-        for (key, ttl) in self.seen.checks().filter_map(|check| Some((key_of(check), ttl_of(check)?))) {
+        for (key, ttl) in self
+            .seen
+            .checks()
+            .filter_map(|check| Some((key_of(check), ttl_of(check)?)))
+        {
             state.timers.start(key.clone(), ttl, now);
             if !heard.contains(&key) {
-                state.timers.expire(&key, now + last_heartbeat::remaining(ttl, silence));
+                state
+                    .timers
+                    .expire(&key, now + last_heartbeat::remaining(ttl, silence));
             }
         }
     }
 
     fn take_over(&mut self, key: Key, check: &Check, stop: &CancellationToken) {
-        let Some(definition) = check.definition.as_deref() else { return };
+        let Some(definition) = check.definition.as_deref() else {
+            return;
+        };
         match &definition.probe {
             Probe::Ttl { .. } => {}
             Probe::Alias { .. } => {
                 self.aliases.insert(key);
             }
-            Probe::Script { .. } if !self.checks.shared.scripts.allows(check) => self.refuse_script(check),
+            Probe::Script { .. } if !self.checks.shared.scripts.allows(check) => {
+                self.refuse_script(check)
+            }
             _ => self.run(key, check, definition.clone(), stop),
         }
     }
@@ -200,7 +219,11 @@ impl Watcher {
     fn refuse_script(&self, check: &Check) {
         let cluster = self.checks.shared.cluster.clone();
         let runner = &cluster.local_member().name;
-        warn!(node = %check.node, check = %check.id, "script check not allowed by this node; it keeps its status");
+        warn!(
+            node = %check.node,
+            check = %check.id,
+            "script check not allowed by this node; it keeps its status"
+        );
         let output = format!(
             "Not run: node {runner} runs only the scripts of its own configuration files; \
              enable_script_checks = true allows others"
@@ -209,11 +232,22 @@ impl Watcher {
             return;
         }
         let (node, id, status) = (check.node.clone(), check.id.clone(), check.status);
-        let command = Command::UpdateCheck { node, id, status, output: output.into() };
+        let command = Command::UpdateCheck {
+            node,
+            id,
+            status,
+            output: output.into(),
+        };
         tokio::spawn(async move { report(cluster.propose(command).await.map(|_| ())) });
     }
 
-    fn run(&mut self, key: Key, check: &Check, definition: CheckDefinition, stop: &CancellationToken) {
+    fn run(
+        &mut self,
+        key: Key,
+        check: &Check,
+        definition: CheckDefinition,
+        stop: &CancellationToken,
+    ) {
         let context = match self.checks.shared.scripts.is_own(check) {
             true => self.context.clone(),
             false => self.context.clone().without_variables(TOKEN_VARIABLES),
@@ -221,13 +255,17 @@ impl Watcher {
         let mut runner = match Runner::new(definition, context, check.status) {
             Ok(runner) => runner.with_output(check.output.clone()),
             Err(error) => {
-                warn!(error = &error as &dyn std::error::Error, "could not start a check");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "could not start a check"
+                );
                 return;
             }
         };
         let registry = self.checks.shared.cluster.registry();
-        if let Some(instance) =
-            registry.instance(&check.node, check.instance.as_str()).filter(|instance| instance.port > 0)
+        if let Some(instance) = registry
+            .instance(&check.node, check.instance.as_str())
+            .filter(|instance| instance.port > 0)
         {
             runner = runner.with_port(instance.port);
         }
@@ -235,7 +273,12 @@ impl Watcher {
         let (verdicts, place) = (self.verdicts.clone(), key.clone());
         let sink = move |verdict| {
             if verdicts.try_send((place.clone(), verdict)).is_err() {
-                warn!(node = %place.0, check = %place.1, bound = VERDICTS_MAX, "too many check results are waiting; result dropped until the next run");
+                warn!(
+                    node = %place.0,
+                    check = %place.1,
+                    bound = VERDICTS_MAX,
+                    "too many check results are waiting; result dropped until the next run"
+                );
             }
         };
         tokio::spawn(runner.run(sink, end.clone()));
@@ -256,24 +299,41 @@ impl Watcher {
 
     fn next_due(&self) -> Option<Instant> {
         let state = self.checks.shared.state.lock();
-        [state.timers.next(), state.outputs.next()].into_iter().flatten().min()
+        [state.timers.next(), state.outputs.next()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Writes expired TTL checks and delayed outputs. Timers count only once they were `restarted` for the present leadership:
-    /// until then, heartbeats went to another node.
+    /// Writes expired TTL checks and delayed outputs. Timers count only once they were `restarted`
+    /// for the present leadership: until then, heartbeats went to another node.
     async fn write_due(&mut self, restarted: bool) {
         let leads = restarted && self.checks.shared.cluster.is_leader();
         let registry = self.checks.shared.cluster.registry();
         let (ended, fired, outputs) = {
             let (mut state, now) = (self.checks.shared.state.lock(), Instant::now());
-            (std::mem::take(&mut state.ended), state.timers.due(now), state.outputs.due(now))
+            (
+                std::mem::take(&mut state.ended),
+                state.timers.due(now),
+                state.outputs.due(now),
+            )
         };
-        let status_of =
-            |key: &Key| registry.check(&key.0, key.1.as_str()).map(|check| (check.status, check.output.clone()));
+        let status_of = |key: &Key| {
+            registry
+                .check(&key.0, key.1.as_str())
+                .map(|check| (check.status, check.output.clone()))
+        };
         let late = fired.iter().filter(|_| leads).cloned().filter_map(|key| {
             let (status, last) = status_of(&key)?;
-            let last = outputs.iter().find(|(other, _)| *other == key).map_or(last, |(_, output)| output.clone());
-            let output = if ended.contains(&key) { PROCESS_ENDED.into() } else { ttl::expired(&last).into() };
+            let last = outputs
+                .iter()
+                .find(|(other, _)| *other == key)
+                .map_or(last, |(_, output)| output.clone());
+            let output = if ended.contains(&key) {
+                PROCESS_ENDED.into()
+            } else {
+                ttl::expired(&last).into()
+            };
             (status != CheckStatus::Critical).then_some((key, CheckStatus::Critical, output))
         });
         let due: Vec<_> = late.collect();
@@ -284,21 +344,33 @@ impl Watcher {
                 info!(%node, %check, "a check had no report within its TTL; it is critical now");
             }
         }
-        let held = outputs.into_iter().filter_map(|(key, output)| Some((status_of(&key)?.0, key, output)));
+        let held = outputs
+            .into_iter()
+            .filter_map(|(key, output)| Some((status_of(&key)?.0, key, output)));
         let held = held
             .filter(|(_, key, _)| !due.iter().any(|(late, ..)| late == key))
             .map(|(status, key, output)| (key, status, output));
         // Proposed together, so that many expiries share one log entry.
-        let writes =
-            held.collect::<Vec<_>>().into_iter().chain(due.iter().cloned()).map(|((node, id), status, output)| {
-                self.checks.shared.cluster.propose(Command::UpdateCheck { node, id, status, output })
+        let writes = held
+            .collect::<Vec<_>>()
+            .into_iter()
+            .chain(due.iter().cloned())
+            .map(|((node, id), status, output)| {
+                self.checks.shared.cluster.propose(Command::UpdateCheck {
+                    node,
+                    id,
+                    status,
+                    output,
+                })
             });
         for result in futures_util::future::join_all(writes).await {
             report(result.map(|_| ()));
         }
         if restarted {
             let registry = self.checks.shared.cluster.registry();
-            let checks = fired.iter().filter_map(|(node, id)| registry.check(node, id.as_str()));
+            let checks = fired
+                .iter()
+                .filter_map(|(node, id)| registry.check(node, id.as_str()));
             checks.for_each(|check| self.checks.restart_if_missed(check));
         }
     }
@@ -310,13 +382,27 @@ impl Watcher {
             .iter()
             .filter_map(|key| {
                 let check = registry.check(&key.0, key.1.as_str())?;
-                let (status, output) = alias_status(registry, check, &self.checks.reader(registry, check))?;
-                (check.status != status || *check.output != *output).then(|| (key.clone(), status, output))
+                let (status, output) =
+                    alias_status(registry, check, &self.checks.reader(registry, check))?;
+                (check.status != status || *check.output != *output)
+                    .then(|| (key.clone(), status, output))
             })
             .collect();
         for ((node, id), status, output) in followed {
-            let command = Command::UpdateCheck { node, id, status, output: output.into() };
-            report(self.checks.shared.cluster.propose(command).await.map(|_| ()));
+            let command = Command::UpdateCheck {
+                node,
+                id,
+                status,
+                output: output.into(),
+            };
+            report(
+                self.checks
+                    .shared
+                    .cluster
+                    .propose(command)
+                    .await
+                    .map(|_| ()),
+            );
         }
     }
 
@@ -326,17 +412,36 @@ impl Watcher {
             return;
         }
         let now = Instant::now();
-        let due: Vec<Key> =
-            self.reaps.iter().filter(|(_, reap)| reap.is_due(now)).map(|(key, _)| key.clone()).collect();
+        let due: Vec<Key> = self
+            .reaps
+            .iter()
+            .filter(|(_, reap)| reap.is_due(now))
+            .map(|(key, _)| key.clone())
+            .collect();
         for (node, id) in due {
-            let Some(instance) = self.seen.check(&node, id.as_str()).map(|check| check.instance.clone()) else {
+            let Some(instance) = self
+                .seen
+                .check(&node, id.as_str())
+                .map(|check| check.instance.clone())
+            else {
                 continue;
             };
             // A node that runs a control node has a health check and so never becomes empty.
             info!(%node, %instance, check = %id, "deregistering an instance that stayed critical");
-            let command =
-                Command::DeregisterInstance { node, id: instance, prune: Prune::EmptyNode, missing: Missing::Ignore };
-            report(self.checks.shared.cluster.propose(command).await.map(|_| ()));
+            let command = Command::DeregisterInstance {
+                node,
+                id: instance,
+                prune: Prune::EmptyNode,
+                missing: Missing::Ignore,
+            };
+            report(
+                self.checks
+                    .shared
+                    .cluster
+                    .propose(command)
+                    .await
+                    .map(|_| ()),
+            );
         }
     }
 }
@@ -345,7 +450,10 @@ fn report(result: Result<(), Error>) {
     match result {
         // The check was deregistered in the meantime.
         Ok(()) | Err(Error::Refused(Refusal::UnknownCheck(_))) => {}
-        Err(error) => warn!(error = &error as &dyn std::error::Error, "could not write a check result"),
+        Err(error) => warn!(
+            error = &error as &dyn std::error::Error,
+            "could not write a check result"
+        ),
     }
 }
 
@@ -358,10 +466,20 @@ async fn write_verdicts(checks: Checks, mut found: mpsc::Receiver<(Key, Verdict)
             let known = registry.check(&key.0, key.1.as_str())?;
             if known.status != verdict.status {
                 let (service, before, now) = (&known.service, known.status, verdict.status);
-                info!(node = %key.0, check = %key.1, %service, %before, %now, "the status of a check changed");
+                info!(
+                    node = %key.0,
+                    check = %key.1,
+                    %service,
+                    %before,
+                    %now,
+                    "the status of a check changed"
+                );
             }
             Some(checks.found(key, Some(known), verdict.status, verdict.output))
         });
-        futures_util::future::join_all(writes.collect::<Vec<_>>()).await.into_iter().for_each(report);
+        futures_util::future::join_all(writes.collect::<Vec<_>>())
+            .await
+            .into_iter()
+            .for_each(report);
     }
 }

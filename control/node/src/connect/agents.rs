@@ -1,5 +1,5 @@
-//! Certificates of client agents (`auto_encrypt.allow_tls`). As in Consul, the root of the mesh signs them, and their
-//! SPIFFE id names the node.
+//! Certificates of client agents (`auto_encrypt.allow_tls`). As in Consul, the root of the mesh
+//! signs them, and their SPIFFE id names the node.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -39,21 +39,37 @@ impl AgentIssuer {
     /// The SPIFFE id of an agent without its node name.
     fn uri_prefix(&self, registry: &Registry) -> String {
         let datacenter = &self.authority.shared.options.datacenter;
-        format!("spiffe://{}/agent/client/dc/{datacenter}/id/", sign::domain(registry.trust_domain()))
+        format!(
+            "spiffe://{}/agent/client/dc/{datacenter}/id/",
+            sign::domain(registry.trust_domain())
+        )
     }
 
     fn permit(&self, agent: Agent) -> Result<NodeName, Refusal> {
-        let (cluster, node) = (&self.authority.shared.cluster, NodeName::parse(&agent.name)?);
+        let (cluster, node) = (
+            &self.authority.shared.cluster,
+            NodeName::parse(&agent.name)?,
+        );
         let token = agent.token.unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
         let access = self.acl.access(&cluster.registry(), Some(&token))?;
-        access.permit(Resource::Node, node.as_str(), Level::Write).map_err(|denial| denial.to_string())?;
-        if cluster.members().get(&agent.name).is_none_or(|member| member.info.is_server()) {
+        access
+            .permit(Resource::Node, node.as_str(), Level::Write)
+            .map_err(|denial| denial.to_string())?;
+        if cluster
+            .members()
+            .get(&agent.name)
+            .is_none_or(|member| member.info.is_server())
+        {
             return Err(format!("no client agent {:?} is a member yet", agent.name).into());
         }
         Ok(node)
     }
 
-    async fn sign(&self, agent: Agent, request: CertificateRequest) -> Result<Option<AgentCertificate>, Refusal> {
+    async fn sign(
+        &self,
+        agent: Agent,
+        request: CertificateRequest,
+    ) -> Result<Option<AgentCertificate>, Refusal> {
         let node = self.permit(agent)?;
         let registry = self.authority.started().await?;
         let root = registry.ca_active().ok_or(Error::Busy)?;
@@ -61,45 +77,98 @@ impl AgentIssuer {
             return Ok(None);
         }
         let key = SubjectPublicKeyInfo::from_pem(&request.public_key)?;
-        let uri = format!("{}{}", self.uri_prefix(&registry), utf8_percent_encode(node.as_str(), sign::PATH));
-        let mut names = vec![SanType::URI(uri.try_into()?), SanType::DnsName("localhost".try_into()?)];
-        for name in request.names.iter().map(|name| name.trim_end_matches('.').to_ascii_lowercase()) {
-            if name.starts_with("server.") || name.ends_with(&sign::domain(registry.trust_domain())) {
-                warn!(%node, name, "auto_encrypt.dns_san has the name of a server or a service of the mesh; left out");
+        let uri = format!(
+            "{}{}",
+            self.uri_prefix(&registry),
+            utf8_percent_encode(node.as_str(), sign::PATH)
+        );
+        let mut names = vec![
+            SanType::URI(uri.try_into()?),
+            SanType::DnsName("localhost".try_into()?),
+        ];
+        for name in request
+            .names
+            .iter()
+            .map(|name| name.trim_end_matches('.').to_ascii_lowercase())
+        {
+            if name.starts_with("server.") || name.ends_with(&sign::domain(registry.trust_domain()))
+            {
+                warn!(
+                    %node,
+                    name,
+                    "auto_encrypt.dns_san has the name of a server or a service of the mesh; left \
+                     out"
+                );
             } else {
                 names.push(SanType::DnsName(name.try_into()?));
             }
         }
         let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-        names.extend(loopback.into_iter().chain(request.addresses).map(SanType::IpAddress));
-        let outcome = self.authority.shared.cluster.propose(Command::Connect(ConnectCommand::NextSerial)).await?;
-        let Outcome::Serial { number, .. } = outcome else { return Err(Error::Busy.into()) };
+        names.extend(
+            loopback
+                .into_iter()
+                .chain(request.addresses)
+                .map(SanType::IpAddress),
+        );
+        let outcome = self
+            .authority
+            .shared
+            .cluster
+            .propose(Command::Connect(ConnectCommand::NextSerial))
+            .await?;
+        let Outcome::Serial { number, .. } = outcome else {
+            return Err(Error::Busy.into());
+        };
         let now = now();
-        let mut params =
-            sign::leaf_params(root, number, CaOptions::from_body(&registry.ca_settings().body).leaf_ttl, now);
-        params.distinguished_name.push(DnType::CommonName, "client agent");
+        let mut params = sign::leaf_params(
+            root,
+            number,
+            CaOptions::from_body(&registry.ca_settings().body).leaf_ttl,
+            now,
+        );
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "client agent");
         params.subject_alt_names = names;
         let renew_after = renewal((params.not_after - now).try_into()?, fastrand::f64());
-        Ok(Some(AgentCertificate { chain: sign::chain(root, &params, &key)?, root: root.id.to_string(), renew_after }))
+        Ok(Some(AgentCertificate {
+            chain: sign::chain(root, &params, &key)?,
+            root: root.id.to_string(),
+            renew_after,
+        }))
     }
 }
 
 impl CertificateIssuer for AgentIssuer {
     fn issue(&self, agent: Agent, request: CertificateRequest) -> Issuing<'_> {
-        Box::pin(async move { self.sign(agent, request).await.map_err(|error| error.to_string()) })
+        Box::pin(async move {
+            self.sign(agent, request)
+                .await
+                .map_err(|error| error.to_string())
+        })
     }
 
     fn roots(&self) -> RootCertStore {
-        let (registry, mut store) = (self.authority.shared.cluster.registry(), RootCertStore::empty());
-        let roots =
-            registry.ca_roots().filter_map(|root| CertificateDer::from_pem_slice(root.certificate.as_bytes()).ok());
+        let (registry, mut store) = (
+            self.authority.shared.cluster.registry(),
+            RootCertStore::empty(),
+        );
+        let roots = registry
+            .ca_roots()
+            .filter_map(|root| CertificateDer::from_pem_slice(root.certificate.as_bytes()).ok());
         store.add_parsable_certificates(roots);
         store
     }
 
     fn node_of(&self, certificate: &CertificateDer<'_>) -> Option<String> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-        let GeneralName::URI(uri) = parsed.subject_alternative_name().ok()??.value.general_names.first()? else {
+        let GeneralName::URI(uri) = parsed
+            .subject_alternative_name()
+            .ok()??
+            .value
+            .general_names
+            .first()?
+        else {
             return None;
         };
         let node = uri.strip_prefix(&self.uri_prefix(&self.authority.shared.cluster.registry()))?;

@@ -40,7 +40,8 @@ pub struct AuthorityOptions {
     pub enabled: bool,
     /// The decision for a call that matches no intention.
     pub default_action: Action,
-    /// The initial CA configuration, in the format of the API that changes it. May contain a private key.
+    /// The initial CA configuration, in the format of the API that changes it. May contain a
+    /// private key.
     pub first: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -54,7 +55,13 @@ impl Authority {
     /// The CA of a cluster.
     #[must_use]
     pub fn new(cluster: Cluster, options: AuthorityOptions) -> Authority {
-        Authority { shared: Arc::new(Shared { cluster, options, leaves: Leaves::default() }) }
+        Authority {
+            shared: Arc::new(Shared {
+                cluster,
+                options,
+                leaves: Leaves::default(),
+            }),
+        }
     }
 
     /// The decision for a call that matches no intention.
@@ -94,7 +101,10 @@ impl Authority {
         let begin = ConnectCommand::Begin {
             trust_domain: trust_domain.into(),
             root: Box::new(root),
-            settings: CaSettings { body: options.body().into(), ..CaSettings::default() },
+            settings: CaSettings {
+                body: options.body().into(),
+                ..CaSettings::default()
+            },
         };
         // Another node may be faster; then its root applies.
         if shared.cluster.propose(Command::Connect(begin)).await? == Outcome::ConditionMet(true) {
@@ -107,9 +117,9 @@ impl Authority {
         }
     }
 
-    /// Replaces the CA configuration, and the root if the new configuration needs another one: another key type, or a
-    /// root provided by the operator. The old root signs the new one too, so that clients that trust only the old root
-    /// accept both.
+    /// Replaces the CA configuration, and the root if the new configuration needs another one:
+    /// another key type, or a root provided by the operator. The old root signs the new one
+    /// too, so that clients that trust only the old root accept both.
     ///
     /// # Errors
     /// Names what is invalid. Nothing was changed.
@@ -123,18 +133,44 @@ impl Authority {
             let serial = registry.ca_serial() + 1;
             let mut root = match &requested.own {
                 Some(own) => {
-                    let root =
-                        sign::provided_root(own, registry.trust_domain(), serial, requested.options.root_ttl, now)?;
+                    let root = sign::provided_root(
+                        own,
+                        registry.trust_domain(),
+                        serial,
+                        requested.options.root_ttl,
+                        now,
+                    )?;
                     (root.id != active.id).then_some(root)
                 }
-                None if requested.options.key.matches(&active.key_type, active.key_bits) => None,
+                None if requested
+                    .options
+                    .key
+                    .matches(&active.key_type, active.key_bits) =>
+                {
+                    None
+                }
                 None => {
                     let domain = registry.trust_domain();
-                    Some(sign::root(domain, serial, &requested.options.key, requested.options.root_ttl, now)?)
+                    Some(sign::root(
+                        domain,
+                        serial,
+                        &requested.options.key,
+                        requested.options.root_ttl,
+                        now,
+                    )?)
                 }
             };
-            if let Some(root) = root.as_mut().filter(|_| !requested.force_without_cross_signing) {
-                let crossed = sign::cross(root, active, serial, requested.options.intermediate_ttl, now)?;
+            if let Some(root) = root
+                .as_mut()
+                .filter(|_| !requested.force_without_cross_signing)
+            {
+                let crossed = sign::cross(
+                    root,
+                    active,
+                    serial,
+                    requested.options.intermediate_ttl,
+                    now,
+                )?;
                 root.cross_signed = vec![crossed.into()];
             }
             let rotates = root.is_some();
@@ -148,7 +184,12 @@ impl Authority {
                 kept_until: now.unix_timestamp() + seconds(before.leaf_ttl + PRUNE_SLACK),
                 seen: registry.ca_index(),
             };
-            match self.shared.cluster.propose(Command::Connect(command)).await? {
+            match self
+                .shared
+                .cluster
+                .propose(Command::Connect(command))
+                .await?
+            {
                 Outcome::Conflict => {}
                 _ => {
                     if rotates {
@@ -163,18 +204,32 @@ impl Authority {
 
     fn is_primary(&self, registry: &Registry) -> bool {
         let options = &self.shared.options;
-        *registry.primary().map_or(&options.primary, |row| &row.datacenter) == options.datacenter
+        *registry
+            .primary()
+            .map_or(&options.primary, |row| &row.datacenter)
+            == options.datacenter
     }
 
     async fn prune(&self) {
         let now = now().unix_timestamp();
         let over = |root: &Arc<CaRoot>| !root.active && root.kept_until <= now;
         let registry = self.shared.cluster.registry();
-        if !self.shared.cluster.is_leader() || !self.is_primary(&registry) || !registry.ca_roots().any(over) {
+        if !self.shared.cluster.is_leader()
+            || !self.is_primary(&registry)
+            || !registry.ca_roots().any(over)
+        {
             return;
         }
-        if let Err(error) = self.shared.cluster.propose(Command::Connect(ConnectCommand::Prune { now })).await {
-            warn!(error = &error as &dyn std::error::Error, "could not remove old root certificates; retrying");
+        if let Err(error) = self
+            .shared
+            .cluster
+            .propose(Command::Connect(ConnectCommand::Prune { now }))
+            .await
+        {
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not remove old root certificates; retrying"
+            );
         }
     }
 }

@@ -7,7 +7,9 @@ use time::OffsetDateTime;
 /// The time of day.
 #[must_use]
 pub fn now() -> OffsetDateTime {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     OffsetDateTime::UNIX_EPOCH + since
 }
 

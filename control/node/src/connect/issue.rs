@@ -15,12 +15,17 @@ use super::settings::CaOptions;
 use super::sign;
 
 impl Authority {
-    /// The certificate of a service. With an index, waits for a newer one and returns the present one when `wait` is
-    /// over.
+    /// The certificate of a service. With an index, waits for a newer one and returns the present
+    /// one when `wait` is over.
     ///
     /// # Errors
     /// Why there is no certificate.
-    pub async fn leaf(&self, service: &str, seen: Option<Index>, wait: Duration) -> Result<Arc<Leaf>, Error> {
+    pub async fn leaf(
+        &self,
+        service: &str,
+        seen: Option<Index>,
+        wait: Duration,
+    ) -> Result<Arc<Leaf>, Error> {
         let deadline = Instant::now() + wait;
         loop {
             let mut roots = self.shared.cluster.hub().subscribe(&[Topic::CaRoots]);
@@ -42,19 +47,38 @@ impl Authority {
         let mut held = slot.lock().await;
         let registry = self.started().await?;
         let root = registry.ca_active().ok_or(Error::Busy)?;
-        let fresh = |leaf: &&Arc<Leaf>| leaf.root == root.id && now().unix_timestamp() < leaf.renew_at;
+        let fresh =
+            |leaf: &&Arc<Leaf>| leaf.root == root.id && now().unix_timestamp() < leaf.renew_at;
         if let Some(leaf) = held.as_ref().filter(fresh) {
             return Ok(leaf.clone());
         }
-        let outcome = self.shared.cluster.propose(Command::Connect(ConnectCommand::NextSerial)).await?;
-        let Outcome::Serial { number, index } = outcome else { return Err(Error::Busy) };
+        let outcome = self
+            .shared
+            .cluster
+            .propose(Command::Connect(ConnectCommand::NextSerial))
+            .await?;
+        let Outcome::Serial { number, index } = outcome else {
+            return Err(Error::Busy);
+        };
         let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
-        let (domain, datacenter, now) = (registry.trust_domain(), &self.shared.options.datacenter, now());
+        let (domain, datacenter, now) = (
+            registry.trust_domain(),
+            &self.shared.options.datacenter,
+            now(),
+        );
         // Datacenters that sign with one root count in ranges of their own.
-        let range = registry.primary().map_or(0, |_| twox_hash::XxHash3_64::oneshot(datacenter.as_bytes()) >> 40 << 39);
+        let range = registry.primary().map_or(0, |_| {
+            twox_hash::XxHash3_64::oneshot(datacenter.as_bytes()) >> 40 << 39
+        });
         let number = number + range;
         let signed = sign::service(root, domain, datacenter, service, number, ttl, now)?;
-        let lifetime = Duration::from_secs(signed.not_after.saturating_sub(now.unix_timestamp()).max(0).unsigned_abs());
+        let lifetime = Duration::from_secs(
+            signed
+                .not_after
+                .saturating_sub(now.unix_timestamp())
+                .max(0)
+                .unsigned_abs(),
+        );
         let leaf = Arc::new(Leaf {
             service: service.into(),
             serial: number,
@@ -65,7 +89,8 @@ impl Authority {
             valid_before: signed.not_after,
             index,
             root: root.id.clone(),
-            renew_at: now.unix_timestamp() + crate::connect::clock::seconds(renewal(lifetime, fastrand::f64())),
+            renew_at: now.unix_timestamp()
+                + crate::connect::clock::seconds(renewal(lifetime, fastrand::f64())),
         });
         *held = Some(leaf.clone());
         Ok(leaf)

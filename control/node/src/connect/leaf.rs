@@ -1,7 +1,8 @@
 //! The leaf certificates that this node has issued, one per service.
 //!
-//! A certificate is replaced at 60 to 90 % of its lifetime, or when another root becomes active. The point in time is
-//! random, so that certificates of many services do not expire together. Private keys exist only in memory.
+//! A certificate is replaced at 60 to 90 % of its lifetime, or when another root becomes active.
+//! The point in time is random, so that certificates of many services do not expire together.
+//! Private keys exist only in memory.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -42,7 +43,8 @@ pub struct Leaf {
     pub(super) renew_at: i64,
 }
 
-/// The entry of one service. The task that issues a certificate holds the lock, so that it is issued once.
+/// The entry of one service. The task that issues a certificate holds the lock, so that it is
+/// issued once.
 type Slot = Arc<tokio::sync::Mutex<Option<Arc<Leaf>>>>;
 
 /// The certificates by service.
@@ -71,7 +73,9 @@ impl Leaves {
 
 /// How long after its issue a certificate is replaced. `roll` is a random number from 0 to 1.
 pub(crate) fn renewal(lifetime: Duration, roll: f64) -> Duration {
-    lifetime.mul_f64(0.6 + 0.3 * roll.clamp(0.0, 1.0)).max(RENEW_MIN)
+    lifetime
+        .mul_f64(0.6 + 0.3 * roll.clamp(0.0, 1.0))
+        .max(RENEW_MIN)
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The built-in CA of the service mesh.
 //!
-//! Root certificates and their keys are in the registry, so every control node can sign. Leaf certificates and their
-//! keys exist in the memory of the node that issued them, one per service. `authority` manages roots, `issue` and
-//! `leaf` issue certificates, `sign` builds them, `settings` validates the CA configuration. [`envoy`] reads
-//! the settings of proxies.
+//! Root certificates and their keys are in the registry, so every control node can sign. Leaf
+//! certificates and their keys exist in the memory of the node that issued them, one per service.
+//! `authority` manages roots, `issue` and `leaf` issue certificates, `sign` builds them, `settings`
+//! validates the CA configuration. [`envoy`] reads the settings of proxies.
 
 mod agents;
 mod authority;

@@ -1,8 +1,8 @@
 //! Validates the CA configuration that an operator writes. Pure.
 //!
-//! The stored and shown settings contain no secrets: a root and key provided by the operator become a root certificate
-//! instead. Keys are accepted in every spelling that Consul accepts (`LeafCertTTL`, `leaf_cert_ttl`); unknown keys are
-//! rejected.
+//! The stored and shown settings contain no secrets: a root and key provided by the operator become
+//! a root certificate instead. Keys are accepted in every spelling that Consul accepts
+//! (`LeafCertTTL`, `leaf_cert_ttl`); unknown keys are rejected.
 
 use std::fmt;
 use std::time::Duration;
@@ -71,7 +71,9 @@ pub(super) struct ProvidedRoot {
 
 impl fmt::Debug for ProvidedRoot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OwnRoot").field("key", &self.key).finish_non_exhaustive()
+        f.debug_struct("OwnRoot")
+            .field("key", &self.key)
+            .finish_non_exhaustive()
     }
 }
 
@@ -140,7 +142,8 @@ impl CaOptions {
     /// The canonical JSON, as stored.
     #[must_use]
     pub fn body(&self) -> String {
-        serde_json::to_string(&self.shown).expect("settings are a map with text keys and always encode")
+        serde_json::to_string(&self.shown)
+            .expect("settings are a map with text keys and always encode")
     }
 
     /// Parses what [`Self::body`] returned; anything else gives the defaults.
@@ -212,16 +215,26 @@ pub fn check(config: &Map<String, Value>) -> Result<(), String> {
 /// Parses and validates the body of a write.
 pub(super) fn parse(body: &[u8]) -> Result<RequestedSettings, SettingsError> {
     let decoded: Result<Body, _> = from_slice(body, Unknown::Refuse);
-    let Body { provider, config, force_without_cross_signing, .. } =
-        decoded.map_err(|error| SettingsError::Decode(error.detail()))?;
+    let Body {
+        provider,
+        config,
+        force_without_cross_signing,
+        ..
+    } = decoded.map_err(|error| SettingsError::Decode(error.detail()))?;
     if !matches!(provider.as_str(), "" | "consul") {
         let provider: String = provider.chars().take(64).collect();
-        return invalid(format!("Provider {provider:?} is not supported; accepted: \"consul\""));
+        return invalid(format!(
+            "Provider {provider:?} is not supported; accepted: \"consul\""
+        ));
     }
     let options = validated(StoredSettings {
         csr_max_concurrent: number("CSRMaxConcurrent", config.csr_max_concurrent)?,
         csr_max_per_second: number("CSRMaxPerSecond", config.csr_max_per_second)?,
-        intermediate_cert_ttl: duration("IntermediateCertTTL", config.intermediate_cert_ttl, INTERMEDIATE_TTL)?,
+        intermediate_cert_ttl: duration(
+            "IntermediateCertTTL",
+            config.intermediate_cert_ttl,
+            INTERMEDIATE_TTL,
+        )?,
         leaf_cert_ttl: duration("LeafCertTTL", config.leaf_cert_ttl, LEAF_TTL)?,
         private_key_bits: config.private_key_bits.filter(|bits| *bits != 0),
         private_key_type: config.private_key_type,
@@ -231,9 +244,16 @@ pub(super) fn parse(body: &[u8]) -> Result<RequestedSettings, SettingsError> {
     let own = match (config.private_key.is_empty(), config.root_cert.is_empty()) {
         (true, true) => None,
         (true, false) => return invalid("RootCert needs its PrivateKey, PKCS #8 in PEM"),
-        (false, _) => Some(ProvidedRoot { key: Hidden::new(&config.private_key), certificate: config.root_cert }),
+        (false, _) => Some(ProvidedRoot {
+            key: Hidden::new(&config.private_key),
+            certificate: config.root_cert,
+        }),
     };
-    Ok(RequestedSettings { options, own, force_without_cross_signing })
+    Ok(RequestedSettings {
+        options,
+        own,
+        force_without_cross_signing,
+    })
 }
 
 fn number(field: &str, value: Value) -> Result<Value, SettingsError> {
@@ -263,7 +283,9 @@ fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
         let parsed = GoDuration::parse(text);
         let Ok(duration) = parsed else {
             let text: String = text.chars().take(64).collect();
-            return invalid(format!("{field}: {text:?} is not a duration; expected for example \"72h\""));
+            return invalid(format!(
+                "{field}: {text:?} is not a duration; expected for example \"72h\""
+            ));
         };
         let duration = duration.to_std();
         if duration < min || duration > TTL_MAX {
@@ -289,15 +311,26 @@ fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
         ("" | "ec", None | Some(256)) => KeyKind::P256,
         ("" | "ec", Some(384)) => KeyKind::P384,
         ("rsa", _) => {
-            return invalid("PrivateKeyType \"rsa\": RSA keys are not generated; provide PrivateKey and RootCert");
+            return invalid(
+                "PrivateKeyType \"rsa\": RSA keys are not generated; provide PrivateKey and \
+                 RootCert",
+            );
         }
-        ("" | "ec", Some(bits)) => return invalid(format!("PrivateKeyBits is {bits}; accepted: 256, 384")),
+        ("" | "ec", Some(bits)) => {
+            return invalid(format!("PrivateKeyBits is {bits}; accepted: 256, 384"));
+        }
         (other, _) => {
             let other: String = other.chars().take(64).collect();
             return invalid(format!("PrivateKeyType is {other:?}; accepted: \"ec\""));
         }
     };
-    Ok(CaOptions { leaf_ttl, intermediate_ttl, root_ttl, key, shown })
+    Ok(CaOptions {
+        leaf_ttl,
+        intermediate_ttl,
+        root_ttl,
+        key,
+        shown,
+    })
 }
 
 #[cfg(test)]
@@ -321,18 +354,36 @@ mod tests {
     #[test]
     fn the_invalid_field_is_named() {
         let check = |config: &str, part: &str| {
-            let error = parse(format!(r#"{{"Config":{config}}}"#).as_bytes()).unwrap_err().to_string();
+            let error = parse(format!(r#"{{"Config":{config}}}"#).as_bytes())
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(part), "{error}");
         };
         check(r#"{"LeafCertTTL":"5m"}"#, "LeafCertTTL is 5m; accepted: 1h");
-        check(r#"{"LeafCertTTL":"soon"}"#, "LeafCertTTL: \"soon\" is not a duration");
-        check(r#"{"LeafCertTTL":true}"#, "LeafCertTTL: expected a duration");
+        check(
+            r#"{"LeafCertTTL":"soon"}"#,
+            "LeafCertTTL: \"soon\" is not a duration",
+        );
+        check(
+            r#"{"LeafCertTTL":true}"#,
+            "LeafCertTTL: expected a duration",
+        );
         check(r#"{"IntermediateCertTTL":"100h"}"#, "three times");
         check(r#"{"PrivateKeyType":"rsa","PrivateKeyBits":2048}"#, "rsa");
         check(r#"{"PrivateKeyBits":224}"#, "accepted: 256, 384");
         check(r#"{"RootCert":"x"}"#, "PrivateKey");
         check(r#"{"Nope":1}"#, "Nope");
-        assert!(parse(br#"{"Provider":"vault"}"#).unwrap_err().to_string().contains("accepted: \"consul\""));
-        assert!(parse(b"").unwrap_err().to_string().starts_with("Request decode failed: "));
+        assert!(
+            parse(br#"{"Provider":"vault"}"#)
+                .unwrap_err()
+                .to_string()
+                .contains("accepted: \"consul\"")
+        );
+        assert!(
+            parse(b"")
+                .unwrap_err()
+                .to_string()
+                .starts_with("Request decode failed: ")
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Verifies the certificates of the mesh with two independent implementations: rustls and `openssl`.
+//! Verifies the certificates of the mesh with two independent implementations: rustls and
+//! `openssl`.
 
 use std::process::Command as Program;
 use std::sync::Arc;
@@ -20,17 +21,25 @@ const TTL: Duration = Duration::from_secs(72 * 3600);
 const YEARS: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 fn certificates(chain: &str) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>().unwrap()
+    CertificateDer::pem_slice_iter(chain.as_bytes())
+        .collect::<Result<_, _>>()
+        .unwrap()
 }
 
 /// Verifies a client certificate with rustls, trusting one root.
 fn verified(chain: &str, trusted: &CaRoot) -> Result<(), rustls::Error> {
     let mut store = RootCertStore::empty();
-    store.add(certificates(&trusted.certificate).remove(0)).unwrap();
+    store
+        .add(certificates(&trusted.certificate).remove(0))
+        .unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(store), provider).build().unwrap();
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(store), provider)
+        .build()
+        .unwrap();
     let chain = certificates(chain);
-    verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).map(|_| ())
+    verifier
+        .verify_client_cert(&chain[0], &chain[1..], UnixTime::now())
+        .map(|_| ())
 }
 
 /// Verifies a server certificate with `openssl verify`, trusting one root.
@@ -41,7 +50,10 @@ fn openssl(chain: &str, trusted: &CaRoot) -> bool {
         std::fs::write(&path, text).unwrap();
         path
     };
-    let (root, leaf) = (path("root.pem", &trusted.certificate), path("chain.pem", chain));
+    let (root, leaf) = (
+        path("root.pem", &trusted.certificate),
+        path("chain.pem", chain),
+    );
     let output = Program::new("openssl")
         .args(["verify", "-x509_strict", "-purpose", "sslserver", "-CAfile"])
         .arg(root)
@@ -62,7 +74,10 @@ fn a_service_certificate_is_trusted_only_with_its_root() {
     for kind in [KeyKind::P256, KeyKind::P384] {
         let (own, other) = (a_root(kind), a_root(kind));
         let signed = service(&own, DOMAIN, "dc1", "web", 2, TTL, now()).unwrap();
-        assert_eq!(signed.uri, format!("spiffe://{DOMAIN}.consul/ns/default/dc/dc1/svc/web"));
+        assert_eq!(
+            signed.uri,
+            format!("spiffe://{DOMAIN}.consul/ns/default/dc/dc1/svc/web")
+        );
         assert_eq!(verified(&signed.chain, &own), Ok(()));
         assert!(verified(&signed.chain, &other).is_err());
         let leaf = certificates(&signed.chain).remove(0);
@@ -111,7 +126,11 @@ fn openssl_trusts_a_certificate_only_with_its_root_or_a_cross_signing_one() {
 fn a_service_name_that_is_no_dns_label_gets_only_a_uri() {
     let own = a_root(KeyKind::P256);
     let signed = service(&own, DOMAIN, "dc1", "web/ü_1", 2, TTL, now()).unwrap();
-    assert!(signed.uri.ends_with("/svc/web%2F%C3%BC_1"), "{}", signed.uri);
+    assert!(
+        signed.uri.ends_with("/svc/web%2F%C3%BC_1"),
+        "{}",
+        signed.uri
+    );
     assert_eq!(verified(&signed.chain, &own), Ok(()));
 }
 
@@ -126,22 +145,48 @@ fn a_service_certificate_expires_no_later_than_its_root() {
 fn a_root_provided_by_the_operator_is_validated() {
     let given = a_root(KeyKind::P384);
     let own = |key: &CaRoot, certificate: &str| {
-        let own = ProvidedRoot { key: key.private_key.clone(), certificate: certificate.to_owned() };
+        let own = ProvidedRoot {
+            key: key.private_key.clone(),
+            certificate: certificate.to_owned(),
+        };
         provided_root(&own, DOMAIN, 7, YEARS, now()).map_err(|error| error.to_string())
     };
     let accepted = own(&given, &given.certificate).unwrap();
-    assert_eq!((&accepted.id, &*accepted.key_type, accepted.key_bits), (&given.id, "ec", 384));
+    assert_eq!(
+        (&accepted.id, &*accepted.key_type, accepted.key_bits),
+        (&given.id, "ec", 384)
+    );
     assert_eq!(accepted.certificate, given.certificate);
     let made = own(&given, "").unwrap();
     assert_eq!(made.signing_key_id, given.signing_key_id);
     let other = a_root(KeyKind::P256);
-    assert!(own(&other, &given.certificate).unwrap_err().contains("does not belong to"));
-    assert!(own(&given, "nothing").unwrap_err().contains("RootCert contains no PEM certificate"));
+    assert!(
+        own(&other, &given.certificate)
+            .unwrap_err()
+            .contains("does not belong to")
+    );
+    assert!(
+        own(&given, "nothing")
+            .unwrap_err()
+            .contains("RootCert contains no PEM certificate")
+    );
     let leaf = service(&given, DOMAIN, "dc1", "web", 2, TTL, now()).unwrap();
-    assert!(own(&given, &leaf.chain).unwrap_err().contains("not a CA certificate"));
-    let none = ProvidedRoot { key: Hidden::new("SECRET"), certificate: String::new() };
-    let error = provided_root(&none, DOMAIN, 7, YEARS, now()).unwrap_err().to_string();
-    assert!(error.contains("PrivateKey cannot be parsed") && !error.contains("SECRET"), "{error}");
+    assert!(
+        own(&given, &leaf.chain)
+            .unwrap_err()
+            .contains("not a CA certificate")
+    );
+    let none = ProvidedRoot {
+        key: Hidden::new("SECRET"),
+        certificate: String::new(),
+    };
+    let error = provided_root(&none, DOMAIN, 7, YEARS, now())
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("PrivateKey cannot be parsed") && !error.contains("SECRET"),
+        "{error}"
+    );
     // The previous root can also sign the operator's root.
     let mut given = given;
     given.cross_signed = vec![cross(&given, &other, 8, YEARS, now()).unwrap().into()];
@@ -152,7 +197,10 @@ fn a_root_provided_by_the_operator_is_validated() {
 #[test]
 fn keys_are_not_shown() {
     let text = format!("{:?}", a_root(KeyKind::P256));
-    assert!(text.contains("private_key: hidden") && !text.contains("PRIVATE"), "{text}");
+    assert!(
+        text.contains("private_key: hidden") && !text.contains("PRIVATE"),
+        "{text}"
+    );
 }
 
 async fn an_authority() -> Authority {
@@ -175,17 +223,40 @@ async fn a_certificate_is_issued_once_and_again_after_a_root_rotation() {
     let authority = an_authority().await;
     let first = authority.leaf("web", None, Duration::ZERO).await.unwrap();
     let again = authority.leaf("web", None, Duration::ZERO).await.unwrap();
-    assert_eq!((first.serial, first.index), (again.serial, again.index), "unchanged");
-    let still = authority.leaf("web", Some(first.index), Duration::from_millis(1)).await.unwrap();
-    assert_eq!(still.index, first.index, "the wait ends with the present certificate");
-    let old = authority.shared.cluster.registry().ca_active().unwrap().clone();
+    assert_eq!(
+        (first.serial, first.index),
+        (again.serial, again.index),
+        "unchanged"
+    );
+    let still = authority
+        .leaf("web", Some(first.index), Duration::from_millis(1))
+        .await
+        .unwrap();
+    assert_eq!(
+        still.index, first.index,
+        "the wait ends with the present certificate"
+    );
+    let old = authority
+        .shared
+        .cluster
+        .registry()
+        .ca_active()
+        .unwrap()
+        .clone();
 
     let waiting = tokio::spawn({
         let authority = authority.clone();
-        async move { authority.leaf("web", Some(first.index), Duration::from_secs(60)).await.unwrap() }
+        async move {
+            authority
+                .leaf("web", Some(first.index), Duration::from_secs(60))
+                .await
+                .unwrap()
+        }
     });
     authority
-        .configure(br#"{"Provider":"consul","Config":{"PrivateKeyType":"ec","PrivateKeyBits":384}}"#)
+        .configure(
+            br#"{"Provider":"consul","Config":{"PrivateKeyType":"ec","PrivateKeyBits":384}}"#,
+        )
         .await
         .unwrap();
     let next = waiting.await.unwrap();
@@ -196,12 +267,17 @@ async fn a_certificate_is_issued_once_and_again_after_a_root_rotation() {
     assert_eq!(verified(&next.chain, new), Ok(()));
     assert_eq!(verified(&next.chain, &old), Ok(()), "cross-signed");
     let kept = registry.ca_roots().find(|root| root.id == old.id).unwrap();
-    assert!(!kept.active && kept.private_key.reveal().is_empty(), "the old private key was deleted");
+    assert!(
+        !kept.active && kept.private_key.reveal().is_empty(),
+        "the old private key was deleted"
+    );
     assert!(kept.kept_until > now().unix_timestamp() + 72 * 3600);
     // The same configuration again changes nothing.
     let index = registry.index();
     authority
-        .configure(br#"{"Provider":"consul","Config":{"PrivateKeyType":"ec","PrivateKeyBits":384}}"#)
+        .configure(
+            br#"{"Provider":"consul","Config":{"PrivateKeyType":"ec","PrivateKeyBits":384}}"#,
+        )
         .await
         .unwrap();
     assert_eq!(authority.shared.cluster.registry().index(), index);
@@ -212,13 +288,23 @@ async fn a_certificate_is_issued_once_and_again_after_a_root_rotation() {
 async fn an_old_root_is_removed_when_its_certificates_have_expired() {
     let authority = an_authority().await;
     authority.started().await.unwrap();
-    authority.configure(br#"{"Config":{"PrivateKeyBits":384},"ForceWithoutCrossSigning":true}"#).await.unwrap();
+    authority
+        .configure(br#"{"Config":{"PrivateKeyBits":384},"ForceWithoutCrossSigning":true}"#)
+        .await
+        .unwrap();
     let cluster = &authority.shared.cluster;
     let registry = cluster.registry();
     assert!(registry.ca_active().unwrap().cross_signed.is_empty());
-    let kept = registry.ca_roots().find(|root| !root.active).unwrap().kept_until;
+    let kept = registry
+        .ca_roots()
+        .find(|root| !root.active)
+        .unwrap()
+        .kept_until;
     for (now, left) in [(kept - 1, 2), (kept, 1)] {
-        cluster.propose(Command::Connect(ConnectCommand::Prune { now })).await.unwrap();
+        cluster
+            .propose(Command::Connect(ConnectCommand::Prune { now }))
+            .await
+            .unwrap();
         assert_eq!(cluster.registry().ca_roots().count(), left);
     }
     cluster.shutdown().await;
@@ -230,7 +316,12 @@ async fn concurrent_first_requests_create_one_root() {
     let asks: Vec<_> = (0..8)
         .map(|n| {
             let authority = authority.clone();
-            tokio::spawn(async move { authority.leaf(&format!("s{}", n % 2), None, Duration::ZERO).await.unwrap() })
+            tokio::spawn(async move {
+                authority
+                    .leaf(&format!("s{}", n % 2), None, Duration::ZERO)
+                    .await
+                    .unwrap()
+            })
         })
         .collect();
     let mut serials = std::collections::BTreeSet::new();

@@ -49,8 +49,15 @@ impl Content {
     pub(super) fn new(head: Head, rows: BTreeMap<RowKey, CopiedRow>) -> Arc<Content> {
         static VERSIONS: AtomicU64 = AtomicU64::new(1);
         let registry = Arc::new(Registry::of_copied_rows(&rows, head.index, head.mesh_index));
-        let bytes = postcard::serialize_with_flavor(&rows, postcard::ser_flavors::Size::default()).unwrap_or_default();
-        Arc::new(Content { head, rows, registry, version: VERSIONS.fetch_add(1, Ordering::Relaxed), bytes })
+        let bytes = postcard::serialize_with_flavor(&rows, postcard::ser_flavors::Size::default())
+            .unwrap_or_default();
+        Arc::new(Content {
+            head,
+            rows,
+            registry,
+            version: VERSIONS.fetch_add(1, Ordering::Relaxed),
+            bytes,
+        })
     }
 }
 
@@ -58,24 +65,41 @@ impl CopyState {
     /// For how long changes of the origin may have been missed.
     #[must_use]
     pub fn age(&self) -> Duration {
-        if self.is_live { Duration::ZERO } else { self.heard.elapsed().unwrap_or_default() }
+        if self.is_live {
+            Duration::ZERO
+        } else {
+            self.heard.elapsed().unwrap_or_default()
+        }
     }
 
     /// The number of instances and proxies.
     #[must_use]
     pub fn instances(&self) -> usize {
-        self.content.as_ref().map_or(0, |content| content.rows.len())
+        self.content
+            .as_ref()
+            .map_or(0, |content| content.rows.len())
     }
 }
 
 impl ServiceCopy {
     pub(super) fn new(datacenter: &str, service: &ServiceName) -> ServiceCopy {
         let now = SystemTime::now();
-        let state = watch::Sender::new(CopyState { content: None, is_live: false, error: None, heard: now });
-        ServiceCopy { datacenter: datacenter.to_owned(), service: service.folded(), state, last_read: Mutex::new(now) }
+        let state = watch::Sender::new(CopyState {
+            content: None,
+            is_live: false,
+            error: None,
+            heard: now,
+        });
+        ServiceCopy {
+            datacenter: datacenter.to_owned(),
+            service: service.folded(),
+            state,
+            last_read: Mutex::new(now),
+        }
     }
 
-    /// Follows the state. It signals other rows, another index, and the start and the end of the stream.
+    /// Follows the state. It signals other rows, another index, and the start and the end of the
+    /// stream.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<CopyState> {
         self.state.subscribe()

@@ -24,30 +24,54 @@ impl CopyView {
     pub fn matching(&self, wanted: &QueryService) -> Vec<Fit<'_>> {
         let mut found = matching_instances(&self.registry, wanted);
         found.retain(|fit| {
-            self.access.allows(Resource::Node, fit.node.name.as_str(), Level::Read)
-                && self.access.allows(Resource::Service, fit.instance.service.as_str(), Level::Read)
+            self.access
+                .allows(Resource::Node, fit.node.name.as_str(), Level::Read)
+                && self.access.allows(
+                    Resource::Service,
+                    fit.instance.service.as_str(),
+                    Level::Read,
+                )
         });
         found
     }
 }
 
 impl Copies {
-    /// Finds the first datacenter with matching instances. One whose link is down counts only if no other has any.
+    /// Finds the first datacenter with matching instances. One whose link is down counts only if no
+    /// other has any.
     pub async fn fail_over(&self, wanted: &QueryService, token: &Secret) -> Failover {
-        let (mut last, mut stale) = (Failover { tried: 0, view: None }, None);
-        let Ok(service) = ServiceName::parse(&wanted.service) else { return last };
+        let (mut last, mut stale) = (
+            Failover {
+                tried: 0,
+                view: None,
+            },
+            None,
+        );
+        let Ok(service) = ServiceName::parse(&wanted.service) else {
+            return last;
+        };
         let order = failover_order(wanted, &self.datacenters());
-        let mut views: FuturesOrdered<_> =
-            order.iter().map(|datacenter| self.read(datacenter, &service, token)).collect();
+        let mut views: FuturesOrdered<_> = order
+            .iter()
+            .map(|datacenter| self.read(datacenter, &service, token))
+            .collect();
         while let Some(view) = views.next().await {
             last.tried += 1;
             match view {
                 None => {}
                 Some(view) if view.matching(wanted).is_empty() => last.view = Some(view),
-                Some(view) if view.is_live => return Failover { view: Some(view), ..last },
+                Some(view) if view.is_live => {
+                    return Failover {
+                        view: Some(view),
+                        ..last
+                    };
+                }
                 Some(view) => stale = stale.or(Some(view)),
             }
         }
-        Failover { view: stale.or(last.view), ..last }
+        Failover {
+            view: stale.or(last.view),
+            ..last
+        }
     }
 }

@@ -26,8 +26,17 @@ pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
         copy.state.send_if_modified(|state| {
             let is_news = state.error.is_none();
             // A link that is down has a line of its own.
-            if is_news && links.status(&copy.datacenter).is_some_and(|link| link.connected.is_some()) {
-                warn!(datacenter = copy.datacenter, service = %copy.service, error, "a copy is not updated");
+            if is_news
+                && links
+                    .status(&copy.datacenter)
+                    .is_some_and(|link| link.connected.is_some())
+            {
+                warn!(
+                    datacenter = copy.datacenter,
+                    service = %copy.service,
+                    error,
+                    "a copy is not updated"
+                );
             }
             (state.is_live, state.error) = (false, error);
             is_news
@@ -36,13 +45,22 @@ pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
     }
 }
 
-async fn stream(copy: &ServiceCopy, links: &Links) -> Result<Infallible, Box<dyn std::error::Error + Send + Sync>> {
+async fn stream(
+    copy: &ServiceCopy,
+    links: &Links,
+) -> Result<Infallible, Box<dyn std::error::Error + Send + Sync>> {
     let (patience, stalled) = (3 * HEARTBEAT, |_| "the stream has stalled");
-    let proof = links.primary_row().map(|row| membership_proof(&row, links.own())).unwrap_or_default();
-    let request =
-        Request::get(format!("{PATH}{}", escape(copy.service.as_str()))).header(PROOF, &*proof).body(whole_body(""))?;
-    let (head, mut body) =
-        timeout(patience, links.send(&copy.datacenter, request)).await.map_err(stalled)??.into_parts();
+    let proof = links
+        .primary_row()
+        .map(|row| membership_proof(&row, links.own()))
+        .unwrap_or_default();
+    let request = Request::get(format!("{PATH}{}", escape(copy.service.as_str())))
+        .header(PROOF, &*proof)
+        .body(whole_body(""))?;
+    let (head, mut body) = timeout(patience, links.send(&copy.datacenter, request))
+        .await
+        .map_err(stalled)??
+        .into_parts();
     let (mut buffer, mut is_first) = (BytesMut::new(), true);
     while let Some(frame) = timeout(patience, body.frame()).await.map_err(stalled)? {
         buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
@@ -56,11 +74,23 @@ async fn stream(copy: &ServiceCopy, links: &Links) -> Result<Infallible, Box<dyn
     Err("the origin has ended the stream".into())
 }
 
-fn apply(copy: &ServiceCopy, Update { head, changed, removed }: Update, is_first: bool) {
+fn apply(
+    copy: &ServiceCopy,
+    Update {
+        head,
+        changed,
+        removed,
+    }: Update,
+    is_first: bool,
+) {
     let known = copy.state.borrow().content.clone().filter(|_| !is_first);
-    let is_news = known.as_ref().is_none_or(|known| known.head != head) || !changed.is_empty() || !removed.is_empty();
+    let is_news = known.as_ref().is_none_or(|known| known.head != head)
+        || !changed.is_empty()
+        || !removed.is_empty();
     let content = is_news.then(|| {
-        let mut rows = known.as_ref().map_or_else(BTreeMap::new, |known| known.rows.clone());
+        let mut rows = known
+            .as_ref()
+            .map_or_else(BTreeMap::new, |known| known.rows.clone());
         for key in &removed {
             rows.remove(key);
         }
@@ -68,7 +98,8 @@ fn apply(copy: &ServiceCopy, Update { head, changed, removed }: Update, is_first
         Content::new(head, rows)
     });
     copy.state.send_if_modified(|state| {
-        (state.content, state.is_live, state.error, state.heard) = (content.or(known), true, None, SystemTime::now());
+        (state.content, state.is_live, state.error, state.heard) =
+            (content.or(known), true, None, SystemTime::now());
         is_news
     });
 }

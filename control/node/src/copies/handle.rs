@@ -106,17 +106,27 @@ impl Copies {
     /// The names of the other datacenters, the nearest first.
     #[must_use]
     pub fn datacenters(&self) -> Vec<String> {
-        self.0.links.all().into_iter().map(|link| link.datacenter).collect()
+        self.0
+            .links
+            .all()
+            .into_iter()
+            .map(|link| link.datacenter)
+            .collect()
     }
 
     /// The copies from one datacenter.
     #[must_use]
     pub fn of_datacenter(&self, datacenter: &str) -> Vec<Arc<ServiceCopy>> {
         let entries = self.0.entries.lock();
-        entries.values().filter(|entry| entry.copy.datacenter == datacenter).map(|entry| entry.copy.clone()).collect()
+        entries
+            .values()
+            .filter(|entry| entry.copy.datacenter == datacenter)
+            .map(|entry| entry.copy.clone())
+            .collect()
     }
 
-    /// The copy of a service, which is begun if there is none. `None` if the datacenter is unknown, or if there is no room.
+    /// The copy of a service, which is begun if there is none. `None` if the datacenter is unknown,
+    /// or if there is no room.
     #[must_use]
     pub fn follow(&self, datacenter: &str, service: &ServiceName) -> Option<Arc<ServiceCopy>> {
         self.get(datacenter, service, || true)
@@ -124,9 +134,18 @@ impl Copies {
 
     /// As [`Self::follow`], but a copy is begun only for a token that may read the service.
     #[must_use]
-    pub fn follow_for(&self, datacenter: &str, service: &ServiceName, token: &Secret) -> Option<Arc<ServiceCopy>> {
-        let may_read = |access: Access| access.may(Resource::Service, service.as_str(), Level::Read);
-        self.get(datacenter, service, || self.access(datacenter, self.0.acl.rules(), token).is_some_and(may_read))
+    pub fn follow_for(
+        &self,
+        datacenter: &str,
+        service: &ServiceName,
+        token: &Secret,
+    ) -> Option<Arc<ServiceCopy>> {
+        let may_read =
+            |access: Access| access.may(Resource::Service, service.as_str(), Level::Read);
+        self.get(datacenter, service, || {
+            self.access(datacenter, self.0.acl.rules(), token)
+                .is_some_and(may_read)
+        })
     }
 
     fn get(
@@ -153,19 +172,37 @@ impl Copies {
             let mut last_read = copy.last_read.lock();
             *last_read = read.max(*last_read);
         } else if self.0.links.status(datacenter).is_some() && self.make_room(&mut entries) {
-            *self.start(&mut entries, ServiceCopy::new(datacenter, service)).last_read.lock() = read;
+            *self
+                .start(&mut entries, ServiceCopy::new(datacenter, service))
+                .last_read
+                .lock() = read;
         }
     }
 
     /// Empty copies go first, so that lookups of invented names displace no service.
     fn make_room(&self, entries: &mut Entries) -> bool {
-        let bytes = |entry: &Entry| entry.copy.state.borrow().content.as_ref().map_or(0, |content| content.bytes);
+        let bytes = |entry: &Entry| {
+            entry
+                .copy
+                .state
+                .borrow()
+                .content
+                .as_ref()
+                .map_or(0, |content| content.bytes)
+        };
         let mut total: usize = entries.values().map(bytes).sum();
         while entries.len() >= COPIES_MAX || total >= BYTES_MAX {
             let unused = entries.iter().filter(|(_, entry)| !entry.is_held());
-            let least = unused
-                .min_by_key(|(_, entry)| (entry.copy.state.borrow().instances() > 0, *entry.copy.last_read.lock()));
-            let Some(entry) = least.map(|(key, _)| key.clone()).and_then(|key| entries.remove(&key)) else {
+            let least = unused.min_by_key(|(_, entry)| {
+                (
+                    entry.copy.state.borrow().instances() > 0,
+                    *entry.copy.last_read.lock(),
+                )
+            });
+            let Some(entry) = least
+                .map(|(key, _)| key.clone())
+                .and_then(|key| entries.remove(&key))
+            else {
                 return false;
             };
             total = total.saturating_sub(bytes(&entry));
@@ -179,26 +216,33 @@ impl Copies {
         let (own, links, folder) = (copy.clone(), self.0.links.clone(), self.0.folder.clone());
         tokio::spawn(end.clone().run_until_cancelled_owned(async move {
             let saving = futures_util::future::OptionFuture::from(
-                folder.as_deref().map(|folder| stored::keep_saved(&own, folder)),
+                folder
+                    .as_deref()
+                    .map(|folder| stored::keep_saved(&own, folder)),
             );
             tokio::join!(follow(&own, &links), saving);
         }));
         entries.insert(
             (copy.datacenter.clone(), copy.service.clone()),
-            Entry { copy: copy.clone(), _task: end.drop_guard() },
+            Entry {
+                copy: copy.clone(),
+                _task: end.drop_guard(),
+            },
         );
         copy
     }
 
     /// Ends the reads of a copy that is no longer listed, and removes its file.
     pub(super) fn discard(&self, Entry { copy, .. }: &Entry) {
-        copy.state.send_modify(|state| (state.content, state.is_live) = (None, false));
+        copy.state
+            .send_modify(|state| (state.content, state.is_live) = (None, false));
         if let Some(folder) = &self.0.folder {
             stored::remove(folder, copy);
         }
     }
 
-    /// What a token sees of a copy. `None` without content, or if only the origin can judge the token.
+    /// What a token sees of a copy. `None` without content, or if only the origin can judge the
+    /// token.
     #[must_use]
     pub fn view(&self, copy: &ServiceCopy, token: &Secret) -> Option<CopyView> {
         let state = copy.state.borrow().clone();
@@ -213,18 +257,27 @@ impl Copies {
         })
     }
 
-    /// The fingerprint of a token's permissions in each other datacenter. Tokens with equal results get equal views.
+    /// The fingerprint of a token's permissions in each other datacenter. Tokens with equal results
+    /// get equal views.
     #[must_use]
     pub fn fingerprints(&self, token: &Secret) -> BTreeMap<String, Option<String>> {
         let of = |datacenter: String| {
             let access = self.access(&datacenter, self.0.acl.rules(), token);
-            (datacenter, access.map(|access| access.fingerprint().unwrap_or_default().to_owned()))
+            (
+                datacenter,
+                access.map(|access| access.fingerprint().unwrap_or_default().to_owned()),
+            )
         };
         self.datacenters().into_iter().map(of).collect()
     }
 
     /// Follows a service and returns its view. Only the first read of a service waits.
-    pub async fn read(&self, datacenter: &str, service: &ServiceName, token: &Secret) -> Option<CopyView> {
+    pub async fn read(
+        &self,
+        datacenter: &str,
+        service: &ServiceName,
+        token: &Secret,
+    ) -> Option<CopyView> {
         let copy = self.follow_for(datacenter, service, token)?;
         copy.settled(self.patience(datacenter)).await;
         self.view(&copy, token)
@@ -233,16 +286,28 @@ impl Copies {
     /// How long a working datacenter takes at most for a simple read.
     #[must_use]
     pub fn patience(&self, datacenter: &str) -> Duration {
-        let round_trip = self.0.links.status(datacenter).and_then(|link| link.round_trip);
+        let round_trip = self
+            .0
+            .links
+            .status(datacenter)
+            .and_then(|link| link.round_trip);
         Duration::from_millis(500) + 3 * round_trip.unwrap_or_default().min(Duration::from_secs(1))
     }
 
     /// Local tokens of this datacenter mean nothing to the origin, and its own are unknown here.
     fn access(&self, datacenter: &str, rules: AccessRules, token: &Secret) -> Option<Access> {
         let new = || Arc::new(Acl::of_datacenter(datacenter, rules));
-        let acl = self.0.origins.lock().entry((datacenter.to_owned(), rules)).or_insert_with(new).clone();
+        let acl = self
+            .0
+            .origins
+            .lock()
+            .entry((datacenter.to_owned(), rules))
+            .or_insert_with(new)
+            .clone();
         let access = acl.access(&self.0.cluster.registry(), Some(token)).ok()?;
         // A copy from the time before access control was turned on is not shown.
-        (rules.enabled == self.0.acl.is_enabled() && access.token().is_none_or(|token| !token.local)).then_some(access)
+        (rules.enabled == self.0.acl.is_enabled()
+            && access.token().is_none_or(|token| !token.local))
+        .then_some(access)
     }
 }

@@ -1,8 +1,9 @@
 //! Copies of the services of other datacenters, which stay readable while a link is down.
 //!
-//! The first read of a remote service opens one unfiltered stream from its origin, which all readers of this server share.
-//! The rows stay outside Raft, with the origin's index, and are saved in the data directory. Permissions are checked for
-//! each reader, as the origin would check them. No error ever replaces a copy.
+//! The first read of a remote service opens one unfiltered stream from its origin, which all
+//! readers of this server share. The rows stay outside Raft, with the origin's index, and are saved
+//! in the data directory. Permissions are checked for each reader, as the origin would check them.
+//! No error ever replaces a copy.
 
 mod copy;
 mod failover;

@@ -1,4 +1,5 @@
-//! Streams a service to a server of another datacenter. The stream ends when this server is cut off from its leader.
+//! Streams a service to a server of another datacenter. The stream ends when this server is cut off
+//! from its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,22 +60,44 @@ impl LinkHandler for Origin {
 
 impl Origin {
     async fn open(&self, datacenter: &str, request: &Request<Incoming>) -> Result<Feed, String> {
-        let proof = self.cluster.registry().primary().map(|row| membership_proof(row, datacenter));
-        let is_member = proof.zip(request.headers().get(PROOF)).is_some_and(|(proof, given)| *given == *proof);
+        let proof = self
+            .cluster
+            .registry()
+            .primary()
+            .map(|row| membership_proof(row, datacenter));
+        let is_member = proof
+            .zip(request.headers().get(PROOF))
+            .is_some_and(|(proof, given)| *given == *proof);
         if self.acl.is_enabled() && !is_member {
-            return Err("with access control, copies need that both datacenters replicate one primary".to_owned());
+            return Err(
+                "with access control, copies need that both datacenters replicate one primary"
+                    .to_owned(),
+            );
         }
         let name = &request.uri().path()[PATH.len()..];
         let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
-        let service = ServiceName::parse(&name).map_err(|error| error.to_string())?.folded();
+        let service = ServiceName::parse(&name)
+            .map_err(|error| error.to_string())?
+            .folded();
         // A server that lags, or has lost its data, must not set a copy back.
-        self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?;
+        self.cluster
+            .query(Consistency::Leader)
+            .await
+            .map_err(|error| error.to_string())?;
         let (origin, _waits) = (self.clone(), self.telemetry.waiter());
-        Ok(Feed { origin, service, sent: BTreeMap::new(), version: None, due: Instant::now(), _waits })
+        Ok(Feed {
+            origin,
+            service,
+            sent: BTreeMap::new(),
+            version: None,
+            due: Instant::now(),
+            _waits,
+        })
     }
 }
 
-/// The generation of the registry, and the indexes of the service and of those that its proxies belong to.
+/// The generation of the registry, and the indexes of the service and of those that its proxies
+/// belong to.
 type Version = (u64, BTreeSet<(ServiceName, Index)>);
 
 struct Feed {
@@ -93,8 +116,10 @@ impl Feed {
         loop {
             let services = self.version.iter().flat_map(|(_, services)| services);
             // A new proxy may have any name.
-            let topics: Vec<Topic> =
-                services.map(|(name, _)| Topic::Service(name.clone())).chain([Topic::Services]).collect();
+            let topics: Vec<Topic> = services
+                .map(|(name, _)| Topic::Service(name.clone()))
+                .chain([Topic::Services])
+                .collect();
             let mut subscription = cluster.hub().subscribe(&topics);
             if cluster.is_cut_off() || cluster.is_diverged() {
                 return None;
@@ -103,28 +128,55 @@ impl Feed {
                 self.due = Instant::now() + HEARTBEAT;
                 return Some(update);
             }
-            if tokio::time::timeout_at(self.due, subscription.changed()).await.is_ok() {
+            if tokio::time::timeout_at(self.due, subscription.changed())
+                .await
+                .is_ok()
+            {
                 tokio::time::sleep(GATHER).await;
             }
         }
     }
 
     fn update(&mut self, registry: &Registry) -> Option<Update> {
-        let (index, mesh_index) = (registry.service_index(&self.service), registry.mesh_index(&self.service));
-        let head = Head { index, mesh_index, rules: self.origin.acl.rules() };
-        let mut update = Update { head, changed: Vec::new(), removed: Vec::new() };
-        let names = registry.mesh_service(&self.service).map(|(_, proxy)| &proxy.service).chain([&self.service]);
+        let (index, mesh_index) = (
+            registry.service_index(&self.service),
+            registry.mesh_index(&self.service),
+        );
+        let head = Head {
+            index,
+            mesh_index,
+            rules: self.origin.acl.rules(),
+        };
+        let mut update = Update {
+            head,
+            changed: Vec::new(),
+            removed: Vec::new(),
+        };
+        let names = registry
+            .mesh_service(&self.service)
+            .map(|(_, proxy)| &proxy.service)
+            .chain([&self.service]);
         let version = Some((
             registry.restore_generation(),
-            names.map(|name| (name.folded(), registry.service_index(name))).collect(),
+            names
+                .map(|name| (name.folded(), registry.service_index(name)))
+                .collect(),
         ));
         if version != self.version {
             let rows = registry.rows_to_copy(&self.service);
-            let changed = rows.iter().filter(|(key, row)| self.sent.get(key) != Some(row));
+            let changed = rows
+                .iter()
+                .filter(|(key, row)| self.sent.get(key) != Some(row));
             update.changed = changed.map(|(_, row)| row.without_probes()).collect();
-            update.removed = self.sent.keys().filter(|key| !rows.contains_key(key)).cloned().collect();
+            update.removed = self
+                .sent
+                .keys()
+                .filter(|key| !rows.contains_key(key))
+                .cloned()
+                .collect();
             (self.sent, self.version) = (rows, version);
         }
-        (!update.changed.is_empty() || !update.removed.is_empty() || Instant::now() >= self.due).then_some(update)
+        (!update.changed.is_empty() || !update.removed.is_empty() || Instant::now() >= self.due)
+            .then_some(update)
     }
 }

@@ -1,4 +1,5 @@
-//! The servers of a datacenter tell each other which copies are in use, so that each of them has all.
+//! The servers of a datacenter tell each other which copies are in use, so that each of them has
+//! all.
 
 use std::time::{Duration, SystemTime};
 
@@ -24,8 +25,16 @@ type Wanted = Vec<(String, ServiceName, SystemTime)>;
 impl Copies {
     pub(super) async fn inform_siblings(&self) {
         let row = |entry: &Entry| {
-            let read = if entry.is_held() { SystemTime::now() } else { *entry.copy.last_read.lock() };
-            (entry.copy.datacenter.clone(), entry.copy.service.clone(), read)
+            let read = if entry.is_held() {
+                SystemTime::now()
+            } else {
+                *entry.copy.last_read.lock()
+            };
+            (
+                entry.copy.datacenter.clone(),
+                entry.copy.service.clone(),
+                read,
+            )
         };
         loop {
             let wanted: Wanted = self.0.entries.lock().values().map(row).collect();
@@ -33,7 +42,8 @@ impl Copies {
                 self.0.begun.notified().await;
                 continue;
             }
-            let list = postcard::to_allocvec(&wanted).expect("names and times since 1970 always encode");
+            let list =
+                postcard::to_allocvec(&wanted).expect("names and times since 1970 always encode");
             self.links().tell_siblings(PATH, list.into()).await;
             tokio::time::sleep(GATHER).await;
             _ = tokio::time::timeout(REPEAT, self.0.begun.notified()).await;
@@ -48,11 +58,17 @@ impl LinkHandler for Copies {
 
     fn answer_link(&self, datacenter: String, request: Request<Incoming>) -> AgentResponse<'_> {
         Box::pin(async move {
-            let body = Limited::new(request.into_body(), LIST_MAX).collect().await.ok();
-            let wanted = body.and_then(|body| postcard::from_bytes::<Wanted>(&body.to_bytes()).ok());
+            let body = Limited::new(request.into_body(), LIST_MAX)
+                .collect()
+                .await
+                .ok();
+            let wanted =
+                body.and_then(|body| postcard::from_bytes::<Wanted>(&body.to_bytes()).ok());
             let mut response = Response::new(whole_body(""));
             match wanted.filter(|_| datacenter == self.links().own()) {
-                Some(wanted) => wanted.iter().for_each(|(origin, service, read)| self.adopt(origin, service, *read)),
+                Some(wanted) => wanted
+                    .iter()
+                    .for_each(|(origin, service, read)| self.adopt(origin, service, *read)),
                 None => *response.status_mut() = StatusCode::BAD_REQUEST,
             }
             response

@@ -1,4 +1,5 @@
-//! The files of copies, one for each: a checksum, then the copy in postcard. A file that cannot be read is fetched again.
+//! The files of copies, one for each: a checksum, then the copy in postcard. A file that cannot be
+//! read is fetched again.
 
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -32,26 +33,56 @@ struct Stored {
 }
 
 fn path(folder: &Path, copy: &ServiceCopy) -> PathBuf {
-    folder.join(format!("{}-{:016x}.copy", copy.datacenter, XxHash3_64::oneshot(copy.service.as_str().as_bytes())))
+    folder.join(format!(
+        "{}-{:016x}.copy",
+        copy.datacenter,
+        XxHash3_64::oneshot(copy.service.as_str().as_bytes())
+    ))
 }
 
 /// Reads all copies.
 pub(super) fn load(folder: &Path) -> Vec<ServiceCopy> {
-    let files = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    let usable =
-        |file: PathBuf| read(&file).inspect_err(|error| warn!(file = %file.display(), %error, "ignoring a copy")).ok();
-    files.filter(|file| file.extension().is_some_and(|ending| ending == "copy")).filter_map(usable).collect()
+    let files = std::fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    let usable = |file: PathBuf| {
+        read(&file)
+            .inspect_err(|error| warn!(file = %file.display(), %error, "ignoring a copy"))
+            .ok()
+    };
+    files
+        .filter(|file| file.extension().is_some_and(|ending| ending == "copy"))
+        .filter_map(usable)
+        .collect()
 }
 
 fn read(file: &Path) -> io::Result<ServiceCopy> {
     let bytes = std::fs::read(file)?;
-    let whole = bytes.split_first_chunk().filter(|(sum, rest)| **sum == XxHash3_64::oneshot(rest).to_be_bytes());
+    let whole = bytes
+        .split_first_chunk()
+        .filter(|(sum, rest)| **sum == XxHash3_64::oneshot(rest).to_be_bytes());
     let (_, bytes) = whole.ok_or_else(|| io::Error::other("the file is damaged"))?;
-    let Stored { datacenter, service, last_read, heard, head, rows } =
-        postcard::from_bytes(bytes).map_err(io::Error::other)?;
+    let Stored {
+        datacenter,
+        service,
+        last_read,
+        heard,
+        head,
+        rows,
+    } = postcard::from_bytes(bytes).map_err(io::Error::other)?;
     let copy = ServiceCopy::new(&datacenter, &service);
-    let content = Some(Content::new(head, rows.into_iter().map(|row| (row.key(), row)).collect()));
-    copy.state.send_replace(CopyState { content, is_live: false, error: None, heard });
+    let content = Some(Content::new(
+        head,
+        rows.into_iter().map(|row| (row.key(), row)).collect(),
+    ));
+    copy.state.send_replace(CopyState {
+        content,
+        is_live: false,
+        error: None,
+        heard,
+    });
     *copy.last_read.lock() = last_read;
     Ok(copy)
 }
@@ -64,12 +95,20 @@ pub(super) async fn keep_saved(copy: &Arc<ServiceCopy>, folder: &Path) {
     loop {
         let saved = changes.borrow_and_update().clone();
         let (own, folder, state) = (copy.clone(), folder.to_owned(), saved.clone());
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write(&folder, &own, &state)).await {
-            warn!(datacenter = copy.datacenter, service = %copy.service, %error, "could not save a copy");
+        if let Ok(Err(error)) =
+            tokio::task::spawn_blocking(move || write(&folder, &own, &state)).await
+        {
+            warn!(
+                datacenter = copy.datacenter,
+                service = %copy.service,
+                %error,
+                "could not save a copy"
+            );
         }
         tokio::time::sleep(PAUSE).await;
         let differs = |state: &CopyState| {
-            let [new, old] = [state, &saved].map(|state| state.content.as_ref().map(|it| (&it.rows, it.head.rules)));
+            let [new, old] = [state, &saved]
+                .map(|state| state.content.as_ref().map(|it| (&it.rows, it.head.rules)));
             new != old || state.is_live != saved.is_live
         };
         let _ = tokio::time::timeout(RENEWAL, changes.wait_for(differs)).await;
@@ -77,7 +116,9 @@ pub(super) async fn keep_saved(copy: &Arc<ServiceCopy>, folder: &Path) {
 }
 
 fn write(folder: &Path, copy: &ServiceCopy, state: &CopyState) -> io::Result<()> {
-    let Some(content) = &state.content else { return Ok(()) };
+    let Some(content) = &state.content else {
+        return Ok(());
+    };
     let stored = Stored {
         datacenter: copy.datacenter.clone(),
         service: copy.service.clone(),
@@ -87,14 +128,25 @@ fn write(folder: &Path, copy: &ServiceCopy, state: &CopyState) -> io::Result<()>
         rows: content.rows.values().cloned().collect(),
     };
     let bytes = postcard::to_allocvec(&stored).map_err(io::Error::other)?;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    private_files::replace(&path(folder, copy), &[&XxHash3_64::oneshot(&bytes).to_be_bytes(), &*bytes].concat())
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)?;
+    private_files::replace(
+        &path(folder, copy),
+        &[&XxHash3_64::oneshot(&bytes).to_be_bytes(), &*bytes].concat(),
+    )
 }
 
 pub(super) fn remove(folder: &Path, copy: &ServiceCopy) {
     if let Err(error) = std::fs::remove_file(path(folder, copy))
         && error.kind() != io::ErrorKind::NotFound
     {
-        warn!(datacenter = copy.datacenter, service = %copy.service, %error, "could not remove a copy");
+        warn!(
+            datacenter = copy.datacenter,
+            service = %copy.service,
+            %error,
+            "could not remove a copy"
+        );
     }
 }

@@ -36,17 +36,26 @@ pub(super) struct Head {
 impl Update {
     pub(super) fn encode(&self) -> Bytes {
         let bytes = postcard::to_allocvec(self).expect("rows are plain data and always encode");
-        [&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes(), &*bytes].concat().into()
+        [
+            &u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes(),
+            &*bytes,
+        ]
+        .concat()
+        .into()
     }
 
     /// Takes the first update from a buffer, once it is complete.
     pub(super) fn take(buffer: &mut BytesMut) -> Result<Option<Update>, String> {
-        let Some((length, rest)) = buffer.split_first_chunk() else { return Ok(None) };
+        let Some((length, rest)) = buffer.split_first_chunk() else {
+            return Ok(None);
+        };
         let length = u32::from_be_bytes(*length) as usize;
         if length > UPDATE_MAX {
             return Err(format!("the service has more than {UPDATE_MAX} bytes"));
         }
-        let Some(bytes) = rest.get(..length) else { return Ok(None) };
+        let Some(bytes) = rest.get(..length) else {
+            return Ok(None);
+        };
         let update = postcard::from_bytes(bytes).map_err(|error| error.to_string())?;
         buffer.advance(size_of::<u32>() + length);
         if buffer.is_empty() {

@@ -1,4 +1,5 @@
-//! Follows the services that rules name before any call needs them, and drops the copies that nobody reads.
+//! Follows the services that rules name before any call needs them, and drops the copies that
+//! nobody reads.
 
 use std::time::Duration;
 
@@ -29,21 +30,40 @@ impl Copies {
     }
 
     async fn keep(&self) {
-        let mut rules = self.0.cluster.hub().subscribe(&[Topic::Queries, Topic::Config(EntryKind::ServiceResolver)]);
+        let mut rules = self
+            .0
+            .cluster
+            .hub()
+            .subscribe(&[Topic::Queries, Topic::Config(EntryKind::ServiceResolver)]);
         let mut links = self.links().subscribe();
         loop {
             let known = self.datacenters();
             let named = named(&self.0.cluster.registry(), self.links().own(), &known).into_iter();
             let _held: Vec<_> = named
-                .filter_map(|(datacenter, service)| self.follow(&datacenter, &ServiceName::parse(&service).ok()?))
+                .filter_map(|(datacenter, service)| {
+                    self.follow(&datacenter, &ServiceName::parse(&service).ok()?)
+                })
                 .collect();
             let is_over = |_: &_, entry: &mut Entry| {
-                let retention = if entry.copy.state.borrow().instances() > 0 { RETENTION } else { EMPTY_RETENTION };
-                let is_unread =
-                    !entry.is_held() && entry.copy.last_read.lock().elapsed().is_ok_and(|time| time > retention);
+                let retention = if entry.copy.state.borrow().instances() > 0 {
+                    RETENTION
+                } else {
+                    EMPTY_RETENTION
+                };
+                let is_unread = !entry.is_held()
+                    && entry
+                        .copy
+                        .last_read
+                        .lock()
+                        .elapsed()
+                        .is_ok_and(|time| time > retention);
                 is_unread || self.links().status(&entry.copy.datacenter).is_none()
             };
-            self.0.entries.lock().extract_if(.., is_over).for_each(|(_, entry)| self.discard(&entry));
+            self.0
+                .entries
+                .lock()
+                .extract_if(.., is_over)
+                .for_each(|(_, entry)| self.discard(&entry));
             tokio::select! {
                 () = self.0.stop.cancelled() => return,
                 _ = links.changed() => {}
@@ -58,15 +78,30 @@ impl Copies {
 fn named(registry: &Registry, own: &str, known: &[String]) -> Vec<(String, String)> {
     let mut named = Vec::new();
     // The services of a template are known only when it is asked.
-    for wanted in registry.queries().map(|row| &row.definition.service).filter(|wanted| !wanted.service.contains("${"))
+    for wanted in registry
+        .queries()
+        .map(|row| &row.definition.service)
+        .filter(|wanted| !wanted.service.contains("${"))
     {
-        named.extend(failover_order(wanted, known).into_iter().map(|datacenter| (datacenter, wanted.service.clone())));
+        named.extend(
+            failover_order(wanted, known)
+                .into_iter()
+                .map(|datacenter| (datacenter, wanted.service.clone())),
+        );
     }
     for row in registry.configs(EntryKind::ServiceResolver) {
         if let ConfigEntry::Resolver(resolver) = &*row.entry {
-            let or_own = |service: String| if service.is_empty() { resolver.name.clone() } else { service };
+            let or_own = |service: String| {
+                if service.is_empty() {
+                    resolver.name.clone()
+                } else {
+                    service
+                }
+            };
             named.extend(
-                targets(resolver, own).map(|(datacenter, service)| (datacenter.to_ascii_lowercase(), or_own(service))),
+                targets(resolver, own).map(|(datacenter, service)| {
+                    (datacenter.to_ascii_lowercase(), or_own(service))
+                }),
             );
         }
     }
@@ -76,7 +111,13 @@ fn named(registry: &Registry, own: &str, known: &[String]) -> Vec<(String, Strin
 /// The datacenters and services to which a resolver leads the callers in `own`.
 fn targets(resolver: &ServiceResolver, own: &str) -> impl Iterator<Item = (String, String)> {
     let subsets = resolver.failover.keys().map(String::as_str).chain([""]);
-    let failovers =
-        subsets.flat_map(move |subset| spill::failover(resolver, subset, own)).map(|to| (to.datacenter, to.service));
-    failovers.chain(resolver.redirect.clone().map(|to| (to.datacenter, to.service)))
+    let failovers = subsets
+        .flat_map(move |subset| spill::failover(resolver, subset, own))
+        .map(|to| (to.datacenter, to.service));
+    failovers.chain(
+        resolver
+            .redirect
+            .clone()
+            .map(|to| (to.datacenter, to.service)),
+    )
 }

@@ -6,8 +6,16 @@ use callboard_proto::{Instance, Node};
 /// The node with its tagged address `wan`, if it has one, instead of its own addresses.
 #[must_use]
 pub fn node_for_wan(node: &Node) -> Node {
-    match node.tagged_addresses.get("wan").filter(|address| !address.is_empty()) {
-        Some(address) => Node { address: address.clone(), tagged_addresses: Map::new(), ..node.clone() },
+    match node
+        .tagged_addresses
+        .get("wan")
+        .filter(|address| !address.is_empty())
+    {
+        Some(address) => Node {
+            address: address.clone(),
+            tagged_addresses: Map::new(),
+            ..node.clone()
+        },
         None => node.clone(),
     }
 }
@@ -20,7 +28,11 @@ pub fn instance_for_wan(instance: &Instance) -> Instance {
         if !wan.address.is_empty() {
             (shown.address, shown.tagged_addresses) = (wan.address.clone(), Map::new());
         }
-        shown.port = if wan.port == 0 { instance.port } else { wan.port };
+        shown.port = if wan.port == 0 {
+            instance.port
+        } else {
+            wan.port
+        };
     }
     shown
 }

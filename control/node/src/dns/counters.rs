@@ -10,9 +10,13 @@ use callboard_proto::dns::RecordType;
 use super::wire::Code;
 
 /// The record types with counters of their own. The last counts all others and unreadable queries.
-const TYPES: [&str; 10] = ["A", "AAAA", "SRV", "TXT", "CNAME", "NS", "SOA", "PTR", "ANY", "other"];
+const TYPES: [&str; 10] = [
+    "A", "AAAA", "SRV", "TXT", "CNAME", "NS", "SOA", "PTR", "ANY", "other",
+];
 /// The response codes with counters of their own, by number. The last counts all others.
-const CODES: [&str; 7] = ["NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED", "other"];
+const CODES: [&str; 7] = [
+    "NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED", "other",
+];
 
 /// The counters; they only increase.
 #[derive(Debug, Default)]
@@ -32,9 +36,15 @@ pub struct DnsCounters {
 impl DnsCounters {
     /// Responses by record type and response code.
     pub fn queries(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-        TYPES.into_iter().zip(&self.queries).flat_map(|(record_type, codes)| {
-            CODES.into_iter().zip(codes).map(move |(code, count)| (record_type, code, count.load(Relaxed)))
-        })
+        TYPES
+            .into_iter()
+            .zip(&self.queries)
+            .flat_map(|(record_type, codes)| {
+                CODES
+                    .into_iter()
+                    .zip(codes)
+                    .map(move |(code, count)| (record_type, code, count.load(Relaxed)))
+            })
     }
 
     /// Responses that were truncated to fit.
@@ -99,8 +109,18 @@ mod tests {
         counters.count(Some(RecordType::Srv), Code::NX_DOMAIN);
         counters.count(Some(RecordType::Mx), Code::BAD_VERSION);
         counters.count(None, Code::FORM_ERR);
-        let counted: Vec<_> = counters.queries().filter(|(.., count)| *count > 0).collect();
-        assert_eq!(counted, [("SRV", "NXDOMAIN", 1), ("other", "FORMERR", 1), ("other", "other", 1)]);
+        let counted: Vec<_> = counters
+            .queries()
+            .filter(|(.., count)| *count > 0)
+            .collect();
+        assert_eq!(
+            counted,
+            [
+                ("SRV", "NXDOMAIN", 1),
+                ("other", "FORMERR", 1),
+                ("other", "other", 1)
+            ]
+        );
         assert_eq!(counters.queries().count(), TYPES.len() * CODES.len());
     }
 }

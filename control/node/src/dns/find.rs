@@ -1,8 +1,9 @@
 //! Finds the registry rows for a DNS query. Pure.
 //!
-//! An instance with a critical check, of its own or of its node, is never returned. `callboard_proto::dns` turns rows
-//! into records. [`InstanceCache`] caches the healthy instances of a service while the registry does not change,
-//! because walking its tables costs more than the rest of a response.
+//! An instance with a critical check, of its own or of its node, is never returned.
+//! `callboard_proto::dns` turns rows into records. [`InstanceCache`] caches the healthy instances
+//! of a service while the registry does not change, because walking its tables costs more than the
+//! rest of a response.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -38,8 +39,19 @@ pub(super) struct HealthyInstance {
 }
 
 impl From<Fit<'_>> for HealthyInstance {
-    fn from(Fit { node, instance, weight }: Fit<'_>) -> Self {
-        Self { node: node.clone(), instance: instance.clone(), port: instance.port, weight }
+    fn from(
+        Fit {
+            node,
+            instance,
+            weight,
+        }: Fit<'_>,
+    ) -> Self {
+        Self {
+            node: node.clone(),
+            instance: instance.clone(),
+            port: instance.port,
+            weight,
+        }
     }
 }
 
@@ -47,8 +59,17 @@ impl HealthyInstance {
     /// The instance as other datacenters reach it.
     pub(super) fn for_wan(&self) -> Self {
         let instance = Arc::new(instance_for_wan(&self.instance));
-        let port = if self.port == self.instance.port { instance.port } else { self.port };
-        Self { node: Arc::new(node_for_wan(&self.node)), instance, port, weight: self.weight }
+        let port = if self.port == self.instance.port {
+            instance.port
+        } else {
+            self.port
+        };
+        Self {
+            node: Arc::new(node_for_wan(&self.node)),
+            instance,
+            port,
+            weight: self.weight,
+        }
     }
 }
 
@@ -71,21 +92,37 @@ impl Weighter<CacheKey, Arc<[HealthyInstance]>> for ByRows {
 /// The key of a set of rows; names are in lower case.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum CacheKey {
-    Service { service: String, tag: Option<String> },
-    Connect { service: String },
-    Query { query: String },
-    Ingress { service: String },
+    Service {
+        service: String,
+        tag: Option<String>,
+    },
+    Connect {
+        service: String,
+    },
+    Query {
+        query: String,
+    },
+    Ingress {
+        service: String,
+    },
 }
 
 impl InstanceCache {
-    /// Starts with a state of the registry. `only_passing` also leaves out instances with status `warning`.
+    /// Starts with a state of the registry. `only_passing` also leaves out instances with status
+    /// `warning`.
     pub(super) fn new(seen: RegistryView, only_passing: bool) -> InstanceCache {
-        InstanceCache { seen, only_passing, sets: Cache::with_weighter(SETS_MAX, ROWS_MAX as u64, ByRows) }
+        InstanceCache {
+            seen,
+            only_passing,
+            sets: Cache::with_weighter(SETS_MAX, ROWS_MAX as u64, ByRows),
+        }
     }
 
     /// Switches to another state; keeps the cache if it is the same.
     pub(super) fn update(&mut self, seen: RegistryView) {
-        if !Arc::ptr_eq(&self.seen.registry, &seen.registry) || !self.seen.access.is_same(&seen.access) {
+        if !Arc::ptr_eq(&self.seen.registry, &seen.registry)
+            || !self.seen.access.is_same(&seen.access)
+        {
             self.seen = seen;
             self.sets.clear();
         }
@@ -99,11 +136,23 @@ impl InstanceCache {
     /// The healthy instances for a lookup.
     pub(super) fn healthy(&mut self, lookup: &Lookup) -> Arc<[HealthyInstance]> {
         let wanted = match lookup {
-            Lookup::Service { service, tag } => CacheKey::Service { service: service.clone(), tag: tag.clone() },
-            Lookup::Connect { service } => CacheKey::Connect { service: service.clone() },
-            Lookup::Ingress { service } => CacheKey::Ingress { service: service.clone() },
-            Lookup::Query { query } => CacheKey::Query { query: query.clone() },
-            Lookup::Apex | Lookup::NameServers => CacheKey::Service { service: CONSUL_SERVICE.to_owned(), tag: None },
+            Lookup::Service { service, tag } => CacheKey::Service {
+                service: service.clone(),
+                tag: tag.clone(),
+            },
+            Lookup::Connect { service } => CacheKey::Connect {
+                service: service.clone(),
+            },
+            Lookup::Ingress { service } => CacheKey::Ingress {
+                service: service.clone(),
+            },
+            Lookup::Query { query } => CacheKey::Query {
+                query: query.clone(),
+            },
+            Lookup::Apex | Lookup::NameServers => CacheKey::Service {
+                service: CONSUL_SERVICE.to_owned(),
+                tag: None,
+            },
             _ => return Arc::default(),
         };
         if let Some(rows) = self.sets.get(&wanted) {
@@ -121,46 +170,87 @@ fn find(seen: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[Heal
         CacheKey::Connect { service } | CacheKey::Ingress { service } => (service, None),
         CacheKey::Query { query } => return find_query(seen, query),
     };
-    let RegistryView { registry, access, .. } = seen;
+    let RegistryView {
+        registry, access, ..
+    } = seen;
     let (service, port) = ports::split(service);
-    let Ok(name) = ServiceName::parse(service) else { return Arc::default() };
+    let Ok(name) = ServiceName::parse(service) else {
+        return Arc::default();
+    };
     let healthy = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
         if !may_see(access, node, instance) {
             return None;
         }
         let weight = weight(registry, &node.name, instance, only_passing)?;
-        Some(HealthyInstance { node: node.clone(), instance: instance.clone(), port: instance.port_of(port)?, weight })
+        Some(HealthyInstance {
+            node: node.clone(),
+            instance: instance.clone(),
+            port: instance.port_of(port)?,
+            weight,
+        })
     };
     match wanted {
-        CacheKey::Connect { .. } => return registry.mesh_service(&name).filter_map(healthy).collect(),
-        CacheKey::Ingress { .. } => return ingress(registry, service).into_iter().filter_map(healthy).collect(),
+        CacheKey::Connect { .. } => {
+            return registry.mesh_service(&name).filter_map(healthy).collect();
+        }
+        CacheKey::Ingress { .. } => {
+            return ingress(registry, service)
+                .into_iter()
+                .filter_map(healthy)
+                .collect();
+        }
         CacheKey::Service { .. } | CacheKey::Query { .. } => {}
     }
-    let tagged =
-        |instance: &Instance| tag.is_none_or(|wanted| instance.tags.iter().any(|tag| tag.eq_ignore_ascii_case(wanted)));
-    registry.service(&name).filter(|(_, instance)| tagged(instance)).filter_map(healthy).collect()
+    let tagged = |instance: &Instance| {
+        tag.is_none_or(|wanted| {
+            instance
+                .tags
+                .iter()
+                .any(|tag| tag.eq_ignore_ascii_case(wanted))
+        })
+    };
+    registry
+        .service(&name)
+        .filter(|(_, instance)| tagged(instance))
+        .filter_map(healthy)
+        .collect()
 }
 
-/// The instances of a prepared query, which has its own rule for warnings and may have its own token.
-fn find_query(RegistryView { registry, access, acl, .. }: &RegistryView, query: &str) -> Arc<[HealthyInstance]> {
-    let Ok(Some(Resolved { query, .. })) = registry.resolve_query(query) else { return Arc::default() };
+/// The instances of a prepared query, which has its own rule for warnings and may have its own
+/// token.
+fn find_query(
+    RegistryView {
+        registry,
+        access,
+        acl,
+        ..
+    }: &RegistryView,
+    query: &str,
+) -> Arc<[HealthyInstance]> {
+    let Ok(Some(Resolved { query, .. })) = registry.resolve_query(query) else {
+        return Arc::default();
+    };
     let captured = match acl {
-        Some(acl) if !query.token.0.is_empty() => match acl.access(registry, Some(&Secret::new(&query.token.0))) {
-            Ok(access) => Some(access),
-            // The query's token does not exist any more, so it may see nothing.
-            Err(_) => return Arc::default(),
-        },
+        Some(acl) if !query.token.0.is_empty() => {
+            match acl.access(registry, Some(&Secret::new(&query.token.0))) {
+                Ok(access) => Some(access),
+                // The query's token does not exist any more, so it may see nothing.
+                Err(_) => return Arc::default(),
+            }
+        }
         _ => None,
     };
     let access = captured.as_ref().unwrap_or(access);
-    let found =
-        matching_instances(registry, &query.service).into_iter().filter(|fit| may_see(access, fit.node, fit.instance));
+    let found = matching_instances(registry, &query.service)
+        .into_iter()
+        .filter(|fit| may_see(access, fit.node, fit.instance));
     found.map(HealthyInstance::from).collect()
 }
 
 /// Whether the query may see an instance and its node.
 fn may_see(access: &Access, node: &Node, instance: &Instance) -> bool {
-    may_see_node(access, node) && access.may(Resource::Service, instance.service.as_str(), Level::Read)
+    may_see_node(access, node)
+        && access.may(Resource::Service, instance.service.as_str(), Level::Read)
 }
 
 fn may_see_node(access: &Access, node: &Node) -> bool {
@@ -168,10 +258,19 @@ fn may_see_node(access: &Access, node: &Node) -> bool {
 }
 
 /// The weight of an instance; `None` if it is not healthy.
-fn weight(registry: &Registry, node: &NodeName, instance: &Instance, only_passing: bool) -> Option<u16> {
+fn weight(
+    registry: &Registry,
+    node: &NodeName,
+    instance: &Instance,
+    only_passing: bool,
+) -> Option<u16> {
     let of_node = registry.checks_of(node, &InstanceId::none());
     let of_instance = registry.checks_of(node, &instance.id);
-    let worst = of_node.chain(of_instance).map(|check| check.status).max().unwrap_or(CheckStatus::Passing);
+    let worst = of_node
+        .chain(of_instance)
+        .map(|check| check.status)
+        .max()
+        .unwrap_or(CheckStatus::Passing);
     match worst {
         CheckStatus::Passing => Some(instance.weights.passing),
         CheckStatus::Warning if only_passing => None,
@@ -182,7 +281,9 @@ fn weight(registry: &Registry, node: &NodeName, instance: &Instance, only_passin
 
 /// Finds the rows for a lookup; `healthy` is the result of [`InstanceCache::healthy`].
 pub(super) fn find_rows<'a>(
-    RegistryView { registry, access, .. }: &'a RegistryView,
+    RegistryView {
+        registry, access, ..
+    }: &'a RegistryView,
     settings: &Settings,
     lookup: &Lookup,
     record_type: RecordType,
@@ -200,17 +301,19 @@ pub(super) fn find_rows<'a>(
     match lookup {
         Lookup::Apex | Lookup::NameServers => Found::Servers(servers(healthy, tag)),
         Lookup::Node { name } => {
-            let node = NodeName::parse(name).ok().and_then(|name| registry.node(&name));
+            let node = NodeName::parse(name)
+                .ok()
+                .and_then(|name| registry.node(&name));
             let node = node.filter(|node| may_see_node(access, node));
             node.map_or(Found::Nothing, |node| Found::Node(node_row(node, tag)))
         }
-        Lookup::Service { service, .. } | Lookup::Connect { service } | Lookup::Ingress { service } => {
-            Found::Instances {
-                rows: healthy.iter().map(instance_row).collect(),
-                order: Order::Shuffled,
-                ttl: settings.service_ttl.of(ports::split(service).0),
-            }
-        }
+        Lookup::Service { service, .. }
+        | Lookup::Connect { service }
+        | Lookup::Ingress { service } => Found::Instances {
+            rows: healthy.iter().map(instance_row).collect(),
+            order: Order::Shuffled,
+            ttl: settings.service_ttl.of(ports::split(service).0),
+        },
         Lookup::Query { query } => match registry.resolve_query(query) {
             Ok(Some(Resolved { query, .. })) => {
                 let mut rows: Vec<&HealthyInstance> = healthy.iter().collect();
@@ -222,8 +325,14 @@ pub(super) fn find_rows<'a>(
                 }
                 Found::Instances {
                     rows: rows.into_iter().map(instance_row).collect(),
-                    order: if near.is_some() { Order::Given } else { Order::Shuffled },
-                    ttl: query.dns_ttl().unwrap_or_else(|| settings.service_ttl.of(&query.service.service)),
+                    order: if near.is_some() {
+                        Order::Given
+                    } else {
+                        Order::Shuffled
+                    },
+                    ttl: query
+                        .dns_ttl()
+                        .unwrap_or_else(|| settings.service_ttl.of(&query.service.service)),
                 }
             }
             Ok(None) | Err(_) => Found::Nothing,
@@ -234,7 +343,9 @@ pub(super) fn find_rows<'a>(
         }
         // The name itself contains the address.
         Lookup::Address(_) => Found::Nothing,
-        Lookup::ForeignDatacenter { .. } | Lookup::Unknown | Lookup::OutsideDomain => Found::Nothing,
+        Lookup::ForeignDatacenter { .. } | Lookup::Unknown | Lookup::OutsideDomain => {
+            Found::Nothing
+        }
     }
 }
 
@@ -242,12 +353,21 @@ pub(super) fn find_rows<'a>(
 fn virtual_address(registry: &Registry, access: &Access, service: &str) -> Option<IpAddr> {
     let name = ServiceName::parse(service).ok()?;
     let seen = access.allows(Resource::Service, name.as_str(), Level::Read);
-    registry.virtual_address(&name).filter(|_| seen).map(IpAddr::from)
+    registry
+        .virtual_address(&name)
+        .filter(|_| seen)
+        .map(IpAddr::from)
 }
 
 pub(super) fn node_row<'a>(node: &'a Node, tag: Option<&str>) -> NodeRow<'a> {
-    let tagged = tag.and_then(|tag| node.tagged_addresses.get(tag)).filter(|address| !address.is_empty());
-    NodeRow { name: node.name.as_str(), address: tagged.unwrap_or(&node.address), meta: &node.meta }
+    let tagged = tag
+        .and_then(|tag| node.tagged_addresses.get(tag))
+        .filter(|address| !address.is_empty());
+    NodeRow {
+        name: node.name.as_str(),
+        address: tagged.unwrap_or(&node.address),
+        meta: &node.meta,
+    }
 }
 
 fn instance_row<'a>(row: &'a HealthyInstance, tag: Option<&str>) -> InstanceRow<'a> {
@@ -262,19 +382,30 @@ fn instance_row<'a>(row: &'a HealthyInstance, tag: Option<&str>) -> InstanceRow<
 
 /// The nodes of the control nodes, each once; the rows are sorted by node.
 fn servers<'a>(healthy: &'a [HealthyInstance], tag: Option<&str>) -> Vec<NodeRow<'a>> {
-    healthy.chunk_by(|one, two| one.node.name == two.node.name).map(|rows| node_row(&rows[0].node, tag)).collect()
+    healthy
+        .chunk_by(|one, two| one.node.name == two.node.name)
+        .map(|rows| node_row(&rows[0].node, tag))
+        .collect()
 }
 
 fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> Found<'a> {
     let is_at = |text: &str| text.parse() == Ok(address);
-    let nodes = registry.nodes().filter(|node| is_at(&node.address) && may_see_node(access, node));
+    let nodes = registry
+        .nodes()
+        .filter(|node| is_at(&node.address) && may_see_node(access, node));
     let nodes: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
     let mut services = Vec::new();
     if nodes.is_empty() {
         let at_address = |row: &&_| {
-            registry.members(row).any(|(node, instance)| is_at(&instance.address) && may_see(access, node, instance))
+            registry
+                .members(row)
+                .any(|(node, instance)| is_at(&instance.address) && may_see(access, node, instance))
         };
-        services = registry.services().filter(at_address).map(|row| row.name.as_str()).collect();
+        services = registry
+            .services()
+            .filter(at_address)
+            .map(|row| row.name.as_str())
+            .collect();
     }
     Found::Names { nodes, services }
 }

@@ -27,7 +27,10 @@ pub(super) async fn read_frame(
     }
     let length = usize::from(u16::from_be_bytes(length));
     if length < wire::HEADER_BYTES {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "message is shorter than its header"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "message is shorter than its header",
+        ));
     }
     message.resize(length, 0);
     stream.read_exact(message).await?;

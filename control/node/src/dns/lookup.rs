@@ -1,7 +1,8 @@
-//! On a server: finds the rows for a client agent, and those of other datacenters. The asked node composes the response by
-//! its own settings.
+//! On a server: finds the rows for a client agent, and those of other datacenters. The asked node
+//! composes the response by its own settings.
 //!
-//! Remote services come from copies. Other remote names are looked up by a server of their datacenter.
+//! Remote services come from copies. Other remote names are looked up by a server of their
+//! datacenter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,10 +65,18 @@ impl Finder {
         Box::new(move |agent, bytes| {
             let finder = self.clone();
             Box::pin(async move {
-                let (question, rest) = postcard::take_from_bytes(&bytes).map_err(|error| error.to_string())?;
+                let (question, rest) =
+                    postcard::take_from_bytes(&bytes).map_err(|error| error.to_string())?;
                 let foreign = appended(rest).map_err(|error| error.to_string())?;
                 let token = agent.token.unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
-                let found = finder.find(question, foreign, &token, NodeName::parse(&agent.name).ok().as_ref()).await;
+                let found = finder
+                    .find(
+                        question,
+                        foreign,
+                        &token,
+                        NodeName::parse(&agent.name).ok().as_ref(),
+                    )
+                    .await;
                 postcard::to_allocvec(&found).map_err(|error| error.to_string())
             })
         })
@@ -80,12 +89,29 @@ impl Finder {
         token: &Secret,
         agent: Option<&NodeName>,
     ) -> RowsByType {
-        let (Foreign { lookup, translates_addresses }, home) = (foreign, self.copies.links().own());
-        let mut search = Search { finder: self, question, token, agent, translates_addresses, home };
+        let (
+            Foreign {
+                lookup,
+                translates_addresses,
+            },
+            home,
+        ) = (foreign, self.copies.links().own());
+        let mut search = Search {
+            finder: self,
+            question,
+            token,
+            agent,
+            translates_addresses,
+            home,
+        };
         let found = async {
             match lookup.map(|lookup| std::mem::replace(&mut search.question.lookup, lookup)) {
-                Some(Lookup::ForeignDatacenter { datacenter }) if datacenter == ALL => search.everywhere().await,
-                Some(Lookup::ForeignDatacenter { datacenter }) => search.elsewhere(&datacenter).await,
+                Some(Lookup::ForeignDatacenter { datacenter }) if datacenter == ALL => {
+                    search.everywhere().await
+                }
+                Some(Lookup::ForeignDatacenter { datacenter }) => {
+                    search.elsewhere(&datacenter).await
+                }
                 _ => match (self.acl.is_informed(), search.here().await) {
                     (is_informed, rows) if is_informed || !rows.is_empty() => rows,
                     _ if self.acl.until_informed().await => search.here().await,
@@ -93,7 +119,9 @@ impl Finder {
                 },
             }
         };
-        tokio::time::timeout(WAIT_MAX, found).await.unwrap_or_else(|_| nothing(FoundIn::Unreachable))
+        tokio::time::timeout(WAIT_MAX, found)
+            .await
+            .unwrap_or_else(|_| nothing(FoundIn::Unreachable))
     }
 }
 
@@ -109,37 +137,76 @@ impl LinkHandler for Finder {
                 .await
                 .ok()
                 .map(http_body_util::Collected::to_bytes);
-            let found = match body.and_then(|body| postcard::from_bytes::<(Question, String, bool)>(&body).ok()) {
+            let found = match body
+                .and_then(|body| postcard::from_bytes::<(Question, String, bool)>(&body).ok())
+            {
                 Some((question, token, translates_addresses)) => {
                     let token = &Secret::new(&token);
-                    Search { finder: self, question, token, agent: None, translates_addresses, home: &home }
-                        .here()
-                        .await
+                    Search {
+                        finder: self,
+                        question,
+                        token,
+                        agent: None,
+                        translates_addresses,
+                        home: &home,
+                    }
+                    .here()
+                    .await
                 }
                 None => nothing(FoundIn::Unreachable),
             };
-            Response::new(whole_body(postcard::to_allocvec(&found).expect("rows are plain data and always encode")))
+            Response::new(whole_body(
+                postcard::to_allocvec(&found).expect("rows are plain data and always encode"),
+            ))
         })
     }
 }
 
 impl Search<'_> {
     async fn here(&self) -> RowsByType {
-        let Finder { cluster, acl, copies } = self.finder;
+        let Finder {
+            cluster,
+            acl,
+            copies,
+        } = self.finder;
         let registry = cluster.registry();
-        let seen = || RegistryView::new(registry.clone(), acl.access_or_none(&registry, self.token), acl);
+        let seen = || {
+            RegistryView::new(
+                registry.clone(),
+                acl.access_or_none(&registry, self.token),
+                acl,
+            )
+        };
         let found = self.rows(seen(), copies.links().own(), None);
-        let Lookup::Query { query } = &self.question.lookup else { return found };
-        let Some(resolved) = registry.resolve_query(query).ok().flatten().filter(|_| found.is_empty()) else {
+        let Lookup::Query { query } = &self.question.lookup else {
+            return found;
+        };
+        let Some(resolved) = registry
+            .resolve_query(query)
+            .ok()
+            .flatten()
+            .filter(|_| found.is_empty())
+        else {
             return found;
         };
         let (wanted, captured) = (&resolved.query.service, &resolved.query.token.0);
-        let token = if captured.is_empty() { self.token } else { &Secret::new(captured) };
-        let Some(copy) = copies.fail_over(wanted, token).await.view else { return found };
+        let token = if captured.is_empty() {
+            self.token
+        } else {
+            &Secret::new(captured)
+        };
+        let Some(copy) = copies.fail_over(wanted, token).await.view else {
+            return found;
+        };
         self.rows(
             seen(),
             &copy.datacenter,
-            Some(copy.matching(wanted).into_iter().map(HealthyInstance::from).collect()),
+            Some(
+                copy.matching(wanted)
+                    .into_iter()
+                    .map(HealthyInstance::from)
+                    .collect(),
+            ),
         )
     }
 
@@ -152,15 +219,22 @@ impl Search<'_> {
             Lookup::Address(_) => return nothing(FoundIn::Datacenter(datacenter.to_owned())),
             // The targets of SRV records have to resolve during an outage too.
             Lookup::Node { name } => NodeName::parse(name).ok().and_then(|name| {
-                let views =
-                    copies.of_datacenter(datacenter).into_iter().filter_map(|copy| copies.view(&copy, self.token));
-                views.filter(|view| view.registry.node(&name).is_some()).min_by_key(|view| view.age)
+                let views = copies
+                    .of_datacenter(datacenter)
+                    .into_iter()
+                    .filter_map(|copy| copies.view(&copy, self.token));
+                views
+                    .filter(|view| view.registry.node(&name).is_some())
+                    .min_by_key(|view| view.age)
             }),
             _ => self.copy(datacenter).await,
         };
         match copy {
             Some(copy) => self.rows_of_copy(copy),
-            None => self.ask(datacenter).await.unwrap_or_else(|| nothing(FoundIn::Unreachable)),
+            None => self
+                .ask(datacenter)
+                .await
+                .unwrap_or_else(|| nothing(FoundIn::Unreachable)),
         }
     }
 
@@ -169,8 +243,16 @@ impl Search<'_> {
         if self.service().is_none() {
             return nothing(FoundIn::Here);
         }
-        let copies = join_all(self.finder.copies.datacenters().iter().map(|name| self.copy(name))).await;
-        let (live, stale): (Vec<_>, Vec<_>) = copies.into_iter().flatten().partition(|copy| copy.is_live);
+        let copies = join_all(
+            self.finder
+                .copies
+                .datacenters()
+                .iter()
+                .map(|name| self.copy(name)),
+        )
+        .await;
+        let (live, stale): (Vec<_>, Vec<_>) =
+            copies.into_iter().flatten().partition(|copy| copy.is_live);
         let mut parts = vec![self.here().await];
         parts.extend(live.into_iter().map(|copy| self.rows_of_copy(copy)));
         if parts.iter().all(RowsByType::is_empty) {
@@ -180,25 +262,43 @@ impl Search<'_> {
     }
 
     fn service(&self) -> Option<ServiceName> {
-        let (Lookup::Service { service, .. } | Lookup::Connect { service }) = &self.question.lookup else {
+        let (Lookup::Service { service, .. } | Lookup::Connect { service }) = &self.question.lookup
+        else {
             return None;
         };
         ServiceName::parse(ports::split(service).0).ok()
     }
 
     async fn copy(&self, datacenter: &str) -> Option<CopyView> {
-        self.finder.copies.read(datacenter, &self.service()?, self.token).await
+        self.finder
+            .copies
+            .read(datacenter, &self.service()?, self.token)
+            .await
     }
 
     async fn ask(&self, datacenter: &str) -> Option<RowsByType> {
         let rows = self.fetch(datacenter).await;
-        rows.inspect_err(|error| debug!(datacenter, %error, "a DNS lookup in another datacenter failed")).ok()
+        rows.inspect_err(
+            |error| debug!(datacenter, %error, "a DNS lookup in another datacenter failed"),
+        )
+        .ok()
     }
 
-    async fn fetch(&self, datacenter: &str) -> Result<RowsByType, Box<dyn std::error::Error + Send + Sync>> {
-        let body = postcard::to_allocvec(&(&self.question, self.token.reveal(), self.translates_addresses))?;
-        let response =
-            self.finder.copies.links().fetch(datacenter, Request::post(PATH).body(whole_body(body))?).await?;
+    async fn fetch(
+        &self,
+        datacenter: &str,
+    ) -> Result<RowsByType, Box<dyn std::error::Error + Send + Sync>> {
+        let body = postcard::to_allocvec(&(
+            &self.question,
+            self.token.reveal(),
+            self.translates_addresses,
+        ))?;
+        let response = self
+            .finder
+            .copies
+            .links()
+            .fetch(datacenter, Request::post(PATH).body(whole_body(body))?)
+            .await?;
         if !response.status().is_success() {
             return Err(format!("status {}", response.status()).into());
         }
@@ -206,25 +306,60 @@ impl Search<'_> {
     }
 
     fn rows_of_copy(&self, copy: CopyView) -> RowsByType {
-        self.rows(RegistryView::new(copy.registry, copy.access, &self.finder.acl), &copy.datacenter, None)
+        self.rows(
+            RegistryView::new(copy.registry, copy.access, &self.finder.acl),
+            &copy.datacenter,
+            None,
+        )
     }
 
     /// The rows in a registry, or with `instead` those instances.
-    fn rows(&self, seen: RegistryView, datacenter: &str, instead: Option<Arc<[HealthyInstance]>>) -> RowsByType {
-        let Question { lookup, only_passing, service_ttl, client } = &self.question;
-        let settings = Settings { service_ttl: service_ttl.clone(), ..Settings::default() };
+    fn rows(
+        &self,
+        seen: RegistryView,
+        datacenter: &str,
+        instead: Option<Arc<[HealthyInstance]>>,
+    ) -> RowsByType {
+        let Question {
+            lookup,
+            only_passing,
+            service_ttl,
+            client,
+        } = &self.question;
+        let settings = Settings {
+            service_ttl: service_ttl.clone(),
+            ..Settings::default()
+        };
         let mut rows = InstanceCache::new(seen, *only_passing);
         let mut healthy = instead.unwrap_or_else(|| rows.healthy(lookup));
         let translates = self.translates_addresses && datacenter != self.home;
         if translates {
             healthy = healthy.iter().map(HealthyInstance::for_wan).collect();
         }
-        let (asker, dice) = (Asker { agent: self.agent, address: Some(*client) }, fastrand::Rng::new());
+        let (asker, dice) = (
+            Asker {
+                agent: self.agent,
+                address: Some(*client),
+            },
+            fastrand::Rng::new(),
+        );
         let found = RowsByType::new(|kind| {
-            match find_rows(rows.seen(), &settings, lookup, kind, &healthy, asker, &mut dice.clone()) {
+            match find_rows(
+                rows.seen(),
+                &settings,
+                lookup,
+                kind,
+                &healthy,
+                asker,
+                &mut dice.clone(),
+            ) {
                 Found::Node(row) if translates => {
-                    let node = NodeName::parse(row.name).ok().and_then(|name| rows.seen().registry.node(&name));
-                    node.map_or(FoundRows::Nothing, |node| Found::Node(node_row(&node_for_wan(node), None)).into())
+                    let node = NodeName::parse(row.name)
+                        .ok()
+                        .and_then(|name| rows.seen().registry.node(&name));
+                    node.map_or(FoundRows::Nothing, |node| {
+                        Found::Node(node_row(&node_for_wan(node), None)).into()
+                    })
                 }
                 found => found.into(),
             }

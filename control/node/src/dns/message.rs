@@ -1,4 +1,5 @@
-//! The messages by which a client agent has a server find the rows for a name. Pure, so that a fuzz target can include them.
+//! The messages by which a client agent has a server find the rows for a name. Pure, so that a fuzz
+//! target can include them.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -26,8 +27,14 @@ pub(super) struct Foreign {
 }
 
 /// Decodes a part at the end of a message, which earlier releases leave out.
-pub(super) fn appended<T: Default + serde::de::DeserializeOwned>(rest: &[u8]) -> postcard::Result<T> {
-    if rest.is_empty() { Ok(T::default()) } else { postcard::from_bytes(rest) }
+pub(super) fn appended<T: Default + serde::de::DeserializeOwned>(
+    rest: &[u8],
+) -> postcard::Result<T> {
+    if rest.is_empty() {
+        Ok(T::default())
+    } else {
+        postcard::from_bytes(rest)
+    }
 }
 
 /// Where rows were found.
@@ -46,10 +53,17 @@ pub(super) enum FoundIn {
 pub enum FoundRows {
     Nothing,
     Node(FoundNode),
-    Instances { rows: Vec<FoundInstance>, order: Order, ttl: u32 },
+    Instances {
+        rows: Vec<FoundInstance>,
+        order: Order,
+        ttl: u32,
+    },
     Servers(Vec<FoundNode>),
     Address(IpAddr),
-    Names { nodes: Vec<Text>, services: Vec<Text> },
+    Names {
+        nodes: Vec<Text>,
+        services: Vec<Text>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -79,8 +93,13 @@ pub(super) struct RowsByType {
 impl RowsByType {
     pub(super) fn new(find: impl Fn(RecordType) -> FoundRows) -> RowsByType {
         let main = find(RecordType::Any);
-        let tagged = [RecordType::A, RecordType::Aaaa].map(|kind| Some(find(kind)).filter(|rows| *rows != main));
-        RowsByType { main, tagged, place: FoundIn::Here }
+        let tagged = [RecordType::A, RecordType::Aaaa]
+            .map(|kind| Some(find(kind)).filter(|rows| *rows != main));
+        RowsByType {
+            main,
+            tagged,
+            place: FoundIn::Here,
+        }
     }
 
     pub(super) fn found_in(self, place: FoundIn) -> RowsByType {
@@ -88,10 +107,12 @@ impl RowsByType {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        matches!(&self.main, FoundRows::Instances { rows, .. } if rows.is_empty()) || self.main == FoundRows::Nothing
+        matches!(&self.main, FoundRows::Instances { rows, .. } if rows.is_empty())
+            || self.main == FoundRows::Nothing
     }
 
-    /// Unites instances of several datacenters. SRV records then name their addresses, because node names may repeat.
+    /// Unites instances of several datacenters. SRV records then name their addresses, because node
+    /// names may repeat.
     pub(super) fn united(parts: &[RowsByType]) -> RowsByType {
         RowsByType::new(|kind| {
             let (mut all, mut common_ttl) = (Vec::new(), 0);
@@ -107,14 +128,22 @@ impl RowsByType {
                     row.address = of_node;
                 }
             }
-            FoundRows::Instances { rows: all, order: Order::Shuffled, ttl: common_ttl }
+            FoundRows::Instances {
+                rows: all,
+                order: Order::Shuffled,
+                ttl: common_ttl,
+            }
         })
     }
 
     pub(super) fn decode(bytes: &[u8]) -> postcard::Result<RowsByType> {
         let (main, rest) = postcard::take_from_bytes(bytes)?;
         let (tagged, place) = appended(rest)?;
-        Ok(RowsByType { main, tagged, place })
+        Ok(RowsByType {
+            main,
+            tagged,
+            place,
+        })
     }
 
     pub(super) fn of(&self, record_type: RecordType) -> Found<'_> {
@@ -137,13 +166,29 @@ impl RowsByType {
 impl FoundRows {
     /// These instances, as far as a later response for their whole service still lists them.
     pub(super) fn still_in(&self, later: &FoundRows) -> FoundRows {
-        let (FoundRows::Instances { rows, .. }, FoundRows::Instances { rows: listed, order, ttl }) = (self, later)
+        let (
+            FoundRows::Instances { rows, .. },
+            FoundRows::Instances {
+                rows: listed,
+                order,
+                ttl,
+            },
+        ) = (self, later)
         else {
             return FoundRows::Nothing;
         };
-        let own: HashSet<_> = rows.iter().map(|row| (&row.node.name, &row.address, row.port)).collect();
-        let rows = listed.iter().filter(|row| own.contains(&(&row.node.name, &row.address, row.port)));
-        FoundRows::Instances { rows: rows.cloned().collect(), order: *order, ttl: *ttl }
+        let own: HashSet<_> = rows
+            .iter()
+            .map(|row| (&row.node.name, &row.address, row.port))
+            .collect();
+        let rows = listed
+            .iter()
+            .filter(|row| own.contains(&(&row.node.name, &row.address, row.port)));
+        FoundRows::Instances {
+            rows: rows.cloned().collect(),
+            order: *order,
+            ttl: *ttl,
+        }
     }
 
     /// Borrows the rows as a [`Found`].
@@ -151,10 +196,14 @@ impl FoundRows {
         match self {
             FoundRows::Nothing => Found::Nothing,
             FoundRows::Node(node) => Found::Node(node.as_row()),
-            FoundRows::Instances { rows, order, ttl } => {
-                Found::Instances { rows: rows.iter().map(FoundInstance::as_row).collect(), order: *order, ttl: *ttl }
+            FoundRows::Instances { rows, order, ttl } => Found::Instances {
+                rows: rows.iter().map(FoundInstance::as_row).collect(),
+                order: *order,
+                ttl: *ttl,
+            },
+            FoundRows::Servers(nodes) => {
+                Found::Servers(nodes.iter().map(FoundNode::as_row).collect())
             }
-            FoundRows::Servers(nodes) => Found::Servers(nodes.iter().map(FoundNode::as_row).collect()),
             FoundRows::Address(address) => Found::Address(*address),
             FoundRows::Names { nodes, services } => Found::Names {
                 nodes: nodes.iter().map(|name| &**name).collect(),
@@ -169,10 +218,14 @@ impl From<Found<'_>> for FoundRows {
         match found {
             Found::Nothing => FoundRows::Nothing,
             Found::Node(node) => FoundRows::Node(node.into()),
-            Found::Instances { rows, order, ttl } => {
-                FoundRows::Instances { rows: rows.into_iter().map(FoundInstance::from).collect(), order, ttl }
+            Found::Instances { rows, order, ttl } => FoundRows::Instances {
+                rows: rows.into_iter().map(FoundInstance::from).collect(),
+                order,
+                ttl,
+            },
+            Found::Servers(nodes) => {
+                FoundRows::Servers(nodes.into_iter().map(FoundNode::from).collect())
             }
-            Found::Servers(nodes) => FoundRows::Servers(nodes.into_iter().map(FoundNode::from).collect()),
             Found::Address(address) => FoundRows::Address(address),
             Found::Names { nodes, services } => FoundRows::Names {
                 nodes: nodes.into_iter().map(Text::from).collect(),
@@ -184,26 +237,54 @@ impl From<Found<'_>> for FoundRows {
 
 impl FoundNode {
     fn as_row(&self) -> NodeRow<'_> {
-        NodeRow { name: &self.name, address: &self.address, meta: &self.meta }
+        NodeRow {
+            name: &self.name,
+            address: &self.address,
+            meta: &self.meta,
+        }
     }
 }
 
 impl From<NodeRow<'_>> for FoundNode {
     fn from(row: NodeRow<'_>) -> FoundNode {
-        FoundNode { name: row.name.into(), address: row.address.into(), meta: row.meta.clone() }
+        FoundNode {
+            name: row.name.into(),
+            address: row.address.into(),
+            meta: row.meta.clone(),
+        }
     }
 }
 
 impl FoundInstance {
     fn as_row(&self) -> InstanceRow<'_> {
-        let FoundInstance { node, address, port, weight } = self;
-        InstanceRow { node: node.as_row(), address, port: *port, weight: *weight }
+        let FoundInstance {
+            node,
+            address,
+            port,
+            weight,
+        } = self;
+        InstanceRow {
+            node: node.as_row(),
+            address,
+            port: *port,
+            weight: *weight,
+        }
     }
 }
 
 impl From<InstanceRow<'_>> for FoundInstance {
     fn from(row: InstanceRow<'_>) -> FoundInstance {
-        let InstanceRow { node, address, port, weight } = row;
-        FoundInstance { node: node.into(), address: address.into(), port, weight }
+        let InstanceRow {
+            node,
+            address,
+            port,
+            weight,
+        } = row;
+        FoundInstance {
+            node: node.into(),
+            address: address.into(),
+            port,
+            weight,
+        }
     }
 }

@@ -28,18 +28,29 @@ pub enum Reply {
 /// The reason, if there is no response.
 pub async fn ask(host: &str, port: u16, name: &str) -> Result<Reply, String> {
     let exchange = tokio::time::timeout(ANSWER_MAX, exchange(host, port, name));
-    exchange.await.unwrap_or_else(|_| Err(format!("no response within {}s", ANSWER_MAX.as_secs())))
+    exchange
+        .await
+        .unwrap_or_else(|_| Err(format!("no response within {}s", ANSWER_MAX.as_secs())))
 }
 
 async fn exchange(host: &str, port: u16, name: &str) -> Result<Reply, String> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let found = lookup_host((host, port)).await.map_err(|error| error.to_string())?.next();
+    let found = lookup_host((host, port))
+        .await
+        .map_err(|error| error.to_string())?
+        .next();
     let server = found.ok_or_else(|| format!("{host} has no address"))?;
     let mut question = Message::query();
-    question.add_query(Query::query(Name::from_ascii(name).map_err(|error| error.to_string())?, RecordType::A));
+    question.add_query(Query::query(
+        Name::from_ascii(name).map_err(|error| error.to_string())?,
+        RecordType::A,
+    ));
     let bytes = question.to_vec().map_err(|error| error.to_string())?;
-    let reply = send(server, &bytes).await.map_err(|error| error.to_string())?;
-    let reply = Message::from_vec(&reply).map_err(|error| format!("malformed response: {error}"))?;
+    let reply = send(server, &bytes)
+        .await
+        .map_err(|error| error.to_string())?;
+    let reply =
+        Message::from_vec(&reply).map_err(|error| format!("malformed response: {error}"))?;
     Ok(match reply.metadata.response_code {
         ResponseCode::NoError => Reply::Addresses(reply.answers.len()),
         code => Reply::Refused(code.to_string()),
@@ -47,7 +58,11 @@ async fn exchange(host: &str, port: u16, name: &str) -> Result<Reply, String> {
 }
 
 async fn send(server: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
-    let own = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+    let own = if server.is_ipv4() {
+        "0.0.0.0:0"
+    } else {
+        "[::]:0"
+    };
     let socket = UdpSocket::bind(own).await?;
     socket.connect(server).await?;
     socket.send(question).await?;

@@ -1,8 +1,9 @@
-//! Forwards queries to other DNS servers: for names outside the zone, and for addresses of external host names in
-//! responses.
+//! Forwards queries to other DNS servers: for names outside the zone, and for addresses of external
+//! host names in responses.
 //!
-//! A query for a name outside the zone is forwarded unchanged over its own transport, and so is the response. Recursors
-//! are asked one after the other until one responds to the query or reports that the name does not exist.
+//! A query for a name outside the zone is forwarded unchanged over its own transport, and so is the
+//! response. Recursors are asked one after the other until one responds to the query or reports
+//! that the name does not exist.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -32,7 +33,8 @@ const DEPTH_MAX: usize = 3;
 const PLAIN_RECORDS_MAX: usize = 5;
 /// The maximum number of records that one host name adds to any other response.
 const RECORDS_MAX: usize = 64;
-/// The maximum number of host names resolved for one response; the others are returned without addresses.
+/// The maximum number of host names resolved for one response; the others are returned without
+/// addresses.
 const HOSTS_MAX: usize = 16;
 
 /// Completes a query that needs other servers. Returns the response, or `None` if there is none.
@@ -43,15 +45,19 @@ pub(super) async fn finish(
     carrier: Carrier,
     step: Step,
 ) -> Option<Vec<u8>> {
-    let Read::Request(request) = read(message) else { return None };
+    let Read::Request(request) = read(message) else {
+        return None;
+    };
     let step = match (step, &shared.remote) {
-        (Step::Ask(client), Some(remote)) => match remote.find(&shared.options, &request.name, client).await {
-            Some(rows) => responder.answer_from(&request, carrier, &rows),
-            None => {
-                responder.fail(&request);
-                Step::Send
+        (Step::Ask(client), Some(remote)) => {
+            match remote.find(&shared.options, &request.name, client).await {
+                Some(rows) => responder.answer_from(&request, carrier, &rows),
+                None => {
+                    responder.fail(&request);
+                    Step::Send
+                }
             }
-        },
+        }
         (step, _) => step,
     };
     match step {
@@ -61,7 +67,9 @@ pub(super) async fn finish(
             add(&shared.counters.forwarded);
             match ask(shared, message, &request, carrier).await {
                 Some(reply) if reply.len() <= transport(&request, carrier).size_max() => {
-                    shared.counters.count(Some(request.record_type), response_code(&reply));
+                    shared
+                        .counters
+                        .count(Some(request.record_type), response_code(&reply));
                     return Some(reply);
                 }
                 Some(reply) => responder.truncate(&request, response_code(&reply)),
@@ -70,7 +78,11 @@ pub(super) async fn finish(
         }
         Step::Resolve(mut reply) => {
             let hosts: Vec<Text> = reply.hosts().iter().take(HOSTS_MAX).cloned().collect();
-            let records_max = if request.edns.is_none() { PLAIN_RECORDS_MAX } else { RECORDS_MAX };
+            let records_max = if request.edns.is_none() {
+                PLAIN_RECORDS_MAX
+            } else {
+                RECORDS_MAX
+            };
             for host in hosts {
                 let mut records = resolve(shared, responder, &host, request.record_type).await;
                 records.truncate(records_max);
@@ -83,9 +95,18 @@ pub(super) async fn finish(
 }
 
 /// Resolves a host name: within the zone first, then with the recursors.
-async fn resolve(shared: &Shared, responder: &mut Responder, host: &str, asked: RecordType) -> Vec<Record> {
+async fn resolve(
+    shared: &Shared,
+    responder: &mut Responder,
+    host: &str,
+    asked: RecordType,
+) -> Vec<Record> {
     // Targets of SRV records need addresses.
-    let asked = if asked == RecordType::Aaaa { RecordType::Aaaa } else { RecordType::A };
+    let asked = if asked == RecordType::Aaaa {
+        RecordType::Aaaa
+    } else {
+        RecordType::A
+    };
     let mut found = Vec::new();
     let mut host = Text::from(host);
     for _ in 0..DEPTH_MAX {
@@ -95,7 +116,10 @@ async fn resolve(shared: &Shared, responder: &mut Responder, host: &str, asked: 
         }
         let reply: Reply = match &shared.remote {
             Some(remote) => {
-                let Some(rows) = remote.find(&shared.options, &host, Ipv4Addr::UNSPECIFIED.into()).await else {
+                let Some(rows) = remote
+                    .find(&shared.options, &host, Ipv4Addr::UNSPECIFIED.into())
+                    .await
+                else {
                     break;
                 };
                 responder.own_records_from(&host, asked, &rows)
@@ -116,24 +140,40 @@ async fn resolve(shared: &Shared, responder: &mut Responder, host: &str, asked: 
 
 /// Asks the recursors for the addresses of a host.
 async fn look_up(shared: &Shared, host: &str, asked: RecordType) -> Vec<Record> {
-    let Ok(name) = Name::from_ascii(host) else { return Vec::new() };
+    let Ok(name) = Name::from_ascii(host) else {
+        return Vec::new();
+    };
     let wanted = WireType::from(asked.code());
     let mut message = Message::query();
     message.metadata.recursion_desired = true;
     message.add_query(Query::query(name, wanted));
-    let Ok(message) = message.to_vec() else { return Vec::new() };
-    let Read::Request(request) = read(&message) else { return Vec::new() };
+    let Ok(message) = message.to_vec() else {
+        return Vec::new();
+    };
+    let Read::Request(request) = read(&message) else {
+        return Vec::new();
+    };
     add(&shared.counters.forwarded);
-    let Some(reply) = ask(shared, &message, &request, Carrier::Udp).await else { return Vec::new() };
-    let Ok(reply) = Message::from_vec(&reply) else { return Vec::new() };
+    let Some(reply) = ask(shared, &message, &request, Carrier::Udp).await else {
+        return Vec::new();
+    };
+    let Ok(reply) = Message::from_vec(&reply) else {
+        return Vec::new();
+    };
     let usable = |record: hickory_proto::rr::Record| {
         let data = match record.data {
             RData::A(address) if asked == RecordType::A => RecordData::A(Ipv4Addr::from(address)),
-            RData::AAAA(address) if asked == RecordType::Aaaa => RecordData::Aaaa(Ipv6Addr::from(address)),
+            RData::AAAA(address) if asked == RecordType::Aaaa => {
+                RecordData::Aaaa(Ipv6Addr::from(address))
+            }
             RData::CNAME(target) => RecordData::Cname(plain(&target.0)?),
             _ => return None,
         };
-        Some(Record { name: plain(&record.name)?, ttl: record.ttl, data })
+        Some(Record {
+            name: plain(&record.name)?,
+            ttl: record.ttl,
+            data,
+        })
     };
     reply.answers.into_iter().filter_map(usable).collect()
 }
@@ -141,17 +181,24 @@ async fn look_up(shared: &Shared, host: &str, asked: RecordType) -> Vec<Record> 
 /// A name as text; `None` if it would need escapes.
 fn plain(name: &Name) -> Option<Text> {
     let text = name.to_ascii();
-    (!text.contains('\\') && text.len() > 1).then(|| format!("{}.", text.strip_suffix('.').unwrap_or(&text)).into())
+    (!text.contains('\\') && text.len() > 1)
+        .then(|| format!("{}.", text.strip_suffix('.').unwrap_or(&text)).into())
 }
 
 /// Forwards a query and returns the first conclusive response, with the id of the query.
-async fn ask(shared: &Shared, message: &[u8], request: &Request<'_>, carrier: Carrier) -> Option<Vec<u8>> {
+async fn ask(
+    shared: &Shared,
+    message: &[u8],
+    request: &Request<'_>,
+    carrier: Carrier,
+) -> Option<Vec<u8>> {
     let mut recursors = shared.options.recursors.clone();
     if shared.options.recursor_strategy == RecursorStrategy::Random {
         fastrand::shuffle(&mut recursors);
     }
     for recursor in recursors {
-        // A random id and a new port for each query make forged responses harder (RFC 5452 section 9.2).
+        // A random id and a new port for each query make forged responses harder (RFC 5452 section
+        // 9.2).
         let id = random_id();
         let mut passed = message.to_vec();
         passed.get_mut(..2)?.copy_from_slice(&id.to_be_bytes());
@@ -159,7 +206,9 @@ async fn ask(shared: &Shared, message: &[u8], request: &Request<'_>, carrier: Ca
         let failure = match timeout(shared.options.recursor_timeout, exchange).await {
             Ok(Ok(mut reply)) => {
                 if matches!(response_code(&reply), Code::NO_ERROR | Code::NX_DOMAIN) {
-                    reply.get_mut(..2)?.copy_from_slice(&request.id.to_be_bytes());
+                    reply
+                        .get_mut(..2)?
+                        .copy_from_slice(&request.id.to_be_bytes());
                     return Some(reply);
                 }
                 io::Error::other("the recursor returned an error code")
@@ -167,7 +216,11 @@ async fn ask(shared: &Shared, message: &[u8], request: &Request<'_>, carrier: Ca
             Ok(Err(error)) => error,
             Err(elapsed) => elapsed.into(),
         };
-        debug!(%recursor, error = &failure as &dyn std::error::Error, "recursor failed; trying the next one");
+        debug!(
+            %recursor,
+            error = &failure as &dyn std::error::Error,
+            "recursor failed; trying the next one"
+        );
     }
     None
 }
@@ -208,7 +261,10 @@ async fn exchange(
             if read_frame(&mut stream, &mut reply).await? && is_answer_to(&reply, id, question) {
                 return Ok(reply);
             }
-            Err(io::Error::new(io::ErrorKind::InvalidData, "the response belongs to another query"))
+            Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the response belongs to another query",
+            ))
         }
     }
 }

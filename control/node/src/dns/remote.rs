@@ -1,5 +1,6 @@
-//! Finds the rows that this node's registry lacks. A client agent has a server find them. While no server responds,
-//! it serves the last rows, unless the DNS token or its permissions have changed since.
+//! Finds the rows that this node's registry lacks. A client agent has a server find them. While no
+//! server responds, it serves the last rows, unless the DNS token or its permissions have changed
+//! since.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -41,7 +42,10 @@ struct LastRows {
 
 impl Remote {
     pub(super) fn new(finder: Finder) -> Remote {
-        Remote { finder, last: Mutex::new(Cache::new(REMEMBERED_MAX)) }
+        Remote {
+            finder,
+            last: Mutex::new(Cache::new(REMEMBERED_MAX)),
+        }
     }
 
     /// Whether this node's registry lacks the rows for a name.
@@ -58,7 +62,12 @@ impl Remote {
     }
 
     /// The rows for a name; `None` if no server responds and the name was not looked up before.
-    pub(super) async fn find(&self, options: &DnsOptions, name: &str, client: IpAddr) -> Option<Arc<RowsByType>> {
+    pub(super) async fn find(
+        &self,
+        options: &DnsOptions,
+        name: &str,
+        client: IpAddr,
+    ) -> Option<Arc<RowsByType>> {
         let lookup = options.zone.lookup(name).lookup;
         let there = match &lookup {
             Lookup::ForeignDatacenter { datacenter } => {
@@ -66,7 +75,10 @@ impl Remote {
             }
             _ => None,
         };
-        let foreign = Foreign { lookup: there.clone(), translates_addresses: options.translates_addresses };
+        let foreign = Foreign {
+            lookup: there.clone(),
+            translates_addresses: options.translates_addresses,
+        };
         let question = Question {
             lookup: lookup.clone(),
             only_passing: options.only_passing,
@@ -75,7 +87,10 @@ impl Remote {
         };
         let token = self.finder.acl.dns_token();
         if self.finder.cluster.is_server() {
-            let rows = self.finder.find(question, foreign, &token, options.node.as_ref()).await;
+            let rows = self
+                .finder
+                .find(question, foreign, &token, options.node.as_ref())
+                .await;
             return (rows.place != FoundIn::Unreachable).then(|| Arc::new(rows));
         }
         let question = postcard::to_allocvec(&(question, foreign)).ok()?;
@@ -85,13 +100,21 @@ impl Remote {
             let rights = self.rights();
             let rows = self.finder.cluster.look_up(&token, &question).await;
             let rows = rows.map_err(|error| error.to_string());
-            match rows.and_then(|rows| RowsByType::decode(&rows).map_err(|error| error.to_string())) {
+            match rows.and_then(|rows| RowsByType::decode(&rows).map_err(|error| error.to_string()))
+            {
                 Ok(rows) if rows.place == FoundIn::Unreachable => break,
                 Ok(rows) => {
                     let rows = Arc::new(rows);
                     let mut last = self.last.lock();
                     if last.get(lookup).is_none_or(|last| last.asked <= asked) {
-                        last.insert(lookup.clone(), LastRows { rows: rows.clone(), asked, rights });
+                        last.insert(
+                            lookup.clone(),
+                            LastRows {
+                                rows: rows.clone(),
+                                asked,
+                                rights,
+                            },
+                        );
                     }
                     return Some(rows);
                 }
@@ -101,13 +124,23 @@ impl Remote {
         self.remembered(lookup)
     }
 
-    /// The last rows for a name. Those for a tag leave out the instances that the whole service has lost since.
+    /// The last rows for a name. Those for a tag leave out the instances that the whole service has
+    /// lost since.
     fn remembered(&self, lookup: &Name) -> Option<Arc<RowsByType>> {
         let rights = self.rights();
         let all = self.last.lock();
         let last = all.get(lookup).filter(|last| last.rights == rights)?;
-        if let Lookup::Service { service, tag: Some(_) } = &lookup.0
-            && let Some(whole) = all.get(&(Lookup::Service { service: service.clone(), tag: None }, None))
+        if let Lookup::Service {
+            service,
+            tag: Some(_),
+        } = &lookup.0
+            && let Some(whole) = all.get(&(
+                Lookup::Service {
+                    service: service.clone(),
+                    tag: None,
+                },
+                None,
+            ))
             && whole.asked > last.asked
         {
             return Some(Arc::new(last.rows.still_in(&whole.rows)));
@@ -119,7 +152,11 @@ impl Remote {
         let token = self.finder.acl.dns_token();
         (
             token.hash(),
-            self.finder.acl.access_or_none(&self.finder.cluster.registry(), &token).fingerprint().map(str::to_owned),
+            self.finder
+                .acl
+                .access_or_none(&self.finder.cluster.registry(), &token)
+                .fingerprint()
+                .map(str::to_owned),
         )
     }
 }

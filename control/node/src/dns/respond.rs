@@ -1,13 +1,15 @@
 //! Responds to DNS messages from the registry without waiting.
 //!
-//! A query that needs other servers is returned as a [`Step`] and completed by `recursor`. Each socket task has its own
-//! [`Responder`], so there are no locks.
+//! A query that needs other servers is returned as a [`Step`] and completed by `recursor`. Each
+//! socket task has its own [`Responder`], so there are no locks.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use callboard_proto::dns::{Asked, Found, Lookup, Query, RecordType, Reply, Transport, Zone, answer};
+use callboard_proto::dns::{
+    Asked, Found, Lookup, Query, RecordType, Reply, Transport, Zone, answer,
+};
 use callboard_registry::prepared_query::{Asker, has_failover};
 
 use super::context::{Shared, Source};
@@ -81,14 +83,23 @@ impl Responder {
         let (step, record_type) = self.step(message, carrier, from);
         if let (Step::Send, Some(record_type)) = (&step, record_type) {
             let is_reverse = record_type == RecordType::Ptr;
-            let timings = if is_reverse { &self.counters.addresses } else { &self.counters.names };
+            let timings = if is_reverse {
+                &self.counters.addresses
+            } else {
+                &self.counters.names
+            };
             timings.record(begun);
         }
         step
     }
 
     /// Returns the type of a readable question, too.
-    fn step(&mut self, message: &[u8], carrier: Carrier, from: IpAddr) -> (Step, Option<RecordType>) {
+    fn step(
+        &mut self,
+        message: &[u8],
+        carrier: Carrier,
+        from: IpAddr,
+    ) -> (Step, Option<RecordType>) {
         let request = match read(message) {
             Read::Request(request) => request,
             Read::Rejected(rejected) => return (self.reject(&rejected), None),
@@ -97,7 +108,10 @@ impl Responder {
                 return (Step::Ignore, None);
             }
         };
-        (self.answer(&request, carrier, from), Some(request.record_type))
+        (
+            self.answer(&request, carrier, from),
+            Some(request.record_type),
+        )
     }
 
     fn answer(&mut self, request: &Request<'_>, carrier: Carrier, from: IpAddr) -> Step {
@@ -106,7 +120,11 @@ impl Responder {
         if asked.lookup == Lookup::OutsideDomain && !options.recursors.is_empty() {
             return Step::Forward;
         }
-        if self.remote.as_ref().is_some_and(|remote| remote.knows_more(&asked.lookup)) {
+        if self
+            .remote
+            .as_ref()
+            .is_some_and(|remote| remote.knows_more(&asked.lookup))
+        {
             return Step::Ask(from);
         }
         let view = (self.source)();
@@ -124,10 +142,29 @@ impl Responder {
         {
             return Step::Ask(from);
         }
-        let asker = Asker { agent: options.node.as_ref(), address: Some(from) };
+        let asker = Asker {
+            agent: options.node.as_ref(),
+            address: Some(from),
+        };
         let (seen, dice) = (self.rows.seen(), &mut self.random);
-        let found = find_rows(seen, &options.settings, &asked.lookup, request.record_type, &healthy, asker, dice);
-        match compose(&options, &options.zone, request, carrier, &asked, found, self.random.u64(..)) {
+        let found = find_rows(
+            seen,
+            &options.settings,
+            &asked.lookup,
+            request.record_type,
+            &healthy,
+            asker,
+            dice,
+        );
+        match compose(
+            &options,
+            &options.zone,
+            request,
+            carrier,
+            &asked,
+            found,
+            self.random.u64(..),
+        ) {
             Ok(reply) => {
                 self.send(request, carrier, reply);
                 Step::Send
@@ -137,10 +174,23 @@ impl Responder {
     }
 
     /// Responds to a message from rows that a server found.
-    pub(super) fn answer_from(&mut self, request: &Request<'_>, carrier: Carrier, rows: &RowsByType) -> Step {
+    pub(super) fn answer_from(
+        &mut self,
+        request: &Request<'_>,
+        carrier: Carrier,
+        rows: &RowsByType,
+    ) -> Step {
         let options = self.options.clone();
         let (asked, zone) = asked_for(&options.zone, &request.name, rows);
-        match compose(&options, &zone, request, carrier, &asked, rows.of(request.record_type), self.random.u64(..)) {
+        match compose(
+            &options,
+            &zone,
+            request,
+            carrier,
+            &asked,
+            rows.of(request.record_type),
+            self.random.u64(..),
+        ) {
             Ok(reply) => {
                 self.send(request, carrier, reply);
                 Step::Send
@@ -155,21 +205,55 @@ impl Responder {
         let asked = options.zone.lookup(host);
         self.rows.update((self.source)());
         let healthy = self.rows.healthy(&asked.lookup);
-        let asker = Asker { agent: options.node.as_ref(), address: None };
+        let asker = Asker {
+            agent: options.node.as_ref(),
+            address: None,
+        };
         let (seen, dice) = (self.rows.seen(), &mut self.random);
-        let found = find_rows(seen, &options.settings, &asked.lookup, record_type, &healthy, asker, dice);
+        let found = find_rows(
+            seen,
+            &options.settings,
+            &asked.lookup,
+            record_type,
+            &healthy,
+            asker,
+            dice,
+        );
         let random = self.random.u64(..);
-        let query = Query { name: host, record_type, transport: Transport::Tcp, random, serial: serial() };
+        let query = Query {
+            name: host,
+            record_type,
+            transport: Transport::Tcp,
+            random,
+            serial: serial(),
+        };
         answer(&options.zone, &options.settings, &query, &asked, found)
     }
 
     /// The records of a host name, from rows that a server found.
-    pub(super) fn own_records_from(&mut self, host: &str, record_type: RecordType, rows: &RowsByType) -> Reply {
+    pub(super) fn own_records_from(
+        &mut self,
+        host: &str,
+        record_type: RecordType,
+        rows: &RowsByType,
+    ) -> Reply {
         let options = self.options.clone();
         let random = self.random.u64(..);
-        let query = Query { name: host, record_type, transport: Transport::Tcp, random, serial: serial() };
+        let query = Query {
+            name: host,
+            record_type,
+            transport: Transport::Tcp,
+            random,
+            serial: serial(),
+        };
         let (asked, zone) = asked_for(&options.zone, host, rows);
-        answer(&zone, &options.settings, &query, &asked, rows.of(record_type))
+        answer(
+            &zone,
+            &options.settings,
+            &query,
+            &asked,
+            rows.of(record_type),
+        )
     }
 
     /// Writes a response, truncated to fit, and counts it.
@@ -184,7 +268,10 @@ impl Responder {
         let mut measured = 0;
         let flags = |truncated| if truncated { flag::TRUNCATED } else { 0 };
         let writer = &mut self.writer;
-        let head = Head { flags: head.flags | flags(reply.truncated), ..head };
+        let head = Head {
+            flags: head.flags | flags(reply.truncated),
+            ..head
+        };
         let mut length = 0;
         reply.trim(size_max, |view| {
             measured += 1;
@@ -193,12 +280,18 @@ impl Responder {
         });
         // If the first attempt fitted, it is already written.
         if measured > 1 || length > size_max {
-            let head = Head { flags: head.flags | flags(reply.truncated), ..head };
+            let head = Head {
+                flags: head.flags | flags(reply.truncated),
+                ..head
+            };
             length = self.writer.reply(&head, reply.view());
         }
         if length > size_max {
             // With an extremely long domain, even a response without records may be too long.
-            self.writer.bare(&Head { flags: head.flags | flag::TRUNCATED, ..head });
+            self.writer.bare(&Head {
+                flags: head.flags | flag::TRUNCATED,
+                ..head
+            });
         }
         if reply.truncated || reply.view().answers().len() < whole || length > size_max {
             add(&self.counters.truncated);
@@ -208,7 +301,10 @@ impl Responder {
 
     /// Writes a SERVFAIL response.
     pub(super) fn fail(&mut self, request: &Request<'_>) {
-        let head = Head { code: Code::SERV_FAIL, ..self.head(request) };
+        let head = Head {
+            code: Code::SERV_FAIL,
+            ..self.head(request)
+        };
         self.writer.bare(&head);
         self.counters.count(Some(request.record_type), head.code);
     }
@@ -216,7 +312,11 @@ impl Responder {
     /// Writes a truncated response without records, so that the client retries over TCP.
     pub(super) fn truncate(&mut self, request: &Request<'_>, code: Code) {
         let head = self.head(request);
-        self.writer.bare(&Head { code, flags: head.flags | flag::TRUNCATED, ..head });
+        self.writer.bare(&Head {
+            code,
+            flags: head.flags | flag::TRUNCATED,
+            ..head
+        });
         add(&self.counters.truncated);
         self.counters.count(Some(request.record_type), code);
     }
@@ -245,9 +345,14 @@ impl Responder {
         }
     }
 
-    /// The flags of every response: two are copied from the query, one says whether recursion is available.
+    /// The flags of every response: two are copied from the query, one says whether recursion is
+    /// available.
     fn flags(&self, asked: u16) -> u16 {
-        let recurses = if self.options.recursors.is_empty() { 0 } else { flag::RECURSION_AVAILABLE };
+        let recurses = if self.options.recursors.is_empty() {
+            0
+        } else {
+            flag::RECURSION_AVAILABLE
+        };
         (asked & (flag::RECURSION_DESIRED | flag::CHECKING_DISABLED)) | recurses
     }
 }
@@ -255,7 +360,9 @@ impl Responder {
 /// What a name means where its rows were found, and the zone that names their nodes.
 fn asked_for<'z>(own: &'z Zone, name: &str, rows: &RowsByType) -> (Asked<'z>, Zone) {
     let mut asked = own.lookup(name);
-    let FoundIn::Datacenter(origin) = &rows.place else { return (asked, own.clone()) };
+    let FoundIn::Datacenter(origin) = &rows.place else {
+        return (asked, own.clone());
+    };
     if let Lookup::ForeignDatacenter { datacenter } = &asked.lookup {
         asked.lookup = own.in_datacenter(datacenter).lookup(name).lookup;
     }
@@ -273,7 +380,9 @@ fn compose(
     random: u64,
 ) -> Result<Reply, Step> {
     let recurses = !options.recursors.is_empty();
-    if recurses && matches!(&found, Found::Names { nodes, services } if nodes.is_empty() && services.is_empty()) {
+    if recurses
+        && matches!(&found, Found::Names { nodes, services } if nodes.is_empty() && services.is_empty())
+    {
         return Err(Step::Forward);
     }
     let query = Query {
@@ -284,7 +393,9 @@ fn compose(
         serial: serial(),
     };
     let reply = answer(zone, &options.settings, &query, asked, found);
-    if request.record_type != RecordType::Cname && reply.hosts().iter().any(|host| options.can_resolve(host)) {
+    if request.record_type != RecordType::Cname
+        && reply.hosts().iter().any(|host| options.can_resolve(host))
+    {
         return Err(Step::Resolve(Box::new(reply)));
     }
     Ok(reply)
@@ -293,12 +404,16 @@ fn compose(
 /// The transport and the longest response that the client accepts.
 pub(super) fn transport(request: &Request<'_>, carrier: Carrier) -> Transport {
     match carrier {
-        Carrier::Udp => Transport::Udp { edns: request.edns.map(|edns| edns.size.min(DATAGRAM_BYTES_MAX)) },
+        Carrier::Udp => Transport::Udp {
+            edns: request.edns.map(|edns| edns.size.min(DATAGRAM_BYTES_MAX)),
+        },
         Carrier::Tcp => Transport::Tcp,
     }
 }
 
 /// The serial number of the zone: seconds since 1970, which may wrap around.
 fn serial() -> u32 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as u32)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs() as u32)
 }

@@ -40,7 +40,10 @@ pub fn serve(
         let source = move || {
             let registry = cluster.registry();
             let access = acl.dns_access(&registry);
-            RegistryView { diverged: cluster.is_diverged(), ..RegistryView::new(registry, access, &acl) }
+            RegistryView {
+                diverged: cluster.is_diverged(),
+                ..RegistryView::new(registry, access, &acl)
+            }
         };
         serve_from(Arc::new(source), remote, options, counters, udp, tcp, stop).await;
     })
@@ -65,22 +68,34 @@ pub(super) async fn serve_from(
         tasks: TaskTracker::new(),
         stop: stop.clone(),
     };
-    let readers = std::thread::available_parallelism().map_or(1, usize::from).min(READERS_MAX);
+    let readers = std::thread::available_parallelism()
+        .map_or(1, usize::from)
+        .min(READERS_MAX);
     for socket in udp {
-        // Several tasks read one socket. With SO_REUSEPORT and a socket each, a second process could bind the same port
-        // unnoticed.
+        // Several tasks read one socket. With SO_REUSEPORT and a socket each, a second process
+        // could bind the same port unnoticed.
         let socket = Arc::new(socket);
         for _ in 0..readers {
-            shared.tasks.spawn(udp::read(shared.clone(), socket.clone()));
+            shared
+                .tasks
+                .spawn(udp::read(shared.clone(), socket.clone()));
         }
     }
     let slots = Arc::new(Semaphore::new(shared.options.connections_max));
     for listener in tcp {
-        shared.tasks.spawn(tcp::accept(shared.clone(), listener, slots.clone()));
+        shared
+            .tasks
+            .spawn(tcp::accept(shared.clone(), listener, slots.clone()));
     }
     stop.cancelled().await;
     shared.tasks.close();
-    if tokio::time::timeout(DRAIN_MAX, shared.tasks.wait()).await.is_err() {
-        warn!(left = shared.tasks.len(), "stopped before all open DNS queries completed");
+    if tokio::time::timeout(DRAIN_MAX, shared.tasks.wait())
+        .await
+        .is_err()
+    {
+        warn!(
+            left = shared.tasks.len(),
+            "stopped before all open DNS queries completed"
+        );
     }
 }

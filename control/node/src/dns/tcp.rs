@@ -1,7 +1,7 @@
 //! DNS over TCP.
 //!
-//! A client may pipeline queries (RFC 7766 section 6.2.1.1); responses keep their order. The number of connections and
-//! their idle time are bounded.
+//! A client may pipeline queries (RFC 7766 section 6.2.1.1); responses keep their order. The number
+//! of connections and their idle time are bounded.
 
 use std::error::Error;
 use std::io;
@@ -34,12 +34,18 @@ pub(super) async fn accept(shared: Shared, listener: TcpListener, slots: Arc<Sem
         let stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                warn!(error = &error as &dyn Error, "could not accept a DNS connection; retrying");
+                warn!(
+                    error = &error as &dyn Error,
+                    "could not accept a DNS connection; retrying"
+                );
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        let (Ok(slot), Ok(descriptor)) = (slots.clone().try_acquire_owned(), Descriptor::take(Purpose::Client)) else {
+        let (Ok(slot), Ok(descriptor)) = (
+            slots.clone().try_acquire_owned(),
+            Descriptor::take(Purpose::Client),
+        ) else {
             // DNS cannot report too many connections; RFC 7766 section 6.2.2 recommends closing.
             add(&shared.counters.connections_refused);
             continue;
@@ -51,7 +57,10 @@ pub(super) async fn accept(shared: Shared, listener: TcpListener, slots: Arc<Sem
                 () = connection.stop.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
-                debug!(error = &error as &dyn Error, "DNS connection closed with an error");
+                debug!(
+                    error = &error as &dyn Error,
+                    "DNS connection closed with an error"
+                );
             }
             drop((slot, descriptor));
         });
@@ -75,7 +84,8 @@ async fn connect(shared: &Shared, stream: TcpStream) -> io::Result<()> {
             Step::Send => frame(responder.bytes(), &mut framed),
             Step::Ignore => return Ok(()),
             step @ (Step::Ask(_) | Step::Forward | Step::Resolve(_)) => {
-                match recursor::finish(shared, &mut responder, &question, Carrier::Tcp, step).await {
+                match recursor::finish(shared, &mut responder, &question, Carrier::Tcp, step).await
+                {
                     Some(reply) => frame(&reply, &mut framed),
                     None => return Ok(()),
                 }

@@ -1,7 +1,7 @@
 //! DNS over UDP.
 //!
-//! A task reads all waiting datagrams and responds to each at once. A query that needs other servers gets its own task,
-//! so that it does not delay the next ones.
+//! A task reads all waiting datagrams and responds to each at once. A query that needs other
+//! servers gets its own task, so that it does not delay the next ones.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -36,16 +36,27 @@ pub(super) async fn read(shared: Shared, socket: Arc<UdpSocket>) {
         }
         for _ in 0..BATCH_MAX {
             match socket.try_recv_from(&mut buffer) {
-                Ok((length, peer)) => answer(&shared, &socket, &mut responder, &buffer[..length], peer).await,
+                Ok((length, peer)) => {
+                    answer(&shared, &socket, &mut responder, &buffer[..length], peer).await
+                }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-                Err(error) => debug!(error = &error as &dyn std::error::Error, "receiving a DNS query failed"),
+                Err(error) => debug!(
+                    error = &error as &dyn std::error::Error,
+                    "receiving a DNS query failed"
+                ),
             }
         }
         tokio::task::yield_now().await;
     }
 }
 
-async fn answer(shared: &Shared, socket: &Arc<UdpSocket>, responder: &mut Responder, message: &[u8], peer: SocketAddr) {
+async fn answer(
+    shared: &Shared,
+    socket: &Arc<UdpSocket>,
+    responder: &mut Responder,
+    message: &[u8],
+    peer: SocketAddr,
+) {
     match responder.respond(message, Carrier::Udp, peer.ip()) {
         Step::Send => send(socket, responder.bytes(), peer).await,
         Step::Ignore => {}
@@ -61,7 +72,9 @@ async fn answer(shared: &Shared, socket: &Arc<UdpSocket>, responder: &mut Respon
             let (shared, socket, message) = (shared.clone(), socket.clone(), message.to_vec());
             shared.tasks.clone().spawn(async move {
                 let mut responder = Responder::new(&shared);
-                if let Some(reply) = recursor::finish(&shared, &mut responder, &message, Carrier::Udp, step).await {
+                if let Some(reply) =
+                    recursor::finish(&shared, &mut responder, &message, Carrier::Udp, step).await
+                {
                     send(&socket, &reply, peer).await;
                 }
                 drop(permit);
@@ -77,6 +90,9 @@ async fn send(socket: &UdpSocket, reply: &[u8], peer: SocketAddr) {
     };
     if let Err(error) = sent {
         // The client is gone, or its address was forged.
-        debug!(error = &error as &dyn std::error::Error, "sending a DNS response failed");
+        debug!(
+            error = &error as &dyn std::error::Error,
+            "sending a DNS response failed"
+        );
     }
 }

@@ -18,6 +18,11 @@ pub(crate) struct RegistryView {
 impl RegistryView {
     /// A state, and what a caller may see in it.
     pub(crate) fn new(registry: Arc<Registry>, access: Access, acl: &Arc<Acl>) -> RegistryView {
-        RegistryView { access, acl: acl.is_enabled().then(|| acl.clone()), registry, diverged: false }
+        RegistryView {
+            access,
+            acl: acl.is_enabled().then(|| acl.clone()),
+            registry,
+            diverged: false,
+        }
     }
 }

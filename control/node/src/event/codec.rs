@@ -22,17 +22,25 @@ pub(super) struct Unreadable;
 /// Encodes a new event, whose id is a UUID and whose payload is base64.
 pub(super) fn encode(event: &UserEvent) -> Result<Vec<u8>, Unreadable> {
     let encoded = EncodedEvent {
-        id: uuid::Uuid::try_parse(&event.id).map_err(|_| Unreadable)?.into_bytes(),
+        id: uuid::Uuid::try_parse(&event.id)
+            .map_err(|_| Unreadable)?
+            .into_bytes(),
         name: event.name.clone(),
         payload: event.bytes().map_err(|_| Unreadable)?,
-        filters: [event.node_filter.clone(), event.service_filter.clone(), event.tag_filter.clone()],
+        filters: [
+            event.node_filter.clone(),
+            event.service_filter.clone(),
+            event.tag_filter.clone(),
+        ],
     };
     postcard::to_extend(&encoded, vec![FORMAT]).map_err(|_| Unreadable)
 }
 
 /// Decodes an event from another node; the bytes may be anything.
 pub(super) fn decode(bytes: &[u8], ltime: u64) -> Result<UserEvent, Unreadable> {
-    let Some((&FORMAT, rest)) = bytes.split_first() else { return Err(Unreadable) };
+    let Some((&FORMAT, rest)) = bytes.split_first() else {
+        return Err(Unreadable);
+    };
     let encoded: EncodedEvent = postcard::from_bytes(rest).map_err(|_| Unreadable)?;
     let [node_filter, service_filter, tag_filter] = encoded.filters;
     Ok(UserEvent {
@@ -80,7 +88,10 @@ mod tests {
             payload: UserEvent::encode(&[0; EVENT_BYTES_MAX - 1]),
             ..UserEvent::default()
         };
-        let broadcast = TimedBroadcast { time: u64::MAX, content: Broadcast::Event(encode(&event).unwrap()) };
+        let broadcast = TimedBroadcast {
+            time: u64::MAX,
+            content: Broadcast::Event(encode(&event).unwrap()),
+        };
         assert!(postcard::to_allocvec(&broadcast).unwrap().len() < BROADCAST_MAX);
     }
 }

@@ -29,7 +29,9 @@ pub enum FireError {
     #[error("the control node is stopping")]
     Stopping,
     /// Too many events are fired for this node to keep up. Other nodes may have received it.
-    #[error("this node did not receive the event within {HEARD_MAX:?}; too many events are being fired")]
+    #[error(
+        "this node did not receive the event within {HEARD_MAX:?}; too many events are being fired"
+    )]
     Unheard,
 }
 
@@ -52,15 +54,25 @@ struct Shared {
 }
 
 impl Events {
-    /// The events of a node; [`listen`] receives them. Calls for remote execution are passed to `calls` and not stored.
+    /// The events of a node; [`listen`] receives them. Calls for remote execution are passed to
+    /// `calls` and not stored.
     #[must_use]
     pub fn new(cluster: Cluster, node: NodeName, calls: Option<mpsc::Sender<UserEvent>>) -> Events {
         let (ring, fired, changed) = (Mutex::default(), Mutex::default(), watch::Sender::new(0));
-        Events { shared: Arc::new(Shared { cluster, node, ring, fired, changed, calls }) }
+        Events {
+            shared: Arc::new(Shared {
+                cluster,
+                node,
+                ring,
+                fired,
+                changed,
+                calls,
+            }),
+        }
     }
 
-    /// Fires an event to all nodes. When this returns, this node has received it: it is listed, or passed to remote
-    /// execution, if it is for this node. Other internal events are dropped.
+    /// Fires an event to all nodes. When this returns, this node has received it: it is listed, or
+    /// passed to remote execution, if it is for this node. Other internal events are dropped.
     ///
     /// # Errors
     /// See [`FireError`] for what is true after each.
@@ -69,8 +81,16 @@ impl Events {
         let (received, waiting) = oneshot::channel();
         self.shared.fired.lock().insert(event.id.clone(), received);
         // The guard removes the entry also when the request is cancelled.
-        let _waits = PendingFire { shared: &self.shared, id: &event.id };
-        self.shared.cluster.gossip().broadcast(broadcast).await.map_err(|_| FireError::Stopping)?;
+        let _waits = PendingFire {
+            shared: &self.shared,
+            id: &event.id,
+        };
+        self.shared
+            .cluster
+            .gossip()
+            .broadcast(broadcast)
+            .await
+            .map_err(|_| FireError::Stopping)?;
         match tokio::time::timeout(HEARD_MAX, waiting).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(FireError::Unheard),
@@ -91,7 +111,9 @@ impl Events {
 
     /// Stores a received event if it is for this node.
     fn receive(&self, broadcast: &TimedBroadcast) {
-        let Broadcast::Event(bytes) = &broadcast.content else { return };
+        let Broadcast::Event(bytes) = &broadcast.content else {
+            return;
+        };
         let event = match codec::decode(bytes, broadcast.time) {
             Ok(event) => event,
             Err(error) => {
@@ -112,7 +134,10 @@ impl Events {
     fn store(&self, event: UserEvent) {
         if event.name == EXEC {
             match &self.shared.calls {
-                None => debug!(event = event.id, "remote execution is disabled; call ignored"),
+                None => debug!(
+                    event = event.id,
+                    "remote execution is disabled; call ignored"
+                ),
                 Some(calls) if calls.try_send(event).is_ok() => {}
                 Some(_) => warn!("too many calls for remote execution are waiting; call dropped"),
             }
@@ -125,12 +150,18 @@ impl Events {
         let audience = match EventFilter::of(event) {
             Ok(audience) => audience,
             Err(error) => {
-                debug!(error = &error as &dyn std::error::Error, "invalid event filter; event ignored");
+                debug!(
+                    error = &error as &dyn std::error::Error,
+                    "invalid event filter; event ignored"
+                );
                 return false;
             }
         };
         let (registry, node) = (self.shared.cluster.registry(), &self.shared.node);
-        audience.matches(node, registry.instances_on(node).map(|instance| &**instance))
+        audience.matches(
+            node,
+            registry.instances_on(node).map(|instance| &**instance),
+        )
     }
 }
 
@@ -148,7 +179,9 @@ impl Drop for PendingFire<'_> {
 
 /// Receives events until `stop` is cancelled.
 pub async fn listen(events: Events, stop: CancellationToken) {
-    let Some(mut received) = events.shared.cluster.take_events() else { return };
+    let Some(mut received) = events.shared.cluster.take_events() else {
+        return;
+    };
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -169,7 +202,11 @@ mod tests {
     async fn a_fired_event_is_listed_and_wakes_readers_once() {
         let (cluster, _rpc) = Cluster::start(ClusterOptions::alone().await).await.unwrap();
         let (sender, mut calls) = mpsc::channel(8);
-        let events = Events::new(cluster.clone(), NodeName::parse("n1").unwrap(), Some(sender));
+        let events = Events::new(
+            cluster.clone(),
+            NodeName::parse("n1").unwrap(),
+            Some(sender),
+        );
         let stop = CancellationToken::new();
         let listening = tokio::spawn(listen(events.clone(), stop.clone()));
         let mut changed = events.subscribe();
@@ -180,15 +217,31 @@ mod tests {
             version: 1,
             ..UserEvent::default()
         };
-        for (name, node) in [("a", "n1"), ("b", "n2"), ("_rexec/x", ""), ("_rexec", "n1"), ("_rexec", "n2"), ("c", "")]
-        {
+        for (name, node) in [
+            ("a", "n1"),
+            ("b", "n2"),
+            ("_rexec/x", ""),
+            ("_rexec", "n1"),
+            ("_rexec", "n2"),
+            ("c", ""),
+        ] {
             events.fire(&event(name, node)).await.unwrap();
         }
-        let listed: Vec<_> = events.list(None).iter().map(|event| (event.name.clone(), event.ltime)).collect();
+        let listed: Vec<_> = events
+            .list(None)
+            .iter()
+            .map(|event| (event.name.clone(), event.ltime))
+            .collect();
         assert_eq!(listed, [("a".to_owned(), 2), ("c".to_owned(), 7)]);
         assert_eq!(*changed.borrow_and_update(), 2);
-        assert_eq!(calls.try_recv().map(|call| (call.name, call.ltime)), Ok(("_rexec".to_owned(), 5)));
-        assert!(calls.try_recv().is_err(), "a call for another node is not ours");
+        assert_eq!(
+            calls.try_recv().map(|call| (call.name, call.ltime)),
+            Ok(("_rexec".to_owned(), 5))
+        );
+        assert!(
+            calls.try_recv().is_err(),
+            "a call for another node is not ours"
+        );
         assert!(events.shared.fired.lock().is_empty());
         stop.cancel();
         listening.await.unwrap();

@@ -46,22 +46,30 @@ impl EventFilter {
         })
     }
 
-    /// Whether a node keeps the event: its name matches, and one of its instances matches service and tag.
-    pub(super) fn matches<'a>(&self, node: &NodeName, mut instances: impl Iterator<Item = &'a Instance>) -> bool {
+    /// Whether a node keeps the event: its name matches, and one of its instances matches service
+    /// and tag.
+    pub(super) fn matches<'a>(
+        &self,
+        node: &NodeName,
+        mut instances: impl Iterator<Item = &'a Instance>,
+    ) -> bool {
         if !self.node.is_match(node.as_str()) {
             return false;
         }
         let fits = |instance: &Instance| {
             instance.service.as_str() != CONSUL_SERVICE
                 && self.service.is_match(instance.service.as_str())
-                && (self.tag.as_str().is_empty() || instance.tags.iter().any(|tag| self.tag.is_match(tag)))
+                && (self.tag.as_str().is_empty()
+                    || instance.tags.iter().any(|tag| self.tag.is_match(tag)))
         };
         self.service.as_str().is_empty() || instances.any(fits)
     }
 }
 
 fn pattern(what: &'static str, text: &str) -> Result<Regex, InvalidFilter> {
-    let compiled = RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build();
+    let compiled = RegexBuilder::new(text)
+        .size_limit(PATTERN_BYTES_MAX)
+        .build();
     compiled.map_err(|reason| InvalidFilter::Pattern { what, reason })
 }
 
@@ -75,17 +83,34 @@ mod tests {
     fn instance(service: &str, tags: &[&str]) -> Instance {
         let name = ServiceName::parse(service).unwrap();
         let tags = tags.iter().map(|tag| Text::from(*tag)).collect();
-        Instance { id: InstanceId::parse(service).unwrap(), service: name, tags, ..Instance::default() }
+        Instance {
+            id: InstanceId::parse(service).unwrap(),
+            service: name,
+            tags,
+            ..Instance::default()
+        }
     }
 
     #[test]
     fn a_node_matches_by_its_name_and_its_services() {
         let node = NodeName::parse("db-1").unwrap();
-        let here = [instance("web", &["v1", "eu"]), instance(CONSUL_SERVICE, &["v2"])];
+        let here = [
+            instance("web", &["v1", "eu"]),
+            instance(CONSUL_SERVICE, &["v2"]),
+        ];
         let check = |filters: [&str; 3], expect: bool| {
             let [node_filter, service_filter, tag_filter] = filters.map(str::to_owned);
-            let event = UserEvent { node_filter, service_filter, tag_filter, ..UserEvent::default() };
-            assert_eq!(EventFilter::of(&event).unwrap().matches(&node, here.iter()), expect, "{filters:?}");
+            let event = UserEvent {
+                node_filter,
+                service_filter,
+                tag_filter,
+                ..UserEvent::default()
+            };
+            assert_eq!(
+                EventFilter::of(&event).unwrap().matches(&node, here.iter()),
+                expect,
+                "{filters:?}"
+            );
         };
         check(["", "", ""], true);
         check(["^db-", "", ""], true);
@@ -102,14 +127,35 @@ mod tests {
 
     #[test]
     fn the_invalid_filter_is_named() {
-        let event = UserEvent { tag_filter: "v1".to_owned(), ..UserEvent::default() };
-        assert!(matches!(EventFilter::of(&event), Err(InvalidFilter::TagAlone)));
+        let event = UserEvent {
+            tag_filter: "v1".to_owned(),
+            ..UserEvent::default()
+        };
+        assert!(matches!(
+            EventFilter::of(&event),
+            Err(InvalidFilter::TagAlone)
+        ));
         for (what, event) in [
-            ("node", UserEvent { node_filter: "(".to_owned(), ..UserEvent::default() }),
-            ("service", UserEvent { service_filter: "(".to_owned(), ..UserEvent::default() }),
+            (
+                "node",
+                UserEvent {
+                    node_filter: "(".to_owned(),
+                    ..UserEvent::default()
+                },
+            ),
+            (
+                "service",
+                UserEvent {
+                    service_filter: "(".to_owned(),
+                    ..UserEvent::default()
+                },
+            ),
         ] {
             let error = EventFilter::of(&event).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("Invalid {what} filter: ")), "{error}");
+            assert!(
+                error.starts_with(&format!("Invalid {what} filter: ")),
+                "{error}"
+            );
         }
     }
 }

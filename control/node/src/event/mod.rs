@@ -1,9 +1,10 @@
 //! User events: messages to all nodes, delivered once and not stored in the registry.
 //!
-//! Events travel by gossip instead of the Raft log, because nothing depends on them and each would cost a disk write on
-//! every server. A node that was disconnected receives the latest events when it rejoins. Each node keeps the events
-//! that match its name and services, in memory. `dispatch` sends and receives, `codec` is the message format, `filter`
-//! decides which nodes keep an event, `ring` holds the last ones.
+//! Events travel by gossip instead of the Raft log, because nothing depends on them and each would
+//! cost a disk write on every server. A node that was disconnected receives the latest events when
+//! it rejoins. Each node keeps the events that match its name and services, in memory. `dispatch`
+//! sends and receives, `codec` is the message format, `filter` decides which nodes keep an event,
+//! `ring` holds the last ones.
 
 mod codec;
 mod dispatch;

@@ -11,8 +11,8 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// Stores an event, replacing the oldest if there is no room. Returns whether it is new. Internal events are
-    /// hidden.
+    /// Stores an event, replacing the oldest if there is no room. Returns whether it is new.
+    /// Internal events are hidden.
     pub(super) fn store(&mut self, event: UserEvent) -> bool {
         let known = self.events.iter().any(|other| other.id == event.id);
         if known || event.name.starts_with(INTERNAL_PREFIX) {
@@ -27,7 +27,11 @@ impl Ring {
 
     /// The events with a name, or all, oldest first.
     pub(super) fn list(&self, name: Option<&str>) -> Vec<Arc<UserEvent>> {
-        self.events.iter().filter(|event| name.is_none_or(|name| event.name == name)).cloned().collect()
+        self.events
+            .iter()
+            .filter(|event| name.is_none_or(|name| event.name == name))
+            .cloned()
+            .collect()
     }
 }
 
@@ -36,7 +40,11 @@ mod tests {
     use super::*;
 
     fn event(id: u64, name: &str) -> UserEvent {
-        UserEvent { id: id.to_string(), name: name.to_owned(), ..UserEvent::default() }
+        UserEvent {
+            id: id.to_string(),
+            name: name.to_owned(),
+            ..UserEvent::default()
+        }
     }
 
     #[test]
@@ -46,8 +54,17 @@ mod tests {
             assert!(ring.store(event(n, &format!("e{}", n % 2))));
         }
         assert!(!ring.store(event(300, "_rexec")));
-        let ids: Vec<_> = ring.list(None).iter().map(|event| event.id.clone()).collect();
-        assert_eq!(ids, (300 - EVENTS_MAX..300).map(|n| n.to_string()).collect::<Vec<_>>());
+        let ids: Vec<_> = ring
+            .list(None)
+            .iter()
+            .map(|event| event.id.clone())
+            .collect();
+        assert_eq!(
+            ids,
+            (300 - EVENTS_MAX..300)
+                .map(|n| n.to_string())
+                .collect::<Vec<_>>()
+        );
         assert_eq!(ring.list(Some("e0")).len(), EVENTS_MAX / 2);
     }
 

@@ -19,7 +19,8 @@ use super::server_rows;
 /// How often a write is tried without a leader, and the pause between two attempts.
 const TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long a write may take once the node stops. There may be no leader any more, and stopping must not wait for one.
+/// How long a write may take once the node stops. There may be no leader any more, and stopping
+/// must not wait for one.
 const LAST_MAX: Duration = Duration::from_secs(1);
 
 /// Why a job was not run, or not to its end.
@@ -95,7 +96,15 @@ impl JobStore {
         // Session ids are lower case; the keys are spelled as in the announcement.
         let session = call.session.to_ascii_lowercase().as_str().into();
         let keys = call.keys();
-        JobStore { cluster, acl, node, session, call, keys, stop }
+        JobStore {
+            cluster,
+            acl,
+            node,
+            session,
+            call,
+            keys,
+            stop,
+        }
     }
 
     /// The names of the job's keys.
@@ -118,14 +127,22 @@ impl JobStore {
         }
         let registry = self.cluster.query(Consistency::Consistent).await?.registry;
         let key = self.keys.job();
-        self.acl.agent_access(&registry)?.permit(Resource::Key, &key, Level::Read)?;
+        self.acl
+            .agent_access(&registry)?
+            .permit(Resource::Key, &key, Level::Read)?;
         if registry.session(&self.session).is_none() {
             return Err(JobStoreError::Gone);
         }
-        if registry.kv_get(&self.keys.key(self.node.as_str(), Part::Ack)).is_some() {
+        if registry
+            .kv_get(&self.keys.key(self.node.as_str(), Part::Ack))
+            .is_some()
+        {
             return Err(JobStoreError::RunningJob);
         }
-        let entry = registry.kv_get(&key).filter(|entry| entry.session == self.session).ok_or(JobStoreError::NoJob)?;
+        let entry = registry
+            .kv_get(&key)
+            .filter(|entry| entry.session == self.session)
+            .ok_or(JobStoreError::NoJob)?;
         if !self.call.matches(&entry.value) {
             return Err(JobStoreError::Exchanged);
         }
@@ -136,14 +153,22 @@ impl JobStore {
     async fn job_at_server(&self) -> Result<Job, JobStoreError> {
         let cluster = &self.cluster;
         let acl = &self.acl;
-        if !server_rows::session(cluster, acl, &self.session, 0).await?.0 {
+        if !server_rows::session(cluster, acl, &self.session, 0)
+            .await?
+            .0
+        {
             return Err(JobStoreError::Gone);
         }
-        if server_rows::key(cluster, acl, &self.keys.key(self.node.as_str(), Part::Ack)).await?.is_some() {
+        if server_rows::key(cluster, acl, &self.keys.key(self.node.as_str(), Part::Ack))
+            .await?
+            .is_some()
+        {
             return Err(JobStoreError::RunningJob);
         }
         let row = server_rows::key(cluster, acl, &self.keys.job()).await?;
-        let row = row.filter(|row| *row.session == *self.session).ok_or(JobStoreError::NoJob)?;
+        let row = row
+            .filter(|row| *row.session == *self.session)
+            .ok_or(JobStoreError::NoJob)?;
         if !self.call.matches(&row.value) {
             return Err(JobStoreError::Exchanged);
         }
@@ -169,7 +194,11 @@ impl JobStore {
     /// See [`JobStoreError`]; after a cluster error the key may have been deleted.
     pub(super) async fn remove(&self, part: Part) -> Result<(), JobStoreError> {
         let key = self.key(part);
-        self.acl.agent_access(&self.cluster.registry())?.permit(Resource::Key, &key, Level::Write)?;
+        self.acl.agent_access(&self.cluster.registry())?.permit(
+            Resource::Key,
+            &key,
+            Level::Write,
+        )?;
         tokio::select! {
             biased;
             removed = self.cluster.propose(Command::KvDelete { key, cas: None }) => Ok(removed.map(drop)?),
@@ -209,7 +238,11 @@ impl JobStore {
     async fn write_once(&self, key: &Text, value: &[u8]) -> Result<(), JobStoreError> {
         let access = self.acl.agent_access(&self.cluster.registry())?;
         access.permit(Resource::Key, key, Level::Write)?;
-        match self.cluster.acquire(key.clone(), value.into(), 0, self.session.clone()).await? {
+        match self
+            .cluster
+            .acquire(key.clone(), value.into(), 0, self.session.clone())
+            .await?
+        {
             true => Ok(()),
             false => Err(JobStoreError::Foreign),
         }
@@ -224,7 +257,10 @@ impl JobStore {
                 Ok((true, index)) => seen = index,
                 Err(error) => {
                     let reason = error.to_string();
-                    debug!(session = self.session(), reason, "asking for the session of the job failed; retrying");
+                    debug!(
+                        session = self.session(),
+                        reason, "asking for the session of the job failed; retrying"
+                    );
                     tokio::time::sleep(PAUSE).await;
                 }
             }
@@ -245,19 +281,41 @@ mod tests {
     #[tokio::test]
     async fn stopping_does_not_wait_for_a_leader() {
         // There is no leader, and there will be none.
-        let options = ClusterOptions { bootstrap: BootstrapMode::Expect(3), ..ClusterOptions::alone().await };
+        let options = ClusterOptions {
+            bootstrap: BootstrapMode::Expect(3),
+            ..ClusterOptions::alone().await
+        };
         let (cluster, _rpc) = Cluster::start(options).await.unwrap();
-        let (acl, stop) = (Arc::new(Acl::new(AclSettings::default()).unwrap()), CancellationToken::new());
-        let call = JobCall { prefix: "p".to_owned(), session: "s".to_owned(), ..JobCall::default() };
-        let store = JobStore::new(cluster.clone(), acl, NodeName::parse("n1").unwrap(), call, stop.clone());
+        let (acl, stop) = (
+            Arc::new(Acl::new(AclSettings::default()).unwrap()),
+            CancellationToken::new(),
+        );
+        let call = JobCall {
+            prefix: "p".to_owned(),
+            session: "s".to_owned(),
+            ..JobCall::default()
+        };
+        let store = JobStore::new(
+            cluster.clone(),
+            acl,
+            NodeName::parse("n1").unwrap(),
+            call,
+            stop.clone(),
+        );
         let under_way = async { store.write(Part::Out(0), b"said").await };
         let stopping = async { stop.cancel() };
         let (written, ()) = tokio::join!(under_way, stopping);
-        assert!(matches!(written, Err(JobStoreError::Stopping)), "{written:?}");
+        assert!(
+            matches!(written, Err(JobStoreError::Stopping)),
+            "{written:?}"
+        );
         let last = store.write(Part::Exit, b"0").await;
         assert!(matches!(last, Err(JobStoreError::Stopping)), "{last:?}");
         let removed = store.remove(Part::Out(0)).await;
-        assert!(matches!(removed, Err(JobStoreError::Stopping)), "{removed:?}");
+        assert!(
+            matches!(removed, Err(JobStoreError::Stopping)),
+            "{removed:?}"
+        );
         cluster.shutdown().await;
     }
 }

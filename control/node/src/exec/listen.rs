@@ -39,7 +39,13 @@ impl Exec {
     /// Creates the runner; [`listen`] passes it the announcements.
     #[must_use]
     pub fn new(cluster: Cluster, acl: Arc<Acl>, node: NodeName) -> Exec {
-        Exec { cluster, acl, node, running: Arc::default(), slots: Arc::new(Semaphore::new(JOBS_MAX)) }
+        Exec {
+            cluster,
+            acl,
+            node,
+            running: Arc::default(),
+            slots: Arc::new(Semaphore::new(JOBS_MAX)),
+        }
     }
 
     /// The channel for announcements.
@@ -57,23 +63,43 @@ impl Exec {
         {
             Ok(call) => call,
             Err(reason) => {
-                warn!(event = event.id, reason, "invalid call for remote execution; ignored");
+                warn!(
+                    event = event.id,
+                    reason, "invalid call for remote execution; ignored"
+                );
                 return;
             }
         };
-        let store = JobStore::new(self.cluster.clone(), self.acl.clone(), self.node.clone(), call, stop.clone());
+        let store = JobStore::new(
+            self.cluster.clone(),
+            self.acl.clone(),
+            self.node.clone(),
+            call,
+            stop.clone(),
+        );
         let Some(running) = RunningJob::start(&self.running, store.keys().job()) else {
-            debug!(session = store.session(), "the job is already running; call ignored");
+            debug!(
+                session = store.session(),
+                "the job is already running; call ignored"
+            );
             return;
         };
         let job = match acknowledge(&store).await {
             Ok(job) => job,
             Err(error @ (JobStoreError::RunningJob | JobStoreError::Gone)) => {
-                debug!(session = store.session(), error = &error as &dyn std::error::Error, "job ignored");
+                debug!(
+                    session = store.session(),
+                    error = &error as &dyn std::error::Error,
+                    "job ignored"
+                );
                 return;
             }
             Err(error) => {
-                warn!(session = store.session(), error = &error as &dyn std::error::Error, "could not start the job");
+                warn!(
+                    session = store.session(),
+                    error = &error as &dyn std::error::Error,
+                    "could not start the job"
+                );
                 return;
             }
         };
@@ -108,11 +134,21 @@ async fn refuse(store: &JobStore) {
     let text = format!("callboard: {JOBS_MAX} remote commands are already running on this node\n");
     let report = async {
         store.write(Part::Out(0), text.as_bytes()).await?;
-        store.write(Part::Exit, NO_CODE.to_string().as_bytes()).await
+        store
+            .write(Part::Exit, NO_CODE.to_string().as_bytes())
+            .await
     };
-    warn!(session = store.session(), max = JOBS_MAX, "too many remote commands are running; job refused");
+    warn!(
+        session = store.session(),
+        max = JOBS_MAX,
+        "too many remote commands are running; job refused"
+    );
     if let Err(error) = report.await {
-        debug!(session = store.session(), error = &error as &dyn std::error::Error, "could not report the refusal");
+        debug!(
+            session = store.session(),
+            error = &error as &dyn std::error::Error,
+            "could not report the refusal"
+        );
     }
 }
 
@@ -124,7 +160,10 @@ struct RunningJob {
 
 impl RunningJob {
     fn start(all: &Arc<Mutex<HashSet<String>>>, key: String) -> Option<RunningJob> {
-        all.lock().insert(key.clone()).then(|| RunningJob { all: all.clone(), key })
+        all.lock().insert(key.clone()).then(|| RunningJob {
+            all: all.clone(),
+            key,
+        })
     }
 }
 
@@ -135,13 +174,17 @@ impl Drop for RunningJob {
 }
 
 /// Runs announced jobs until `stop` is cancelled, then stops their programs.
-pub fn listen(exec: Exec, mut calls: mpsc::Receiver<UserEvent>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+pub fn listen(
+    exec: Exec,
+    mut calls: mpsc::Receiver<UserEvent>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         // Also when access control is off.
         if exec.acl.fallback() == Fallback::Allow {
             warn!(
-                "remote execution is enabled (disable_remote_exec = false) and no ACL restricts it: any client of the HTTP \
-                 API of any node can run commands on this host"
+                "remote execution is enabled (disable_remote_exec = false) and no ACL restricts \
+                 it: any client of the HTTP API of any node can run commands on this host"
             );
         }
         let jobs = TaskTracker::new();

@@ -19,7 +19,12 @@ pub(super) struct Pending {
 impl Pending {
     /// Accepts up to `max` bytes.
     pub(super) fn new(max: usize) -> Pending {
-        Pending { bytes: Vec::new(), room: max, max, is_cut: false }
+        Pending {
+            bytes: Vec::new(),
+            room: max,
+            max,
+            is_cut: false,
+        }
     }
 
     /// Adds output. Beyond the bound it is dropped, with one note in its place.
@@ -41,7 +46,8 @@ impl Pending {
 
     /// Removes the next piece, full or not.
     pub(super) fn next_piece(&mut self) -> Option<Vec<u8>> {
-        self.full_piece().or_else(|| (!self.is_empty()).then(|| std::mem::take(&mut self.bytes)))
+        self.full_piece()
+            .or_else(|| (!self.is_empty()).then(|| std::mem::take(&mut self.bytes)))
     }
 
     /// Whether everything was written.

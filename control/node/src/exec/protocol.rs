@@ -1,7 +1,7 @@
 //! The keys and formats of remote execution, as Consul defines them. Pure.
 //!
-//! An announcement is the payload of an event, a job is the value of a key, and all results are keys below the job's
-//! prefix. Field names in JSON are matched without regard to case, as Go does.
+//! An announcement is the payload of an event, a job is the value of a key, and all results are
+//! keys below the job's prefix. Field names in JSON are matched without regard to case, as Go does.
 
 use callboard_proto::api::decode::{DecodeError, Unknown, from_slice};
 use callboard_proto::api::kv::Base64;
@@ -48,8 +48,9 @@ pub struct JobCall {
     pub prefix: String,
     /// The session that holds the keys.
     pub session: String,
-    /// SHA-256 of the job's value. It prevents a client that may write keys but not fire events from replacing the job.
-    /// Empty if the caller sends none, as `consul exec` does; Consul's agents ignore the field.
+    /// SHA-256 of the job's value. It prevents a client that may write keys but not fire events
+    /// from replacing the job. Empty if the caller sends none, as `consul exec` does; Consul's
+    /// agents ignore the field.
     #[serde(skip_serializing_if = "Base64::is_empty")]
     pub digest: Base64,
 }
@@ -89,8 +90,14 @@ impl JobCall {
     #[must_use]
     pub fn keys(&self) -> JobKeys {
         let prefix = self.prefix.trim_end_matches('/');
-        let folder = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
-        JobKeys { folder: format!("{folder}{}/", self.session) }
+        let folder = if prefix.is_empty() {
+            String::new()
+        } else {
+            format!("{prefix}/")
+        };
+        JobKeys {
+            folder: format!("{folder}{}/", self.session),
+        }
     }
 }
 
@@ -119,7 +126,10 @@ impl Job {
     pub fn read(value: &[u8]) -> Result<Job, ProtocolError> {
         let job: Job = from_slice(value, Unknown::Ignore)?;
         if job.command.is_empty() && job.args.is_empty() && job.script.is_empty() {
-            return Err(ProtocolError::Field { field: "Command", reason: "no command given" });
+            return Err(ProtocolError::Field {
+                field: "Command",
+                reason: "no command given",
+            });
         }
         Ok(job)
     }
@@ -178,7 +188,8 @@ impl JobKeys {
             EXIT => (rest, Part::Exit),
             number => {
                 let (node, divider) = rest.rsplit_once('/')?;
-                let is_plain = divider == OUT && number.bytes().all(|byte| byte.is_ascii_hexdigit());
+                let is_plain =
+                    divider == OUT && number.bytes().all(|byte| byte.is_ascii_hexdigit());
                 let number = u32::from_str_radix(number, 16).ok().filter(|_| is_plain)?;
                 (node, Part::Out(number))
             }
@@ -194,7 +205,12 @@ mod tests {
     use super::*;
 
     fn keys_of(prefix: &str) -> JobKeys {
-        JobCall { prefix: prefix.to_owned(), session: "s".to_owned(), ..JobCall::default() }.keys()
+        JobCall {
+            prefix: prefix.to_owned(),
+            session: "s".to_owned(),
+            ..JobCall::default()
+        }
+        .keys()
     }
 
     #[test]
@@ -228,17 +244,37 @@ mod tests {
     #[test]
     fn jobs_have_gos_json_format() {
         let written = |job: &Job| serde_json::to_string(job).unwrap();
-        let line = Job { command: "uptime".to_owned(), wait: 1_000_000_000, ..Job::default() };
+        let line = Job {
+            command: "uptime".to_owned(),
+            wait: 1_000_000_000,
+            ..Job::default()
+        };
         assert_eq!(written(&line), r#"{"Command":"uptime","Wait":1000000000}"#);
-        let words = Job { args: vec!["echo".to_owned(), "a".to_owned()], ..Job::default() };
+        let words = Job {
+            args: vec!["echo".to_owned(), "a".to_owned()],
+            ..Job::default()
+        };
         assert_eq!(written(&words), r#"{"Args":["echo","a"],"Wait":0}"#);
-        let script = Job { script: Base64(b"#!/bin/sh\n".to_vec()), ..Job::default() };
-        assert_eq!(written(&script), r#"{"Script":"IyEvYmluL3NoCg==","Wait":0}"#);
+        let script = Job {
+            script: Base64(b"#!/bin/sh\n".to_vec()),
+            ..Job::default()
+        };
+        assert_eq!(
+            written(&script),
+            r#"{"Script":"IyEvYmluL3NoCg==","Wait":0}"#
+        );
         for job in [line, words, script] {
             assert_eq!(Job::read(written(&job).as_bytes()), Ok(job));
         }
-        let call = JobCall { prefix: "_rexec".to_owned(), session: "s".to_owned(), ..JobCall::default() };
-        assert_eq!(serde_json::to_string(&call).unwrap(), r#"{"Prefix":"_rexec","Session":"s"}"#);
+        let call = JobCall {
+            prefix: "_rexec".to_owned(),
+            session: "s".to_owned(),
+            ..JobCall::default()
+        };
+        assert_eq!(
+            serde_json::to_string(&call).unwrap(),
+            r#"{"Prefix":"_rexec","Session":"s"}"#
+        );
     }
 
     #[test]
@@ -249,17 +285,26 @@ mod tests {
         let written = serde_json::to_string(&any.with_digest(b"abc")).unwrap();
         // The digest of FIPS 180-2, appendix B.1.
         let digest = "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=";
-        assert_eq!(written, format!(r#"{{"Prefix":"_rexec","Session":"s","Digest":"{digest}"}}"#));
+        assert_eq!(
+            written,
+            format!(r#"{{"Prefix":"_rexec","Session":"s","Digest":"{digest}"}}"#)
+        );
         let one = read(&written);
         assert!(one.matches(b"abc") && !one.matches(b"abd") && !one.matches(b""));
-        assert!(!read(r#"{"Session":"s","Digest":"ungW"}"#).matches(b"abc"), "half a digest is another");
+        assert!(
+            !read(r#"{"Session":"s","Digest":"ungW"}"#).matches(b"abc"),
+            "half a digest is another"
+        );
     }
 
     #[test]
     fn the_invalid_field_is_named() {
         let job = |text: &str| Job::read(text.as_bytes()).unwrap_err().to_string();
         assert_eq!(job("{}"), "Command: no command given");
-        assert_eq!(job(r#"{"command":null,"Args":null}"#), "Command: no command given");
+        assert_eq!(
+            job(r#"{"command":null,"Args":null}"#),
+            "Command: no command given"
+        );
         assert!(job(r#"{"Wait":"soon"}"#).starts_with("Wait: "));
         assert!(job(r#"{"Args":[1]}"#).starts_with("Args.0: "));
         assert!(job(r#"{"Script":"?"}"#).starts_with("Script: illegal base64"));
@@ -267,11 +312,21 @@ mod tests {
         assert!(call("").contains("empty"));
         assert_eq!(call(r#"{"Prefix":"a"}"#), "Session: not a session id");
         assert_eq!(call(r#"{"Session":"a/b"}"#), "Session: not a session id");
-        assert!(call(&format!(r#"{{"Prefix":"{}","Session":"s"}}"#, "a".repeat(KEY_MAX))).starts_with("Prefix: "));
+        assert!(
+            call(&format!(
+                r#"{{"Prefix":"{}","Session":"s"}}"#,
+                "a".repeat(KEY_MAX)
+            ))
+            .starts_with("Prefix: ")
+        );
     }
 
     fn part() -> impl Strategy<Value = Part> {
-        prop_oneof![Just(Part::Ack), Just(Part::Exit), (0..JobKeys::PIECES).prop_map(Part::Out)]
+        prop_oneof![
+            Just(Part::Ack),
+            Just(Part::Exit),
+            (0..JobKeys::PIECES).prop_map(Part::Out)
+        ]
     }
 
     proptest! {

@@ -1,7 +1,8 @@
 //! Runs one program and writes its output, piece by piece, until it exits.
 //!
-//! The program runs with this node's user and environment, without input and without the tokens of this node. It is stopped, with everything that it
-//! started, when the session ends, its output cannot be written, or the node stops.
+//! The program runs with this node's user and environment, without input and without the tokens of
+//! this node. It is stopped, with everything that it started, when the session ends, its output
+//! cannot be written, or the node stops.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -24,14 +25,15 @@ use crate::host::child_process::{self, ChildProcess, ProcessOutput, ProgramError
 
 /// How long a piece that is not full waits for more output.
 const FLUSH_AFTER: Duration = Duration::from_millis(500);
-/// After this time without output, an empty piece shows that the program is still running. The caller's wait time
-/// decides, within these bounds.
+/// After this time without output, an empty piece shows that the program is still running. The
+/// caller's wait time decides, within these bounds.
 const SILENCE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3600));
 /// How much of the pipe is still read after the exit: a background process may write for ever.
 const LEFT_IN_PIPE_MAX: usize = OUTPUT_MAX;
 /// Reported if there is no exit code.
 pub(super) const NO_CODE: i32 = 255;
-/// How often starting a script is retried while another process that is being started still holds the file open.
+/// How often starting a script is retried while another process that is being started still holds
+/// the file open.
 const BUSY_TRIES: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -55,9 +57,18 @@ impl From<JobStoreError> for Halt {
 ///
 /// # Errors
 /// If the results could not be written; the program was stopped.
-pub(super) async fn run(store: &JobStore, job: Job, stop: &CancellationToken) -> Result<i32, JobStoreError> {
+pub(super) async fn run(
+    store: &JobStore,
+    job: Job,
+    stop: &CancellationToken,
+) -> Result<i32, JobStoreError> {
     let silence = Duration::from_nanos(job.wait.max(0).unsigned_abs()).clamp(SILENCE.0, SILENCE.1);
-    let mut results = ResultWriter { store, number: 0, last_write: Instant::now(), heartbeat: None };
+    let mut results = ResultWriter {
+        store,
+        number: 0,
+        last_write: Instant::now(),
+        heartbeat: None,
+    };
     let code = match start(job).await {
         Ok((mut program, mut output, _script)) => {
             let ended = tokio::select! {
@@ -71,7 +82,11 @@ pub(super) async fn run(store: &JobStore, job: Job, stop: &CancellationToken) ->
                     let status = program.end().await;
                     match halt {
                         Halt::JobStore(error) => return Err(error),
-                        Halt::Stopping => results.write_piece(b"\ncallboard: this node is stopping\n").await?,
+                        Halt::Stopping => {
+                            results
+                                .write_piece(b"\ncallboard: this node is stopping\n")
+                                .await?
+                        }
                         Halt::ChildProcess(error) => results.write_error(&error).await?,
                     }
                     status.map_or(NO_CODE, code)
@@ -89,7 +104,10 @@ pub(super) async fn run(store: &JobStore, job: Job, stop: &CancellationToken) ->
 
 /// The exit code; for a signal, the number that a shell reports.
 fn code(status: ExitStatus) -> i32 {
-    status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(NO_CODE)
+    status
+        .code()
+        .or_else(|| status.signal().map(|signal| 128 + signal))
+        .unwrap_or(NO_CODE)
 }
 
 /// Writes the output until the program exits.
@@ -137,7 +155,8 @@ async fn write_output(
     Ok(status)
 }
 
-/// When the next piece is due: unflushed output never waits longer than the time allowed without output.
+/// When the next piece is due: unflushed output never waits longer than the time allowed without
+/// output.
 fn next_deadline(flush: Option<Instant>, silent: Instant) -> Instant {
     flush.map_or(silent, |flush| flush.min(silent))
 }
@@ -166,10 +185,12 @@ impl ResultWriter<'_> {
         Ok(())
     }
 
-    /// Deletes the last empty piece. The caller has had enough time to see it, and a program that runs for days would
-    /// fill the registry.
+    /// Deletes the last empty piece. The caller has had enough time to see it, and a program that
+    /// runs for days would fill the registry.
     async fn delete_heartbeat(&mut self) {
-        let Some(heartbeat) = self.heartbeat.take() else { return };
+        let Some(heartbeat) = self.heartbeat.take() else {
+            return;
+        };
         if let Err(error) = self.store.remove(Part::Out(heartbeat)).await {
             // The key is deleted with the session at the latest.
             debug!(
@@ -182,8 +203,11 @@ impl ResultWriter<'_> {
 
     /// Writes the reason why there is no more output.
     async fn write_error(&mut self, error: &ProgramError) -> Result<(), JobStoreError> {
-        let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
-        self.write_piece(format!("callboard: {error}{cause}\n").as_bytes()).await
+        let cause = std::error::Error::source(error)
+            .map(|cause| format!(": {cause}"))
+            .unwrap_or_default();
+        self.write_piece(format!("callboard: {error}{cause}\n").as_bytes())
+            .await
     }
 }
 
@@ -196,7 +220,11 @@ impl Script {
     /// Writes a file that only its owner can read, change and run.
     fn write(bytes: &[u8]) -> io::Result<Script> {
         let path = std::env::temp_dir().join(format!("callboard-exec-{}", uuid::Uuid::new_v4()));
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o700).open(&path)?;
+        let mut file = fs::OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o700)
+            .open(&path)?;
         let script = Script { path };
         file.write_all(bytes)?;
         Ok(script)
@@ -206,7 +234,11 @@ impl Script {
 impl Drop for Script {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.path) {
-            warn!(path = %self.path.display(), error = &error as &dyn std::error::Error, "could not delete a script file");
+            warn!(
+                path = %self.path.display(),
+                error = &error as &dyn std::error::Error,
+                "could not delete a script file"
+            );
         }
     }
 }
@@ -221,24 +253,36 @@ fn without_tokens(mut command: Command) -> Command {
 async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>), ProgramError> {
     if !job.args.is_empty() || job.script.is_empty() {
         let by_shell = job.args.is_empty();
-        let words = if by_shell { vec![job.command] } else { job.args };
-        let (program, output) = ChildProcess::piped(without_tokens(child_process::command(&words, by_shell)?))?;
+        let words = if by_shell {
+            vec![job.command]
+        } else {
+            job.args
+        };
+        let (program, output) =
+            ChildProcess::piped(without_tokens(child_process::command(&words, by_shell)?))?;
         return Ok((program, output, None));
     }
     let bytes = job.script.0;
     // A file with an interpreter line runs as it is; others are read by the shell.
     let names_its_own = bytes.starts_with(b"#!");
     let written = tokio::task::spawn_blocking(move || Script::write(&bytes)).await;
-    let script = written.map_err(io::Error::other).flatten().map_err(ProgramError::Start)?;
+    let script = written
+        .map_err(io::Error::other)
+        .flatten()
+        .map_err(ProgramError::Start)?;
     let mut tries = 1;
     loop {
-        let mut command =
-            if names_its_own { open_files::command(&script.path) } else { open_files::command(child_process::shell()) };
+        let mut command = if names_its_own {
+            open_files::command(&script.path)
+        } else {
+            open_files::command(child_process::shell())
+        };
         if !names_its_own {
             command.arg(&script.path);
         }
         match ChildProcess::piped(without_tokens(command)) {
-            // Another process that was being started while the file was written holds it open until its own exec.
+            // Another process that was being started while the file was written holds it open until
+            // its own exec.
             Err(ProgramError::Start(error))
                 if error.kind() == io::ErrorKind::ExecutableFileBusy && tries < BUSY_TRIES =>
             {
@@ -261,26 +305,50 @@ mod tests {
         let status = program.wait().await.unwrap();
         let mut buffer = [0; 256];
         let read = output.read_available(&mut buffer);
-        (status.code(), String::from_utf8_lossy(&buffer[..read]).into_owned())
+        (
+            status.code(),
+            String::from_utf8_lossy(&buffer[..read]).into_owned(),
+        )
     }
 
     #[tokio::test]
     async fn a_job_is_a_program_a_script_or_a_shell_line() {
         let script = |text: &str| Base64(text.as_bytes().to_vec());
-        let line = Job { command: "echo \"a  b\"; exit 3".to_owned(), ..Job::default() };
+        let line = Job {
+            command: "echo \"a  b\"; exit 3".to_owned(),
+            ..Job::default()
+        };
         assert_eq!(output_of(line).await, (Some(3), "a  b\n".to_owned()));
         let words = ["echo", "a  b;", "$x"].map(str::to_owned).to_vec();
-        let all = Job { args: words, command: "echo no".to_owned(), script: script("echo no"), wait: 0 };
+        let all = Job {
+            args: words,
+            command: "echo no".to_owned(),
+            script: script("echo no"),
+            wait: 0,
+        };
         assert_eq!(output_of(all).await, (Some(0), "a  b; $x\n".to_owned()));
-        let plain = Job { script: script("echo one\necho two"), command: "echo no".to_owned(), ..Job::default() };
+        let plain = Job {
+            script: script("echo one\necho two"),
+            command: "echo no".to_owned(),
+            ..Job::default()
+        };
         assert_eq!(output_of(plain).await, (Some(0), "one\ntwo\n".to_owned()));
-        let own = Job { script: script("#!/bin/cat\nitself"), ..Job::default() };
-        assert_eq!(output_of(own).await, (Some(0), "#!/bin/cat\nitself".to_owned()));
+        let own = Job {
+            script: script("#!/bin/cat\nitself"),
+            ..Job::default()
+        };
+        assert_eq!(
+            output_of(own).await,
+            (Some(0), "#!/bin/cat\nitself".to_owned())
+        );
     }
 
     #[tokio::test]
     async fn a_failed_start_is_reported_and_leaves_no_file() {
-        let job = Job { args: vec!["no-such-program-anywhere".to_owned()], ..Job::default() };
+        let job = Job {
+            args: vec!["no-such-program-anywhere".to_owned()],
+            ..Job::default()
+        };
         assert!(matches!(start(job).await, Err(ProgramError::Start(_))));
         let script = Script::write(b"#!/no/such/interpreter\n").unwrap();
         let path = script.path.clone();

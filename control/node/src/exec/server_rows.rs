@@ -1,4 +1,5 @@
-//! On a client agent without a copy of the registry: reads the rows of a job from a server, with the agent's token.
+//! On a client agent without a copy of the registry: reads the rows of a job from a server, with
+//! the agent's token.
 
 use std::time::Duration;
 
@@ -17,7 +18,11 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// How long one blocked read waits for the end of a session.
 const WAIT: Duration = Duration::from_secs(60);
 /// The characters of a key that are escaped in a path.
-const KEY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
+const KEY: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.');
 
 /// A key with the session that holds it.
 pub(super) struct KeyRow {
@@ -26,37 +31,72 @@ pub(super) struct KeyRow {
 }
 
 /// Reads a path; `None` if there is nothing. The second value is the index.
-async fn get(cluster: &Cluster, acl: &Acl, path: &str, wait: Duration) -> Result<(Option<Value>, u64), Error> {
+async fn get(
+    cluster: &Cluster,
+    acl: &Acl,
+    path: &str,
+    wait: Duration,
+) -> Result<(Option<Value>, u64), Error> {
     let failed = |reason: String| Error::Forwarded(reason.into());
     let request = Request::get(format!("/internal/http/v1/{path}"));
-    let request = request.header(TOKEN, acl.own_token().reveal().as_bytes()).body(Bytes::new());
+    let request = request
+        .header(TOKEN, acl.own_token().reveal().as_bytes())
+        .body(Bytes::new());
     let request = request.map_err(|error| failed(error.to_string()))?;
-    let answer = cluster.ask_server_over_http(request, wait + ANSWER_MAX).await?;
-    let index = answer.headers().get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok()).unwrap_or(0);
+    let answer = cluster
+        .ask_server_over_http(request, wait + ANSWER_MAX)
+        .await?;
+    let index = answer
+        .headers()
+        .get(INDEX)
+        .and_then(|index| index.to_str().ok()?.parse().ok())
+        .unwrap_or(0);
     match answer.status() {
-        StatusCode::OK => {
-            Ok((Some(serde_json::from_slice(answer.body()).map_err(|error| failed(error.to_string()))?), index))
-        }
+        StatusCode::OK => Ok((
+            Some(serde_json::from_slice(answer.body()).map_err(|error| failed(error.to_string()))?),
+            index,
+        )),
         StatusCode::NOT_FOUND => Ok((None, index)),
-        status => Err(failed(format!("{status} {}", String::from_utf8_lossy(answer.body())))),
+        status => Err(failed(format!(
+            "{status} {}",
+            String::from_utf8_lossy(answer.body())
+        ))),
     }
 }
 
 /// A key, as the leader has it.
 pub(super) async fn key(cluster: &Cluster, acl: &Acl, key: &str) -> Result<Option<KeyRow>, Error> {
     let path = format!("kv/{}?consistent", utf8_percent_encode(key, KEY));
-    let (Some(rows), _) = get(cluster, acl, &path, Duration::ZERO).await? else { return Ok(None) };
+    let (Some(rows), _) = get(cluster, acl, &path, Duration::ZERO).await? else {
+        return Ok(None);
+    };
     let row = &rows[0];
     let value = BASE64_STANDARD.decode(row["Value"].as_str().unwrap_or(""));
     let value = value.map_err(|error| Error::Forwarded(error.to_string().into()))?;
-    Ok(Some(KeyRow { value, session: row["Session"].as_str().unwrap_or("").to_owned() }))
+    Ok(Some(KeyRow {
+        value,
+        session: row["Session"].as_str().unwrap_or("").to_owned(),
+    }))
 }
 
-/// Whether a session exists. With the index of an earlier response, waits until that may have changed.
-pub(super) async fn session(cluster: &Cluster, acl: &Acl, id: &str, seen: u64) -> Result<(bool, u64), Error> {
+/// Whether a session exists. With the index of an earlier response, waits until that may have
+/// changed.
+pub(super) async fn session(
+    cluster: &Cluster,
+    acl: &Acl,
+    id: &str,
+    seen: u64,
+) -> Result<(bool, u64), Error> {
     let wait = if seen > 0 { WAIT } else { Duration::ZERO };
     let id = utf8_percent_encode(id, KEY);
-    let path = format!("session/info/{id}?consistent&index={seen}&wait={}s", wait.as_secs());
+    let path = format!(
+        "session/info/{id}?consistent&index={seen}&wait={}s",
+        wait.as_secs()
+    );
     let (rows, index) = get(cluster, acl, &path, wait).await?;
-    Ok((rows.and_then(|rows| rows.as_array().map(|rows| !rows.is_empty())).unwrap_or(false), index))
+    Ok((
+        rows.and_then(|rows| rows.as_array().map(|rows| !rows.is_empty()))
+            .unwrap_or(false),
+        index,
+    ))
 }

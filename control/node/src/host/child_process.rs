@@ -1,8 +1,10 @@
-//! A child process in its own process group, which can be stopped together with everything that it started.
+//! A child process in its own process group, which can be stopped together with everything that it
+//! started.
 //!
-//! Used by `lock`, `exec` and the watches of the agent. Processes that the child leaves in the background when
-//! it exits by itself keep running, as with Consul. The command `watch` uses only [`command`]: its handler stays in the
-//! process group of the command line, so that terminal signals reach both. Health checks run through the SDK.
+//! Used by `lock`, `exec` and the watches of the agent. Processes that the child leaves in the
+//! background when it exits by itself keep running, as with Consul. The command `watch` uses
+//! only [`command`]: its handler stays in the process group of the command line, so that terminal
+//! signals reach both. Health checks run through the SDK.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -11,7 +13,9 @@ use std::time::Duration;
 
 use callboard::check::open_files;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, test_kill_process_group, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process_group, test_kill_process_group, waitid,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
@@ -19,13 +23,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long the process group may take to exit after SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
-/// How long a killed group may take to disappear. Only processes that are blocked in the kernel need any time.
+/// How long a killed group may take to disappear. Only processes that are blocked in the kernel
+/// need any time.
 const KILLED_MAX: Duration = Duration::from_secs(1);
-/// The pause between two checks of a process group. The system does not report the exit of processes that are not
-/// children.
+/// The pause between two checks of a process group. The system does not report the exit of
+/// processes that are not children.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Environment variables with tokens of this process. Programs that other users registered or sent do not get them.
+/// Environment variables with tokens of this process. Programs that other users registered or sent
+/// do not get them.
 pub(crate) const TOKEN_VARIABLES: &[&str] = &[
     "CALLBOARD_HTTP_AUTH",
     "CALLBOARD_HTTP_TOKEN",
@@ -55,7 +61,10 @@ pub enum ProgramError {
 
 /// The shell of the environment.
 pub(crate) fn shell() -> String {
-    std::env::var("SHELL").ok().filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".to_owned())
+    std::env::var("SHELL")
+        .ok()
+        .filter(|shell| !shell.is_empty())
+        .unwrap_or_else(|| "/bin/sh".to_owned())
 }
 
 /// Builds a command: the words as one line for the shell, or as a program with its arguments.
@@ -63,7 +72,9 @@ pub(crate) fn shell() -> String {
 /// # Errors
 /// If there are no words.
 pub fn command(words: &[String], by_shell: bool) -> Result<Command, ProgramError> {
-    let Some((program, arguments)) = words.split_first() else { return Err(ProgramError::Nothing) };
+    let Some((program, arguments)) = words.split_first() else {
+        return Err(ProgramError::Nothing);
+    };
     let mut command;
     if by_shell {
         command = open_files::command(shell());
@@ -89,11 +100,16 @@ impl ChildProcess {
     /// # Errors
     /// If the system cannot start it.
     pub fn start(mut command: Command, input: bool) -> Result<ChildProcess, ProgramError> {
-        command.stdin(if input { Stdio::inherit() } else { Stdio::null() });
+        command.stdin(if input {
+            Stdio::inherit()
+        } else {
+            Stdio::null()
+        });
         ChildProcess::spawn(command).map_err(ProgramError::Start)
     }
 
-    /// Starts a command without input. Standard output and error share one pipe, which keeps their order.
+    /// Starts a command without input. Standard output and error share one pipe, which keeps their
+    /// order.
     ///
     /// # Errors
     /// If the system cannot start it.
@@ -105,23 +121,40 @@ impl ChildProcess {
     ///
     /// # Errors
     /// If the system cannot start the command.
-    pub(crate) fn with_input(command: Command, input: Vec<u8>) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
+    pub(crate) fn with_input(
+        command: Command,
+        input: Vec<u8>,
+    ) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
         let (mut program, output) = ChildProcess::spawn_piped(command, Stdio::piped())?;
         if let Some(mut pipe) = program.child.stdin.take() {
-            // The write fails if the program does not read all of its input, which it is free to do.
+            // The write fails if the program does not read all of its input, which it is free to
+            // do.
             tokio::spawn(async move { pipe.write_all(&input).await });
         }
         Ok((program, output))
     }
 
-    fn spawn_piped(mut command: Command, input: Stdio) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
+    fn spawn_piped(
+        mut command: Command,
+        input: Stdio,
+    ) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
         let start = || {
             let (reader, writer) = io::pipe()?;
             // Before the start: a failure afterwards would leave a process running unobserved.
             let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
-            command.stdout(writer.try_clone()?).stderr(writer).stdin(input);
-            // Dropping the command closes our copies of the writing end, so that the pipe ends with the processes.
-            Ok((ChildProcess::spawn(command)?, ProcessOutput { pipe, is_open: true }))
+            command
+                .stdout(writer.try_clone()?)
+                .stderr(writer)
+                .stdin(input);
+            // Dropping the command closes our copies of the writing end, so that the pipe ends with
+            // the processes.
+            Ok((
+                ChildProcess::spawn(command)?,
+                ProcessOutput {
+                    pipe,
+                    is_open: true,
+                },
+            ))
         };
         start().map_err(ProgramError::Start)
     }
@@ -142,9 +175,9 @@ impl ChildProcess {
         Ok(status)
     }
 
-    /// Stops the program and everything that it started: SIGTERM, then SIGKILL after `GRACE`. Returns when all
-    /// processes are gone, at the latest `KILLED_MAX` after the kill. Does nothing if the program has exited by
-    /// itself.
+    /// Stops the program and everything that it started: SIGTERM, then SIGKILL after `GRACE`.
+    /// Returns when all processes are gone, at the latest `KILLED_MAX` after the kill. Does
+    /// nothing if the program has exited by itself.
     ///
     /// # Errors
     /// If the system does not report the exit status. The whole group was killed.
@@ -171,13 +204,17 @@ impl ChildProcess {
 
     /// Waits until the process group is empty; false if the deadline passed.
     ///
-    /// The kernel does not reuse a group id while the group has a member, running or not yet waited for. The checks
-    /// start right after the leader was waited for, so they see the same group unless all ids are used up between two
-    /// checks.
+    /// The kernel does not reuse a group id while the group has a member, running or not yet waited
+    /// for. The checks start right after the leader was waited for, so they see the same group
+    /// unless all ids are used up between two checks.
     async fn is_empty_by(&mut self, deadline: Instant) -> bool {
         while let Some(group) = self.group {
-            // As the first process of a container, this process inherits orphans and must wait for them.
-            let _ = waitid(WaitId::Pgid(Some(group)), WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
+            // As the first process of a container, this process inherits orphans and must wait for
+            // them.
+            let _ = waitid(
+                WaitId::Pgid(Some(group)),
+                WaitIdOptions::EXITED | WaitIdOptions::NOHANG,
+            );
             if test_kill_process_group(group) == Err(Errno::SRCH) {
                 self.group = None;
             } else if Instant::now() >= deadline {
@@ -229,7 +266,8 @@ impl ProcessOutput {
     /// Reads the output that is already there, without waiting for background processes.
     pub(crate) fn read_available(&self, buffer: &mut [u8]) -> usize {
         loop {
-            // Read from the descriptor, which never blocks: tokio may not know yet that there is data.
+            // Read from the descriptor, which never blocks: tokio may not know yet that there is
+            // data.
             match rustix::io::read(&self.pipe, &mut *buffer) {
                 Ok(read) => return read,
                 Err(rustix::io::Errno::INTR) => {}
@@ -254,7 +292,11 @@ mod tests {
     fn words_become_a_shell_line_or_a_program_with_arguments() {
         let arguments = |by_shell| {
             let command = command(&words(&["echo", "a b", "$HOME"]), by_shell).unwrap();
-            command.as_std().get_args().map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>()
+            command
+                .as_std()
+                .get_args()
+                .map(|word| word.to_string_lossy().into_owned())
+                .collect::<Vec<_>>()
         };
         assert_eq!(arguments(true), ["-c", "echo a b $HOME"]);
         assert_eq!(arguments(false), ["a b", "$HOME"]);
@@ -263,7 +305,11 @@ mod tests {
 
     #[tokio::test]
     async fn output_and_errors_come_in_order_and_the_end_tells_how() {
-        let line = words(&["/bin/sh", "-c", "echo one; echo two >&2; echo three; exit 3"]);
+        let line = words(&[
+            "/bin/sh",
+            "-c",
+            "echo one; echo two >&2; echo three; exit 3",
+        ]);
         let (mut program, output) = ChildProcess::piped(command(&line, false).unwrap()).unwrap();
         assert_eq!(program.wait().await.unwrap().code(), Some(3));
         let mut buffer = [0; 64];
@@ -300,22 +346,35 @@ mod tests {
 
     #[tokio::test]
     async fn processes_that_outlive_the_program_are_waited_for() {
-        let drains = "trap 'sleep 0.5; echo drained; exit' TERM; echo in; while :; do sleep 0.05; done";
+        let drains =
+            "trap 'sleep 0.5; echo drained; exit' TERM; echo in; while :; do sleep 0.05; done";
         let (mut program, output, _) = started(&format!("({drains}) & wait"), 1).await;
-        assert_eq!(program.end().await.unwrap().signal(), Some(Signal::TERM.as_raw()), "the shell itself ends at once");
+        assert_eq!(
+            program.end().await.unwrap().signal(),
+            Some(Signal::TERM.as_raw()),
+            "the shell itself ends at once"
+        );
         let mut buffer = [0; 64];
         let read = output.read_available(&mut buffer);
         // Some shells first report what happened to the `sleep`.
-        assert!(buffer[..read].ends_with(b"drained\n"), "before the program counts as ended");
+        assert!(
+            buffer[..read].ends_with(b"drained\n"),
+            "before the program counts as ended"
+        );
         assert_eq!(last_words(output).await, "");
     }
 
     #[tokio::test]
     async fn a_process_that_ignores_sigterm_is_killed() {
-        for line in ["(trap '' TERM; echo in; sleep 300) & wait", "trap '' TERM; echo in; while :; do sleep 300; done"]
-        {
+        for line in [
+            "(trap '' TERM; echo in; sleep 300) & wait",
+            "trap '' TERM; echo in; while :; do sleep 300; done",
+        ] {
             let (mut program, output, _) = started(line, 1).await;
-            program.end_within(Duration::from_millis(300)).await.unwrap();
+            program
+                .end_within(Duration::from_millis(300))
+                .await
+                .unwrap();
             assert_eq!(last_words(output).await, "", "{line}");
             let (program, output, _) = started(line, 1).await;
             drop(program);

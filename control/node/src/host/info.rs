@@ -1,6 +1,7 @@
 //! Memory, CPU, disk and system data of the host, for `/v1/agent/host`.
 //!
-//! Reads `/proc`, so only Linux is supported. A value that cannot be read is zero and named in `Errors`.
+//! Reads `/proc`, so only Linux is supported. A value that cannot be read is zero and named in
+//! `Errors`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,22 +15,45 @@ use serde_json::{Value, json};
 pub fn read() -> Value {
     let mut errors = Vec::new();
     let memory = memory(noting(&mut errors, "/proc/meminfo", Meminfo::from_file).as_ref());
-    let processors =
-        noting(&mut errors, "/proc/cpuinfo", CpuInfo::from_file).as_ref().map(processors).unwrap_or_default();
-    let uptime = noting(&mut errors, "/proc/uptime", Uptime::from_file).map_or(0, |up| up.uptime_duration().as_secs());
-    let release = release(&noting(&mut errors, "/etc/os-release", std::fs::read_to_string).unwrap_or_default());
+    let processors = noting(&mut errors, "/proc/cpuinfo", CpuInfo::from_file)
+        .as_ref()
+        .map(processors)
+        .unwrap_or_default();
+    let uptime = noting(&mut errors, "/proc/uptime", Uptime::from_file)
+        .map_or(0, |up| up.uptime_duration().as_secs());
+    let release = release(
+        &noting(&mut errors, "/etc/os-release", std::fs::read_to_string).unwrap_or_default(),
+    );
     let system = noting(&mut errors, "uname", |_| nix::sys::utsname::uname());
-    let hostname = system.as_ref().map(|system| system.nodename().to_string_lossy()).unwrap_or_default();
-    let kernel = system.as_ref().map(|system| system.release().to_string_lossy()).unwrap_or_default();
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let hostname = system
+        .as_ref()
+        .map(|system| system.nodename().to_string_lossy())
+        .unwrap_or_default();
+    let kernel = system
+        .as_ref()
+        .map(|system| system.release().to_string_lossy())
+        .unwrap_or_default();
+    let now = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
     let text = |key: &str| release.get(key).cloned().unwrap_or_default();
     let disk = noting(&mut errors, "/", nix::sys::statvfs::statvfs).map(|found| {
         disk(
             found.fragment_size(),
-            [found.blocks(), found.blocks_free(), found.blocks_available(), found.files(), found.files_free()],
+            [
+                found.blocks(),
+                found.blocks_free(),
+                found.blocks_available(),
+                found.files(),
+                found.files_free(),
+            ],
         )
     });
-    let errors = if errors.is_empty() { Value::Null } else { json!(errors) };
+    let errors = if errors.is_empty() {
+        Value::Null
+    } else {
+        json!(errors)
+    };
     json!({
         "Memory": memory, "CPU": processors, "Disk": disk,
         "Host": {
@@ -48,14 +72,18 @@ fn noting<'s, T, E: Display>(
     source: &'s str,
     read: impl FnOnce(&'s str) -> Result<T, E>,
 ) -> Option<T> {
-    read(source).inspect_err(|error| errors.push(format!("{source}: {error}"))).ok()
+    read(source)
+        .inspect_err(|error| errors.push(format!("{source}: {error}")))
+        .ok()
 }
 
 /// The memory statistics, in bytes. A missing value counts as zero.
 fn memory(info: Option<&Meminfo>) -> Value {
     let total = info.map_or(0, |info| info.mem_total);
     let available = info.and_then(|info| info.mem_available).unwrap_or(0);
-    let used = info.map_or(0, |info| total.saturating_sub(info.mem_free + info.buffers + info.cached));
+    let used = info.map_or(0, |info| {
+        total.saturating_sub(info.mem_free + info.buffers + info.cached)
+    });
     let mut shown = json!({
         "total": total, "available": available, "used": used, "usedPercent": percent(used, total),
         // Memory statistics that exist only on BSD.
@@ -122,14 +150,21 @@ fn processors(info: &CpuInfo) -> Vec<Value> {
 /// `/etc/os-release` (freedesktop.org, os-release).
 fn release(text: &str) -> BTreeMap<String, String> {
     let pairs = text.lines().filter_map(|line| line.split_once('='));
-    pairs.map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned())).collect()
+    pairs
+        .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))
+        .collect()
 }
 
 /// The number of processes.
 fn processes() -> usize {
-    let Ok(entries) = std::fs::read_dir("/proc") else { return 0 };
+    let Ok(entries) = std::fs::read_dir("/proc") else {
+        return 0;
+    };
     let is_number = |name: &std::ffi::OsStr| name.as_encoded_bytes().iter().all(u8::is_ascii_digit);
-    entries.flatten().filter(|entry| is_number(&entry.file_name())).count()
+    entries
+        .flatten()
+        .filter(|entry| is_number(&entry.file_name()))
+        .count()
 }
 
 fn disk(unit: u64, [blocks, free, available, files, files_free]: [u64; 5]) -> Value {
@@ -143,7 +178,11 @@ fn disk(unit: u64, [blocks, free, available, files, files_free]: [u64; 5]) -> Va
 }
 
 fn percent(part: u64, whole: u64) -> f64 {
-    if whole == 0 { 0.0 } else { part as f64 * 100.0 / whole as f64 }
+    if whole == 0 {
+        0.0
+    } else {
+        part as f64 * 100.0 / whole as f64
+    }
 }
 
 #[cfg(test)]
@@ -152,17 +191,28 @@ mod tests {
 
     #[test]
     fn system_files_are_parsed() {
-        let zeros = "SwapCached Active Inactive SwapTotal SwapFree Dirty Writeback Mapped Slab Committed_AS \
-                     VmallocTotal VmallocUsed VmallocChunk ";
-        let text = zeros.replace(' ', ": 0 kB\n") + "MemTotal: 100 kB\nMemFree: 20 kB\nBuffers: 10 kB\nCached: 20 kB\n";
+        let zeros = "SwapCached Active Inactive SwapTotal SwapFree Dirty Writeback Mapped Slab \
+                     Committed_AS VmallocTotal VmallocUsed VmallocChunk ";
+        let text = zeros.replace(' ', ": 0 kB\n")
+            + "MemTotal: 100 kB\nMemFree: 20 kB\nBuffers: 10 kB\nCached: 20 kB\n";
         let memory = memory(Some(&Meminfo::from_read(text.as_bytes()).unwrap()));
-        assert_eq!((&memory["total"], &memory["used"]), (&json!(102_400), &json!(51_200)));
+        assert_eq!(
+            (&memory["total"], &memory["used"]),
+            (&json!(102_400), &json!(51_200))
+        );
         assert_eq!(memory["usedPercent"], json!(50.0));
-        let text = "processor\t: 0\nmodel name\t: X\nflags : a b\n\nprocessor : 1\ncpu MHz : 2.5\n\n";
+        let text =
+            "processor\t: 0\nmodel name\t: X\nflags : a b\n\nprocessor : 1\ncpu MHz : 2.5\n\n";
         let processors = processors(&CpuInfo::from_read(text.as_bytes()).unwrap());
-        assert_eq!((processors.len(), &processors[0]["flags"]), (2, &json!(["a", "b"])));
+        assert_eq!(
+            (processors.len(), &processors[0]["flags"]),
+            (2, &json!(["a", "b"]))
+        );
         assert_eq!(processors[1]["mhz"], json!(2.5));
-        assert_eq!(release("ID=debian\nVERSION_ID=\"12\"\n")["VERSION_ID"], "12");
+        assert_eq!(
+            release("ID=debian\nVERSION_ID=\"12\"\n")["VERSION_ID"],
+            "12"
+        );
         assert_eq!(disk(512, [100, 50, 40, 10, 5])["used"], json!(25_600));
     }
 
@@ -170,7 +220,10 @@ mod tests {
     fn malformed_system_files_give_zeros() {
         let mut errors = Vec::new();
         let info = noting(&mut errors, "meminfo", |_| Meminfo::from_read(&b"?"[..]));
-        assert_eq!((&memory(info.as_ref())["usedPercent"], errors.len()), (&json!(0.0), 1));
+        assert_eq!(
+            (&memory(info.as_ref())["usedPercent"], errors.len()),
+            (&json!(0.0), 1)
+        );
         assert!(processors(&CpuInfo::from_read(&b""[..]).unwrap()).is_empty());
     }
 
@@ -179,6 +232,11 @@ mod tests {
         let host = read();
         assert!(host["Memory"]["total"].as_u64() > Some(0), "{host}");
         assert!(host["Disk"]["total"].as_u64() > Some(0), "{host}");
-        assert!(host["Host"]["hostname"].as_str().is_some_and(|name| !name.is_empty()), "{host}");
+        assert!(
+            host["Host"]["hostname"]
+                .as_str()
+                .is_some_and(|name| !name.is_empty()),
+            "{host}"
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! A write that is under way. If the agent is killed meanwhile, the registry may have the write although its end was not
-//! stored here: the attempt tells which entries to compare after the next start. Pure.
+//! A write that is under way. If the agent is killed meanwhile, the registry may have the write
+//! although its end was not stored here: the attempt tells which entries to compare after the next
+//! start. Pure.
 
 use callboard_proto::Index;
 use callboard_registry::Command;
@@ -23,14 +24,15 @@ pub(super) struct Attempt {
     /// Whether the write deregisters the entries.
     pub(super) removes: bool,
     pub(super) writer: Writer,
-    /// In place of keys: it registers the services that are created after this index. Only release 0.3.0 writes it, for a
-    /// burst of registrations.
+    /// In place of keys: it registers the services that are created after this index. Only release
+    /// 0.3.0 writes it, for a burst of registrations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) after: Option<Index>,
 }
 
 impl Attempt {
-    /// The attempt for a command; `None` for a status update, because the registry always has the newest status.
+    /// The attempt for a command; `None` for a status update, because the registry always has the
+    /// newest status.
     pub(super) fn of(command: &Command, writer: &Writer) -> Option<Attempt> {
         let (keys, removes) = match command {
             Command::Register(registration) => {
@@ -38,12 +40,25 @@ impl Attempt {
                 let checks = registration.checks.iter().map(|new| &new.check);
                 let checks = checks.filter(|check| service != Some(&check.instance));
                 let checks = checks.map(|check| Key::Check(check.id.clone()));
-                (service.cloned().map(Key::Service).into_iter().chain(checks).collect(), false)
+                (
+                    service
+                        .cloned()
+                        .map(Key::Service)
+                        .into_iter()
+                        .chain(checks)
+                        .collect(),
+                    false,
+                )
             }
             Command::DeregisterInstance { id, .. } => (vec![Key::Service(id.clone())], true),
             Command::DeregisterCheck { id, .. } => (vec![Key::Check(id.clone())], true),
             _ => return None,
         };
-        Some(Attempt { keys, removes, writer: writer.clone(), after: None })
+        Some(Attempt {
+            keys,
+            removes,
+            writer: writer.clone(),
+            after: None,
+        })
     }
 }

@@ -21,23 +21,43 @@ pub(super) fn after(before: &Registry, command: &Command) -> Result<Registry, Re
     }
 }
 
-/// The rows of a command that registers a new service with new checks, if `written` has exactly these for it. Then `written`
-/// can stand for the result of [`after`], which would apply the command a second time.
-pub(super) fn added(before: &Registry, command: &Command, written: &Registry) -> Option<Registered> {
-    let Command::Register(registration) = command else { return None };
+/// The rows of a command that registers a new service with new checks, if `written` has exactly
+/// these for it. Then `written` can stand for the result of [`after`], which would apply the
+/// command a second time.
+pub(super) fn added(
+    before: &Registry,
+    command: &Command,
+    written: &Registry,
+) -> Option<Registered> {
+    let Command::Register(registration) = command else {
+        return None;
+    };
     let (node, instance) = (&registration.node.name, registration.instance.as_ref()?);
     if before.instance(node, instance.id.as_str()).is_some() {
         return None;
     }
-    let row = written.registration(node, &instance.id).filter(|row| row.same_as(instance))?;
+    let row = written
+        .registration(node, &instance.id)
+        .filter(|row| row.same_as(instance))?;
     let mut checks: Vec<_> = written.checks_of(node, &instance.id).cloned().collect();
     let has_same_checks = checks.len() == registration.checks.len()
-        && registration.checks.iter().map(|new| &new.check).all(|check| {
-            before.check(node, check.id.as_str()).is_none()
-                && checks.iter().any(|row| row.id == check.id && same_check(check, row))
-        });
+        && registration
+            .checks
+            .iter()
+            .map(|new| &new.check)
+            .all(|check| {
+                before.check(node, check.id.as_str()).is_none()
+                    && checks
+                        .iter()
+                        .any(|row| row.id == check.id && same_check(check, row))
+            });
     checks.retain(|check| is_of_agent(check));
     checks.shrink_to_fit();
     let (instance, writer) = (Some(row.clone()), Writer::Client);
-    has_same_checks.then(|| Registered { instance, checks, newer: Default::default(), writer })
+    has_same_checks.then(|| Registered {
+        instance,
+        checks,
+        newer: Default::default(),
+        writer,
+    })
 }

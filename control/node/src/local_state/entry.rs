@@ -73,12 +73,18 @@ pub(super) struct Registered {
 }
 
 impl Entry {
-    /// Adjusts the checks after a start: a status counts only if it is still valid. `stopped` is the time since the
-    /// agent stopped, if it did so gracefully.
+    /// Adjusts the checks after a start: a status counts only if it is still valid. `stopped` is
+    /// the time since the agent stopped, if it did so gracefully.
     pub(super) fn restart(&mut self, stopped: Option<Duration>) {
-        let Entry::Registered(registered) = self else { return };
+        let Entry::Registered(registered) = self else {
+            return;
+        };
         for check in &mut registered.checks {
-            let valid = match check.definition.as_deref().map(|definition| &definition.probe) {
+            let valid = match check
+                .definition
+                .as_deref()
+                .map(|definition| &definition.probe)
+            {
                 None => true,
                 Some(Probe::Ttl { ttl }) => stopped.is_some_and(|stopped| stopped < *ttl),
                 Some(_) => false,
@@ -91,35 +97,59 @@ impl Entry {
     }
 }
 
-/// Whether a check can be registered with the agent of its node: not in the catalog, nor by an application that named the
-/// node.
+/// Whether a check can be registered with the agent of its node: not in the catalog, nor by an
+/// application that named the node.
 pub(super) fn is_of_agent(check: &Check) -> bool {
     check.owner == CheckOwner::Agent && !check.is_of_application()
 }
 
-/// Whether two rows define the same service. Other clients may change the tags if the service allows it.
+/// Whether two rows define the same service. Other clients may change the tags if the service
+/// allows it.
 pub(super) fn same_service(ours: &Instance, theirs: &Instance) -> bool {
-    let tags = if ours.enable_tag_override { &theirs.tags } else { &ours.tags };
+    let tags = if ours.enable_tag_override {
+        &theirs.tags
+    } else {
+        &ours.tags
+    };
     let (created, modified) = (theirs.created, theirs.modified);
-    *theirs == Instance { tags: tags.clone(), created, modified, ..ours.clone() }
+    *theirs
+        == Instance {
+            tags: tags.clone(),
+            created,
+            modified,
+            ..ours.clone()
+        }
 }
 
-/// The row that the agent writes over a differing one. Tags that other clients may change stay, whatever else they wrote.
+/// The row that the agent writes over a differing one. Tags that other clients may change stay,
+/// whatever else they wrote.
 pub(super) fn to_restore(ours: &Instance, theirs: Option<&Arc<Instance>>) -> Instance {
-    let tags = theirs.filter(|_| ours.enable_tag_override).map_or(&ours.tags, |theirs| &theirs.tags);
-    Instance { tags: tags.clone(), ..ours.clone() }
+    let tags = theirs
+        .filter(|_| ours.enable_tag_override)
+        .map_or(&ours.tags, |theirs| &theirs.tags);
+    Instance {
+        tags: tags.clone(),
+        ..ours.clone()
+    }
 }
 
 /// Whether two rows define the same check, whatever its status is.
 pub(super) fn same_check(ours: &Check, theirs: &Check) -> bool {
-    (&ours.name, &ours.notes, &ours.instance, &ours.kind, &ours.definition, &ours.shown_definition, ours.owner)
-        == (
-            &theirs.name,
-            &theirs.notes,
-            &theirs.instance,
-            &theirs.kind,
-            &theirs.definition,
-            &theirs.shown_definition,
-            theirs.owner,
-        )
+    (
+        &ours.name,
+        &ours.notes,
+        &ours.instance,
+        &ours.kind,
+        &ours.definition,
+        &ours.shown_definition,
+        ours.owner,
+    ) == (
+        &theirs.name,
+        &theirs.notes,
+        &theirs.instance,
+        &theirs.kind,
+        &theirs.definition,
+        &theirs.shown_definition,
+        theirs.owner,
+    )
 }

@@ -16,11 +16,13 @@ use super::entry::{Entry, Key};
 use super::journal::Journal;
 use super::record::Contents;
 
-/// The name contains the version of the format. Version 1 has a file for each entry and each attempt.
+/// The name contains the version of the format. Version 1 has a file for each entry and each
+/// attempt.
 const JOURNAL: &str = "journal-2";
 /// Exists once the journal is complete.
 const COMPLETE: &str = "complete-2";
-/// The completion mark of version 1. Without it, a binary of that version takes its entries from the registry.
+/// The completion mark of version 1. Without it, a binary of that version takes its entries from
+/// the registry.
 const COMPLETE_1: &str = "complete";
 /// Contains the time at which the agent stopped, in seconds since 1970.
 const STOPPED: &str = "stopped";
@@ -47,7 +49,10 @@ pub(super) struct Stored {
 impl Files {
     /// Opens the directory or creates it. Damaged files are set aside.
     pub(super) fn open(folder: PathBuf) -> io::Result<(Files, Stored)> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder)?;
         let path = folder.join(JOURNAL);
         convert_version_1(&folder)?;
         let lines = fs::read(&path)?;
@@ -58,10 +63,16 @@ impl Files {
             remove(&folder, COMPLETE)?;
             private_files::replace_with(&path, |to| contents.write(to))?
         } else {
-            lines.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last as u64 + 1)
+            lines
+                .iter()
+                .rposition(|byte| *byte == b'\n')
+                .map_or(0, |last| last as u64 + 1)
         };
         let stopped = take_stopped(&folder);
-        contents.entries.values_mut().for_each(|entry| entry.restart(stopped));
+        contents
+            .entries
+            .values_mut()
+            .for_each(|entry| entry.restart(stopped));
         let stored = Stored {
             incomplete: !folder.join(COMPLETE).exists(),
             used: is_damaged || !contents.entries.is_empty(),
@@ -69,7 +80,13 @@ impl Files {
             entries: contents.entries,
             interrupted: contents.attempts,
         };
-        Ok((Files { folder, journal: Journal::open(path, length)? }, stored))
+        Ok((
+            Files {
+                folder,
+                journal: Journal::open(path, length)?,
+            },
+            stored,
+        ))
     }
 
     /// Records that entries may be missing.
@@ -84,20 +101,27 @@ impl Files {
 
     /// Records that the agent stops now.
     pub(super) fn set_stopped(&self) -> io::Result<()> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        private_files::replace(&self.folder.join(STOPPED), now.as_secs().to_string().as_bytes())
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        private_files::replace(
+            &self.folder.join(STOPPED),
+            now.as_secs().to_string().as_bytes(),
+        )
     }
 }
 
-/// Converts the files of version 1, if there are any, to a journal. They stay valid until their mark is removed, so the
-/// next start repeats an interrupted conversion.
+/// Converts the files of version 1, if there are any, to a journal. They stay valid until their
+/// mark is removed, so the next start repeats an interrupted conversion.
 fn convert_version_1(folder: &Path) -> io::Result<()> {
     #[derive(Deserialize)]
     struct EntryFile {
         key: Key,
         entry: Entry,
     }
-    let mut paths = fs::read_dir(folder)?.map(|file| Ok(file?.path())).collect::<io::Result<Vec<_>>>()?;
+    let mut paths = fs::read_dir(folder)?
+        .map(|file| Ok(file?.path()))
+        .collect::<io::Result<Vec<_>>>()?;
     paths.retain(|path| is_of_version_1(path));
     let mut is_complete = folder.join(COMPLETE_1).exists();
     if is_complete || !folder.join(JOURNAL).exists() {
@@ -106,7 +130,11 @@ fn convert_version_1(folder: &Path) -> io::Result<()> {
             let bytes = fs::read(path)?;
             if path.extension().is_some_and(|found| found == "attempt") {
                 // A file that was not written whole belongs to a write that had not begun.
-                contents.attempts.extend(serde_json::from_slice(&bytes).ok().map(|read| (AttemptId::random(), read)));
+                contents.attempts.extend(
+                    serde_json::from_slice(&bytes)
+                        .ok()
+                        .map(|read| (AttemptId::random(), read)),
+                );
             } else if let Ok(EntryFile { key, entry }) = serde_json::from_slice(&bytes) {
                 contents.entries.insert(key, entry);
             } else {
@@ -157,7 +185,9 @@ fn take_stopped(folder: &Path) -> Option<Duration> {
     let path = folder.join(STOPPED);
     let seconds = fs::read_to_string(&path).ok()?.parse().ok()?;
     fs::remove_file(&path).ok()?;
-    SystemTime::now().duration_since(UNIX_EPOCH + Duration::from_secs(seconds)).ok()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH + Duration::from_secs(seconds))
+        .ok()
 }
 
 #[cfg(test)]
@@ -182,27 +212,56 @@ mod tests {
         let (files, _) = Files::open(folder.to_owned()).unwrap();
         files.set_complete().unwrap();
         for records in groups {
-            files.journal.append(records, Survives::PowerFailure, Space::Spare).await.unwrap();
+            files
+                .journal
+                .append(records, Survives::PowerFailure, Space::Spare)
+                .await
+                .unwrap();
         }
     }
 
     /// The keys, the number of interrupted writes, and whether entries may be missing.
     fn read(folder: &Path) -> (Vec<Key>, usize, bool) {
         let (_, stored) = Files::open(folder.to_owned()).unwrap();
-        (stored.entries.into_keys().collect(), stored.interrupted.len(), stored.incomplete)
+        (
+            stored.entries.into_keys().collect(),
+            stored.interrupted.len(),
+            stored.incomplete,
+        )
     }
 
     #[tokio::test]
     async fn compaction_keeps_entries_and_attempts_that_have_not_ended() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()), (vec![], 0, true));
-        let (id, attempt) =
-            (AttemptId::random(), Attempt { keys: vec![key(1)], removes: false, writer: Writer::Node, after: None });
+        let (id, attempt) = (
+            AttemptId::random(),
+            Attempt {
+                keys: vec![key(1)],
+                removes: false,
+                writer: Writer::Node,
+                after: None,
+            },
+        );
         let many: Vec<Record> = (0..20_000).map(|_| put(2)).collect();
-        write(dir.path(), [vec![Record::Begin(id, attempt), put(1)], many, vec![put(3)]]).await;
-        assert_eq!(fs::read_to_string(dir.path().join(JOURNAL)).unwrap().matches('\n').count(), 4);
+        write(
+            dir.path(),
+            [vec![Record::Begin(id, attempt), put(1)], many, vec![put(3)]],
+        )
+        .await;
+        assert_eq!(
+            fs::read_to_string(dir.path().join(JOURNAL))
+                .unwrap()
+                .matches('\n')
+                .count(),
+            4
+        );
         assert_eq!(read(dir.path()), (vec![key(1), key(2), key(3)], 1, false));
-        write(dir.path(), [vec![Record::End(id), Record::Entry(key(2), None)]]).await;
+        write(
+            dir.path(),
+            [vec![Record::End(id), Record::Entry(key(2), None)]],
+        )
+        .await;
         assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
     }
 
@@ -211,11 +270,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let many: Vec<Record> = (0..20_000).map(put).collect();
         write(dir.path(), [many, vec![put(0)], vec![put(0)]]).await;
-        let lines = || fs::read_to_string(dir.path().join(JOURNAL)).unwrap().matches('\n').count();
+        let lines = || {
+            fs::read_to_string(dir.path().join(JOURNAL))
+                .unwrap()
+                .matches('\n')
+                .count()
+        };
         assert_eq!(lines(), 20_002);
-        let removals: Vec<Record> = (1..20_000).map(|number| Record::Entry(key(number), None)).collect();
+        let removals: Vec<Record> = (1..20_000)
+            .map(|number| Record::Entry(key(number), None))
+            .collect();
         write(dir.path(), [removals, vec![put(1)]]).await;
-        assert_eq!((lines(), read(dir.path())), (2, (vec![key(0), key(1)], 0, false)));
+        assert_eq!(
+            (lines(), read(dir.path())),
+            (2, (vec![key(0), key(1)], 0, false))
+        );
     }
 
     #[tokio::test]
@@ -229,9 +298,17 @@ mod tests {
         fs::write(&path, &lines).unwrap();
         write(dir.path(), [vec![put(3)]]).await;
         assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
-        fs::write(&path, fs::read_to_string(&path).unwrap().replace("i1", "i9")).unwrap();
+        fs::write(
+            &path,
+            fs::read_to_string(&path).unwrap().replace("i1", "i9"),
+        )
+        .unwrap();
         for _ in 0..2 {
-            assert_eq!(read(dir.path()), (vec![key(3)], 0, true), "until the registry has replaced the entry");
+            assert_eq!(
+                read(dir.path()),
+                (vec![key(3)], 0, true),
+                "until the registry has replaced the entry"
+            );
         }
         assert!(path.with_extension("damaged").exists());
     }
@@ -245,7 +322,10 @@ mod tests {
                 "service-00000000000000a1.json",
                 r#"{"version":1,"key":{"Service":"i1"},"entry":{"Deregistered":"Client"}}"#,
             ),
-            ("00000000000000a1.attempt", r#"{"keys":[{"Service":"i2"}],"removes":false,"writer":"Node"}"#),
+            (
+                "00000000000000a1.attempt",
+                r#"{"keys":[{"Service":"i2"}],"removes":false,"writer":"Node"}"#,
+            ),
             ("00000000000000a2.attempt", "{"),
             ("service-web.json", "a file of an operator"),
             ("complete", ""),

@@ -1,7 +1,8 @@
 //! When an agent looks for entries of its node that it does not know. Pure.
 //!
-//! The times are Consul's: at the start, soon after a server appeared, and about every minute, which becomes longer with the
-//! size of the cluster, so that the load of the leader does not grow as fast.
+//! The times are Consul's: at the start, soon after a server appeared, and about every minute,
+//! which becomes longer with the size of the cluster, so that the load of the leader does not grow
+//! as fast.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -26,7 +27,10 @@ pub(super) struct FullSync {
 impl FullSync {
     /// The first full sync is due at once.
     pub(super) fn new(now: Instant) -> FullSync {
-        FullSync { due: now, servers: BTreeSet::new() }
+        FullSync {
+            due: now,
+            servers: BTreeSet::new(),
+        }
     }
 
     pub(super) fn due(&self) -> Instant {
@@ -43,7 +47,11 @@ impl FullSync {
 
     /// Records a completed full sync in a cluster of `nodes`.
     pub(super) fn done(&mut self, nodes: usize, now: Instant, random: f64) {
-        let scale = if nodes > SCALE_FROM { nodes.next_power_of_two().ilog2() - SCALE_FROM.ilog2() + 1 } else { 1 };
+        let scale = if nodes > SCALE_FROM {
+            nodes.next_power_of_two().ilog2() - SCALE_FROM.ilog2() + 1
+        } else {
+            1
+        };
         self.due = now + (INTERVAL * scale).mul_f64(0.75 + random / 2.0);
     }
 
@@ -65,7 +73,11 @@ mod tests {
         for (nodes, minutes) in [(1, 1), (128, 1), (129, 2), (256, 2), (257, 3), (5000, 7)] {
             for (random, share) in [(0.0, 0.75), (1.0, 1.25)] {
                 sync.done(nodes, now, random);
-                assert_eq!(sync.due(), now + (INTERVAL * minutes).mul_f64(share), "{nodes} nodes");
+                assert_eq!(
+                    sync.due(),
+                    now + (INTERVAL * minutes).mul_f64(share),
+                    "{nodes} nodes"
+                );
             }
         }
         let servers = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<_>>();

@@ -1,7 +1,7 @@
 //! The handle of the local state: clients' writes go through it to the registry.
 //!
-//! With a leader, a write is stored here once the registry has it. Without one, it is stored for `sync`, which writes it
-//! as soon as there is a leader. Both refuse what does not fit the state.
+//! With a leader, a write is stored here once the registry has it. Without one, it is stored for
+//! `sync`, which writes it as soon as there is a leader. Both refuse what does not fit the state.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -86,13 +86,15 @@ pub(super) struct Shared {
     /// `None` keeps the state in memory, like the registry in `-dev` mode.
     files: Option<Files>,
     unstored: Mutex<Unstored>,
-    /// The lock for writing to the registry: shared by the writes of clients, exclusive for `sync`.
+    /// The lock for writing to the registry: shared by the writes of clients, exclusive for
+    /// `sync`.
     pub(super) turn: Arc<RwLock<()>>,
     /// Writes whose clients got a response before they completed. They may still take effect.
     unsettled: AtomicUsize,
     /// Whether the registry may lack something.
     pub(super) ahead: AtomicBool,
-    /// Whether the registry may have newer writes: the agent was killed before this start, or an earlier release ran.
+    /// Whether the registry may have newer writes: the agent was killed before this start, or an
+    /// earlier release ran.
     pub(super) killed: bool,
     /// Writes that were under way when the agent was killed, until the registry is known.
     interrupted: Mutex<BTreeMap<AttemptId, Attempt>>,
@@ -103,8 +105,9 @@ pub(super) struct Shared {
 }
 
 impl LocalState {
-    /// Opens the local state. The first time, and after an earlier release ran, it takes over what the copy of the
-    /// registry in the data directory has for this node. The copy may lack the last writes, which the first sync adds.
+    /// Opens the local state. The first time, and after an earlier release ran, it takes over what
+    /// the copy of the registry in the data directory has for this node. The copy may lack the
+    /// last writes, which the first sync adds.
     ///
     /// # Errors
     /// If the directory cannot be created or read.
@@ -116,22 +119,34 @@ impl LocalState {
     ) -> std::io::Result<LocalState> {
         let node = identity.node_name.clone();
         let outdated = folder.as_ref().is_some_and(|folder| folder.outdated);
-        let (files, stored) = folder.map(|folder| Files::open(folder.path)).transpose()?.unzip();
-        let (mut entries, mut killed, mut incomplete) = (Entries::new(node.clone(), BTreeMap::new()), false, false);
+        let (files, stored) = folder
+            .map(|folder| Files::open(folder.path))
+            .transpose()?
+            .unzip();
+        let (mut entries, mut killed, mut incomplete) =
+            (Entries::new(node.clone(), BTreeMap::new()), false, false);
         let mut interrupted = BTreeMap::new();
         if let (Some(files), Some(stored)) = (&files, stored) {
             killed = stored.killed || outdated;
             interrupted = stored.interrupted;
             entries = Entries::new(node.clone(), stored.entries);
             if stored.incomplete || outdated {
-                // The mark stays until `complete` has succeeded, even if the agent is killed before.
+                // The mark stays until `complete` has succeeded, even if the agent is killed
+                // before.
                 files.set_incomplete()?;
                 let registry = cluster.registry();
-                // In a new data directory, nothing was registered, whatever the registry has under the name of this
-                // node.
+                // In a new data directory, nothing was registered, whatever the registry has under
+                // the name of this node.
                 incomplete = stored.used || registry.node(&node).is_some();
                 let adopted = entries.adopt(registered_on(&registry, &node));
-                files.journal.append(records(&entries, &adopted), Survives::PowerFailure, Space::Reserve).await?;
+                files
+                    .journal
+                    .append(
+                        records(&entries, &adopted),
+                        Survives::PowerFailure,
+                        Space::Reserve,
+                    )
+                    .await?;
                 if !incomplete {
                     files.set_complete()?;
                 }
@@ -152,7 +167,9 @@ impl LocalState {
             incomplete: AtomicBool::new(incomplete),
             wake: Notify::new(),
         };
-        Ok(LocalState { shared: Arc::new(shared) })
+        Ok(LocalState {
+            shared: Arc::new(shared),
+        })
     }
 
     /// Adopts this node's rows from the leader's registry, if the local state lacks entries.
@@ -163,13 +180,18 @@ impl LocalState {
         let found = registered_on(registry, &self.shared.identity.node_name);
         let adopted = self.shared.entries.lock().adopt(found);
         self.append(&adopted, &[], Space::Reserve).await?;
-        self.shared.files.as_ref().map_or(Ok(()), Files::set_complete)
+        self.shared
+            .files
+            .as_ref()
+            .map_or(Ok(()), Files::set_complete)
     }
 
     /// Adopts from the leader's registry the results of writes that a kill interrupted.
     pub(super) async fn take_over_interrupted(&self, registry: &Registry) {
         let (ids, attempts): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut *self.shared.interrupted.lock()).into_iter().unzip();
+            std::mem::take(&mut *self.shared.interrupted.lock())
+                .into_iter()
+                .unzip();
         let changed = self.shared.entries.lock().take_over(&attempts, registry);
         self.store(&changed, &ids, Space::Reserve).await;
     }
@@ -181,7 +203,11 @@ impl LocalState {
         if !self.shared.ahead.load(Ordering::Acquire) {
             return registry;
         }
-        let missing = self.shared.entries.lock().missing_in(&registry, || self.shared.identity.node());
+        let missing = self
+            .shared
+            .entries
+            .lock()
+            .missing_in(&registry, || self.shared.identity.node());
         if missing.is_empty() {
             return registry;
         }
@@ -195,7 +221,8 @@ impl LocalState {
     /// Writes a registration, a deregistration or the status of a check on this node.
     ///
     /// # Errors
-    /// If the registry refuses it, or it is a registration and the data directory cannot be written.
+    /// If the registry refuses it, or it is a registration and the data directory cannot be
+    /// written.
     pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         let command = Arc::new(command);
         let write = {
@@ -205,7 +232,9 @@ impl LocalState {
                     Ok(begun) => begun,
                     Err(error) => return answer.take().then_some(Err(error)),
                 };
-                let done = local.write_to_registry(&writer, &command, &answer, &mut begun).await;
+                let done = local
+                    .write_to_registry(&writer, &command, &answer, &mut begun)
+                    .await;
                 if let Some(id) = begun {
                     local.end(id);
                 }
@@ -214,7 +243,10 @@ impl LocalState {
         };
         match self.attempt(write).await {
             Some(Err(WriteError::Cluster(error))) if !is_final(&error) => {
-                debug!(error = &error as &dyn std::error::Error, "keeping a write on this node until it succeeds");
+                debug!(
+                    error = &error as &dyn std::error::Error,
+                    "keeping a write on this node until it succeeds"
+                );
             }
             Some(done) => return done,
             None => {}
@@ -224,12 +256,28 @@ impl LocalState {
 
     /// Records that a write begins, for the case that the agent is killed before its end is stored.
     /// After a power failure, an interrupted registration may be removed again.
-    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<AttemptId>, WriteError> {
-        let Some(files) = &self.shared.files else { return Ok(None) };
-        let Some(attempt) = Attempt::of(command, writer) else { return Ok(None) };
+    async fn begin(
+        &self,
+        writer: &Writer,
+        command: &Command,
+    ) -> Result<Option<AttemptId>, WriteError> {
+        let Some(files) = &self.shared.files else {
+            return Ok(None);
+        };
+        let Some(attempt) = Attempt::of(command, writer) else {
+            return Ok(None);
+        };
         let id = AttemptId::random();
-        let space = if needs_space(command) { Space::Spare } else { Space::Reserve };
-        match files.journal.append(vec![Record::Begin(id, attempt)], Survives::Kill, space).await {
+        let space = if needs_space(command) {
+            Space::Spare
+        } else {
+            Space::Reserve
+        };
+        match files
+            .journal
+            .append(vec![Record::Begin(id, attempt)], Survives::Kill, space)
+            .await
+        {
             Ok(()) => Ok(Some(id)),
             Err(error) if space == Space::Spare => Err(error.into()),
             // The write goes on. If the disk stays full, storing its result reports that.
@@ -240,11 +288,16 @@ impl LocalState {
     /// Records that a write has ended. If that is lost, the next start compares entries needlessly.
     fn end(&self, id: AttemptId) {
         if let Some(files) = &self.shared.files {
-            drop(files.journal.append(vec![Record::End(id)], Survives::Kill, Space::Reserve));
+            drop(
+                files
+                    .journal
+                    .append(vec![Record::End(id)], Survives::Kill, Space::Reserve),
+            );
         }
     }
 
-    /// Returns `None` if the client got a response meanwhile. Takes `begun` if its end is stored with the result.
+    /// Returns `None` if the client got a response meanwhile. Takes `begun` if its end is stored
+    /// with the result.
     async fn write_to_registry(
         &self,
         writer: &Writer,
@@ -269,9 +322,24 @@ impl LocalState {
         let changed = match added.and_then(|rows| self.add(rows, writer, settled)) {
             Some(key) => vec![key],
             None => {
-                let after = if is_added { None } else { after(&before, command).ok() };
-                let (after, written) = (after.as_ref().unwrap_or(&registry), Some(&*registry).filter(|_| settled));
-                self.record(command, &Effect { before: &before, after, written }, writer)
+                let after = if is_added {
+                    None
+                } else {
+                    after(&before, command).ok()
+                };
+                let (after, written) = (
+                    after.as_ref().unwrap_or(&registry),
+                    Some(&*registry).filter(|_| settled),
+                );
+                self.record(
+                    command,
+                    &Effect {
+                        before: &before,
+                        after,
+                        written,
+                    },
+                    writer,
+                )
             }
         };
         // The states are freed before the wait for the disk.
@@ -284,16 +352,29 @@ impl LocalState {
     /// Stores a write for `sync`, without waiting for a leader.
     ///
     /// # Errors
-    /// If it does not fit what this node knows, or it is a registration and the data directory cannot be written.
+    /// If it does not fit what this node knows, or it is a registration and the data directory
+    /// cannot be written.
     pub async fn keep(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         if let Some(files) = self.shared.files.as_ref().filter(|_| needs_space(&command)) {
-            files.journal.append(Vec::new(), Survives::Kill, Space::Spare).await?;
+            files
+                .journal
+                .append(Vec::new(), Survives::Kill, Space::Spare)
+                .await?;
         }
         let before = self.view();
         let after = after(&before, &command).map_err(Error::Refused)?;
-        let effect = Effect { before: &before, after: &after, written: None };
-        let space = if matches!(command, Command::UpdateCheck { .. }) { Space::Spare } else { Space::Reserve };
-        self.store(&self.record(&command, &effect, &writer), &[], space).await;
+        let effect = Effect {
+            before: &before,
+            after: &after,
+            written: None,
+        };
+        let space = if matches!(command, Command::UpdateCheck { .. }) {
+            Space::Spare
+        } else {
+            Space::Reserve
+        };
+        self.store(&self.record(&command, &effect, &writer), &[], space)
+            .await;
         self.shared.wake.notify_one();
         Ok(Written::Locally)
     }
@@ -301,7 +382,9 @@ impl LocalState {
     /// Forgets the entries of a registration: its application keeps them registered.
     pub async fn disown(&self, instance: Option<&InstanceId>, checks: &[CheckId]) {
         let services = instance.cloned().map(Key::Service).into_iter();
-        let keys: Vec<Key> = services.chain(checks.iter().cloned().map(Key::Check)).collect();
+        let keys: Vec<Key> = services
+            .chain(checks.iter().cloned().map(Key::Check))
+            .collect();
         let known: Vec<Key> = {
             let mut entries = self.shared.entries.lock();
             keys.into_iter().filter(|key| entries.remove(key)).collect()
@@ -314,21 +397,33 @@ impl LocalState {
     pub fn has_check(&self, id: &CheckId) -> bool {
         let view = self.view();
         let row = view.check(&self.shared.identity.node_name, id.as_str());
-        row.is_some_and(|row| self.shared.entries.lock().check(&row.instance, id).is_some())
+        row.is_some_and(|row| {
+            self.shared
+                .entries
+                .lock()
+                .check(&row.instance, id)
+                .is_some()
+        })
     }
 
     /// Whether a service and checks are registered with this agent as given.
     #[must_use]
     pub fn holds(&self, instance: Option<&Instance>, checks: &[NewCheck]) -> bool {
         let entries = self.shared.entries.lock();
-        instance.is_none_or(|wanted| entries.service(&wanted.id).is_some_and(|known| same_service(wanted, known)))
-            && checks.iter().all(|new| {
-                entries.check(&new.check.instance, &new.check.id).is_some_and(|known| same_check(&new.check, known))
-            })
+        instance.is_none_or(|wanted| {
+            entries
+                .service(&wanted.id)
+                .is_some_and(|known| same_service(wanted, known))
+        }) && checks.iter().all(|new| {
+            entries
+                .check(&new.check.instance, &new.check.id)
+                .is_some_and(|known| same_check(&new.check, known))
+        })
     }
 
-    /// Runs a write of the registry to its end, also if the client is gone. Returns `None` when there is no leader: the
-    /// write may still take effect, and nothing else is written before its end is known.
+    /// Runs a write of the registry to its end, also if the client is gone. Returns `None` when
+    /// there is no leader: the write may still take effect, and nothing else is written before
+    /// its end is known.
     pub async fn attempt<T, F>(&self, write: impl FnOnce(Answer) -> F) -> Option<T>
     where
         T: Send + 'static,
@@ -380,15 +475,19 @@ impl LocalState {
         }
     }
 
-    /// The permissions that a definition of a configuration file is registered with: those of its own token, of the
-    /// token for configuration files, or of the node.
+    /// The permissions that a definition of a configuration file is registered with: those of its
+    /// own token, of the token for configuration files, or of the node.
     #[must_use]
     pub fn writer_of_definition(&self, own: Option<&Text>) -> Writer {
         let token = own.cloned().or_else(|| self.shared.acl.definitions_token());
         token.map_or(Writer::Node, Writer::Token)
     }
 
-    pub(super) async fn propose(&self, writer: &Writer, command: Command) -> Result<Outcome, Error> {
+    pub(super) async fn propose(
+        &self,
+        writer: &Writer,
+        command: Command,
+    ) -> Result<Outcome, Error> {
         let token = match writer {
             Writer::Node => return self.shared.cluster.propose(command).await,
             Writer::Client => self.shared.acl.token_of(None),
@@ -400,7 +499,12 @@ impl LocalState {
     /// As [`Self::record`] for a new service, in the usual case. Returns `None` in others.
     fn add(&self, rows: Registered, writer: &Writer, settled: bool) -> Option<Key> {
         let is_usual = settled && self.shared.interrupted.lock().is_empty();
-        is_usual.then(|| self.shared.entries.lock().add(Registered { writer: writer.clone(), ..rows }))?
+        is_usual.then(|| {
+            self.shared.entries.lock().add(Registered {
+                writer: writer.clone(),
+                ..rows
+            })
+        })?
     }
 
     /// Records the effect of a command. Returns the keys to store.
@@ -425,13 +529,19 @@ impl LocalState {
         changed
     }
 
-    /// Writes the present state of entries to disk, with the end of the writes that caused it. The change is in effect
-    /// already, so after a failure it is left to [`Self::store_again`].
+    /// Writes the present state of entries to disk, with the end of the writes that caused it. The
+    /// change is in effect already, so after a failure it is left to [`Self::store_again`].
     pub(super) async fn store(&self, keys: &[Key], ended: &[AttemptId], space: Space) {
-        let Err(error) = self.append(keys, ended, space).await else { return };
+        let Err(error) = self.append(keys, ended, space).await else {
+            return;
+        };
         if self.shared.unstored.lock().add(keys, ended) {
             let error = &error as &dyn std::error::Error;
-            warn!(error, "could not store a change of this agent's services; retrying, but a restart would lose it");
+            warn!(
+                error,
+                "could not store a change of this agent's services; retrying, but a restart would \
+                 lose it"
+            );
             self.shared.wake.notify_one();
         }
     }
@@ -441,7 +551,10 @@ impl LocalState {
         let Unstored { keys, ended } = std::mem::take(&mut *self.shared.unstored.lock());
         let keys = Vec::from_iter(keys);
         if let Err(error) = self.append(&keys, &ended, Space::Spare).await {
-            debug!(error = &error as &dyn std::error::Error, "the local state still cannot be stored");
+            debug!(
+                error = &error as &dyn std::error::Error,
+                "the local state still cannot be stored"
+            );
             self.shared.unstored.lock().add(&keys, &ended);
             return false;
         }
@@ -452,7 +565,14 @@ impl LocalState {
     }
 
     async fn append(&self, keys: &[Key], ended: &[AttemptId], space: Space) -> std::io::Result<()> {
-        let Some(files) = self.shared.files.as_ref().filter(|_| keys.len() + ended.len() > 0) else { return Ok(()) };
+        let Some(files) = self
+            .shared
+            .files
+            .as_ref()
+            .filter(|_| keys.len() + ended.len() > 0)
+        else {
+            return Ok(());
+        };
         let stored = {
             // Within the lock, so that the newest state of an entry is the last in the journal.
             let entries = self.shared.entries.lock();
@@ -463,13 +583,16 @@ impl LocalState {
         stored.await
     }
 
-    /// Lets running writes end, and allows no others while the result exists. For a node that leaves: a late
-    /// registration would bring it back.
+    /// Lets running writes end, and allows no others while the result exists. For a node that
+    /// leaves: a late registration would bring it back.
     pub async fn pause(&self) -> Option<impl Drop + use<>> {
-        tokio::time::timeout(PAUSE_MAX, self.shared.turn.clone().write_owned()).await.ok()
+        tokio::time::timeout(PAUSE_MAX, self.shared.turn.clone().write_owned())
+            .await
+            .ok()
     }
 
-    /// Records that the agent stops gracefully. Heartbeats received until now count after a quick restart.
+    /// Records that the agent stops gracefully. Heartbeats received until now count after a quick
+    /// restart.
     pub fn stopped(&self) {
         if let Some(Err(error)) = self.shared.files.as_ref().map(Files::set_stopped) {
             warn!(
@@ -482,7 +605,9 @@ impl LocalState {
 
 /// The present state of entries, for the journal.
 fn records(entries: &Entries, keys: &[Key]) -> Vec<Record> {
-    keys.iter().map(|key| Record::Entry(key.clone(), entries.get(key).cloned())).collect()
+    keys.iter()
+        .map(|key| Record::Entry(key.clone(), entries.get(key).cloned()))
+        .collect()
 }
 
 /// The right to respond to the client of a write, which only one of two tasks gets.
@@ -497,13 +622,15 @@ impl Answer {
     }
 }
 
-/// Whether a later attempt would fail too. This node may know a service or check that the registry lost.
+/// Whether a later attempt would fail too. This node may know a service or check that the registry
+/// lost.
 #[must_use]
 pub fn is_final(error: &Error) -> bool {
     match error {
-        Error::Refused(refusal) => {
-            !matches!(refusal, Refusal::UnknownInstance(_) | Refusal::UnknownCheck(_) | Refusal::NoSuchInstance(_))
-        }
+        Error::Refused(refusal) => !matches!(
+            refusal,
+            Refusal::UnknownInstance(_) | Refusal::UnknownCheck(_) | Refusal::NoSuchInstance(_)
+        ),
         Error::Forwarded(reason) => reason.contains(DENIED),
         Error::Stopping => true,
         Error::NoLeader | Error::Propose(_) | Error::Behind | Error::Diverged => false,

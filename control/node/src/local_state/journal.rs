@@ -1,4 +1,5 @@
-//! The journal of the local state: a file that records are appended to, by a thread that syncs once for all that wait.
+//! The journal of the local state: a file that records are appended to, by a thread that syncs once
+//! for all that wait.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -12,12 +13,14 @@ use tracing::warn;
 
 use super::record::{Record, current_lines};
 
-/// The file is examined when it has grown by this factor, and to at least this many bytes. It is compacted if that halves it.
+/// The file is examined when it has grown by this factor, and to at least this many bytes. It is
+/// compacted if that halves it.
 const GROWTH: u64 = 4;
 const COMPACT_MIN: u64 = 1 << 20;
 /// Lines are written in pieces of about this size, so that many need little memory.
 const PIECE_BYTES: usize = 32 << 10;
-/// Zeros written ahead of the lines, so that a sync within that space need not wait for the journal of the file system.
+/// Zeros written ahead of the lines, so that a sync within that space need not wait for the journal
+/// of the file system.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// The zeros that are kept ahead of the lines, so that a host can be drained when its disk is full.
@@ -54,13 +57,21 @@ impl Journal {
     /// Continues a file after its first `length` bytes.
     pub(super) fn open(path: PathBuf, length: u64) -> io::Result<Journal> {
         let (sender, queue) = mpsc::channel();
-        let mut writer = Writer { path, file: None, length, allocated: length, compact_at: COMPACT_MIN };
+        let mut writer = Writer {
+            path,
+            file: None,
+            length,
+            allocated: length,
+            compact_at: COMPACT_MIN,
+        };
         writer.prepare();
-        std::thread::Builder::new().name("local-state".into()).spawn(move || {
-            while let Ok(first) = queue.recv() {
-                writer.append(std::iter::once(first).chain(queue.try_iter()).collect());
-            }
-        })?;
+        std::thread::Builder::new()
+            .name("local-state".into())
+            .spawn(move || {
+                while let Ok(first) = queue.recv() {
+                    writer.append(std::iter::once(first).chain(queue.try_iter()).collect());
+                }
+            })?;
         Ok(Journal(sender))
     }
 
@@ -73,7 +84,12 @@ impl Journal {
     ) -> impl Future<Output = io::Result<()>> + use<> {
         let (done, result) = oneshot::channel();
         // Without the thread, `done` is dropped, which the result shows.
-        let _ = self.0.send(Append { records, survives, space, done });
+        let _ = self.0.send(Append {
+            records,
+            survives,
+            space,
+            done,
+        });
         async { result.await.map_err(io::Error::other)? }
     }
 }
@@ -91,17 +107,27 @@ struct Writer {
 impl Writer {
     fn append(&mut self, mut group: Vec<Append>) {
         if let Err(error) = self.fill_reserve() {
-            answer(group.extract_if(.., |append| append.space == Space::Spare).collect(), Some(&error));
+            answer(
+                group
+                    .extract_if(.., |append| append.space == Space::Spare)
+                    .collect(),
+                Some(&error),
+            );
         }
         let written = self.write(group.iter().flat_map(|append| &append.records));
-        let (unsynced, synced): (Vec<_>, Vec<_>) = group.into_iter().partition(|one| one.survives == Survives::Kill);
+        let (unsynced, synced): (Vec<_>, Vec<_>) = group
+            .into_iter()
+            .partition(|one| one.survives == Survives::Kill);
         answer(unsynced, written.as_ref().err());
         if !synced.is_empty() {
             answer(synced, written.and_then(File::sync_data).as_ref().err());
         }
         if self.length >= self.compact_at {
             if let Err(error) = self.compact() {
-                warn!(error = &error as &dyn std::error::Error, "could not compact the local state; retrying later");
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "could not compact the local state; retrying later"
+                );
             }
             self.compact_at = COMPACT_MIN.max(self.length * GROWTH);
             // A compacted file has no reserve.
@@ -112,7 +138,10 @@ impl Writer {
     /// Fills the reserve before the disk is full.
     fn prepare(&mut self) {
         if let Err(error) = self.fill_reserve() {
-            warn!(error = &error as &dyn std::error::Error, "could not reserve disk space for the local state");
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not reserve disk space for the local state"
+            );
         }
     }
 
@@ -158,7 +187,9 @@ impl Writer {
     fn compact(&mut self) -> io::Result<()> {
         let file = File::open(&self.path)?;
         let Some(current) = current_lines(BufReader::new(&file))? else {
-            return Err(io::Error::other("the journal is damaged; the next start repairs it"));
+            return Err(io::Error::other(
+                "the journal is damaged; the next start repairs it",
+            ));
         };
         let length = current.iter().map(|place| place.end - place.start).sum();
         if length > self.length / 2 {
@@ -181,9 +212,14 @@ impl Writer {
 
 fn answer(group: Vec<Append>, error: Option<&io::Error>) {
     for append in group {
-        let result = error.map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())));
+        let result = error.map_or(Ok(()), |error| {
+            Err(io::Error::new(error.kind(), error.to_string()))
+        });
         if let Err(Err(error)) = append.done.send(result) {
-            warn!(error = &error as &dyn std::error::Error, "could not write to the local state");
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not write to the local state"
+            );
         }
     }
 }

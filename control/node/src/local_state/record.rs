@@ -1,7 +1,7 @@
 //! The lines of the journal, and the state that they lead to. Pure.
 //!
-//! A line is the XXH3-64 of its record in 16 hexadecimal digits, a space, and the record as JSON. So damage costs the
-//! records that it touches and no others.
+//! A line is the XXH3-64 of its record in 16 hexadecimal digits, a space, and the record as JSON.
+//! So damage costs the records that it touches and no others.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
@@ -41,7 +41,8 @@ impl Record {
     }
 }
 
-/// Collects JSON. Most of its pieces are single bytes, for which the call that copies a slice would be most of the work.
+/// Collects JSON. Most of its pieces are single bytes, for which the call that copies a slice would
+/// be most of the work.
 struct Json<'a>(&'a mut Vec<u8>);
 
 impl Write for Json<'_> {
@@ -81,7 +82,8 @@ enum Subject {
     End(AttemptId),
 }
 
-/// Finds the lines that no later one replaces, and returns their bytes' positions in order; `None` if a line is damaged.
+/// Finds the lines that no later one replaces, and returns their bytes' positions in order; `None`
+/// if a line is damaged.
 pub(super) fn current_lines(mut lines: impl BufRead) -> io::Result<Option<Vec<Range<u64>>>> {
     let (mut entries, mut attempts) = (BTreeMap::new(), BTreeMap::new());
     let (mut line, mut start) = (Vec::new(), 0);
@@ -97,7 +99,10 @@ pub(super) fn current_lines(mut lines: impl BufRead) -> io::Result<Option<Vec<Ra
         };
         line.clear();
     }
-    let mut places: Vec<_> = entries.into_values().chain(attempts.into_values()).collect();
+    let mut places: Vec<_> = entries
+        .into_values()
+        .chain(attempts.into_values())
+        .collect();
     places.sort_unstable_by_key(|place| place.start);
     Ok(Some(places))
 }
@@ -132,8 +137,14 @@ impl Contents {
 
     /// Writes the fewest lines that reproduce this state, and returns their length.
     pub(super) fn write(&self, to: &mut dyn Write) -> io::Result<u64> {
-        let entries = self.entries.iter().map(|(key, entry)| Record::Entry(key.clone(), Some(entry.clone())));
-        let attempts = self.attempts.iter().map(|(id, attempt)| Record::Begin(*id, attempt.clone()));
+        let entries = self
+            .entries
+            .iter()
+            .map(|(key, entry)| Record::Entry(key.clone(), Some(entry.clone())));
+        let attempts = self
+            .attempts
+            .iter()
+            .map(|(id, attempt)| Record::Begin(*id, attempt.clone()));
         let (mut line, mut length) = (Vec::new(), 0);
         for record in entries.chain(attempts) {
             line.clear();

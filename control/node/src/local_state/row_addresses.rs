@@ -1,4 +1,5 @@
-//! Recognizes entries that share their rows with the registry, as nearly all do, without a search for each row. Pure.
+//! Recognizes entries that share their rows with the registry, as nearly all do, without a search
+//! for each row. Pure.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -18,14 +19,25 @@ pub(super) struct RowAddresses<'a> {
 impl<'a> RowAddresses<'a> {
     pub(super) fn on(registry: &'a Registry, node: &NodeName) -> Self {
         let checks = registry.checks_by_instance(node).map(address);
-        let mut sorted: Vec<_> = registry.instances_on(node).map(address).chain(checks).collect();
+        let mut sorted: Vec<_> = registry
+            .instances_on(node)
+            .map(address)
+            .chain(checks)
+            .collect();
         sorted.sort_unstable();
-        Self { sorted, registry: PhantomData }
+        Self {
+            sorted,
+            registry: PhantomData,
+        }
     }
 
     /// Whether the registry has the very rows of an entry, so that the two cannot differ.
     pub(super) fn contains_all_of(&self, entry: &Registered) -> bool {
-        let mut rows = entry.instance.iter().map(address).chain(entry.checks.iter().map(address));
+        let mut rows = entry
+            .instance
+            .iter()
+            .map(address)
+            .chain(entry.checks.iter().map(address));
         rows.all(|row| self.sorted.binary_search(&row).is_ok())
     }
 }

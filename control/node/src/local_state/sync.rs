@@ -1,5 +1,6 @@
-//! Keeps the registry in line with the local state: writes what is missing or different, and removes what was
-//! deregistered. A full sync also removes what this agent does not know, except for what applications keep registered.
+//! Keeps the registry in line with the local state: writes what is missing or different, and
+//! removes what was deregistered. A full sync also removes what this agent does not know, except
+//! for what applications keep registered.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -28,18 +29,25 @@ const LEAVING: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(250);
 /// The interval while the disk cannot be written.
 const STORE_RETRY: Duration = Duration::from_secs(1);
-/// How long changes of the registry are collected, and how much longer for each entry, because a round may compare all.
+/// How long changes of the registry are collected, and how much longer for each entry, because a
+/// round may compare all.
 const COLLECT: Duration = Duration::from_millis(100);
 const COLLECT_PER_ENTRY: Duration = Duration::from_micros(100);
 /// The first and the longest pause after the leader refused an entry.
 const REFUSED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
-/// How much later than the leader this node may notice that an instance stayed critical for too long.
+/// How much later than the leader this node may notice that an instance stayed critical for too
+/// long.
 const REAP_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until `stop` is cancelled.
 pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut subscription = local.shared.cluster.hub().subscribe(&[Topic::Nodes, Topic::Services, Topic::Checks]);
+        let mut subscription =
+            local
+                .shared
+                .cluster
+                .hub()
+                .subscribe(&[Topic::Nodes, Topic::Services, Topic::Checks]);
         let mut members = local.shared.cluster.gossip().subscribe();
         let mut sync = Sync {
             local: local.clone(),
@@ -55,7 +63,8 @@ pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()>
             if !local.store_again().await {
                 pause = pause.min(STORE_RETRY);
             }
-            let collect = COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
+            let collect =
+                COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
             tokio::select! {
                 () = stop.cancelled() => {
                     local.store_again().await;
@@ -99,8 +108,14 @@ impl Sync {
             return LEAVING;
         }
         let members = cluster.members();
-        let servers = members.iter().filter(|member| member.is_up() && member.info.is_server());
-        self.full.see_servers(servers.map(|member| member.info.raft_id).collect(), Instant::now(), fastrand::f64());
+        let servers = members
+            .iter()
+            .filter(|member| member.is_up() && member.info.is_server());
+        self.full.see_servers(
+            servers.map(|member| member.info.raft_id).collect(),
+            Instant::now(),
+            fastrand::f64(),
+        );
         let full = self.full.due() <= Instant::now();
         self.compared.take_if(|_| full);
         let registry = cluster.registry();
@@ -110,23 +125,33 @@ impl Sync {
         };
         if self.current && !removes && self.compare(|| cluster.registry()).await.is_empty() {
             if full {
-                self.full.done(members.len(), Instant::now(), fastrand::f64());
+                self.full
+                    .done(members.len(), Instant::now(), fastrand::f64());
             }
             return self.pause();
         }
-        if !cluster.query(Consistency::Stale).await.is_ok_and(|view| view.known_leader) {
+        if !cluster
+            .query(Consistency::Stale)
+            .await
+            .is_ok_and(|view| view.known_leader)
+        {
             return RETRY;
         }
         let _turn = local.shared.turn.write().await;
         // No other write of this node is under way, so the registry is complete.
-        let Ok(view) = cluster.query(Consistency::Leader).await else { return RETRY };
+        let Ok(view) = cluster.query(Consistency::Leader).await else {
+            return RETRY;
+        };
         if !self.current && local.shared.killed {
             let newer = local.shared.entries.lock().take_over_newer(&view.registry);
             self.store(newer).await;
         }
         local.take_over_interrupted(&view.registry).await;
         if let Err(error) = local.complete(&view.registry).await {
-            warn!(error = &error as &dyn std::error::Error, "could not store the entries adopted from the registry");
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not store the entries adopted from the registry"
+            );
         }
         (self.current, self.compared) = (true, None);
         self.forget_reaped(&view.registry).await;
@@ -138,7 +163,9 @@ impl Sync {
         }
         if full {
             match self.remove_unknown(&view.registry).await {
-                true => self.full.done(members.len(), Instant::now(), fastrand::f64()),
+                true => self
+                    .full
+                    .done(members.len(), Instant::now(), fastrand::f64()),
                 false => self.full.failed(Instant::now()),
             }
         }
@@ -167,7 +194,8 @@ impl Sync {
     /// Removes what this agent does not know. Returns false if a later attempt may succeed.
     async fn remove_unknown(&mut self, registry: &Registry) -> bool {
         let unknown = self.local.shared.entries.lock().unknown_in(registry);
-        self.kept.retain(|key| unknown.iter().any(|(other, _)| other == key));
+        self.kept
+            .retain(|key| unknown.iter().any(|(other, _)| other == key));
         let writes = unknown.into_iter().map(async |(key, command)| {
             let result = self.local.propose(&Writer::Node, command).await;
             (key, result)
@@ -177,7 +205,10 @@ impl Sync {
         for (key, result) in results {
             match result {
                 Ok(_) => {
-                    info!(entry = key.to_string(), "deregistered an entry of this node that its agent does not know");
+                    info!(
+                        entry = key.to_string(),
+                        "deregistered an entry of this node that its agent does not know"
+                    );
                 }
                 Err(error) if is_final(&error) => {
                     let error = &error as &dyn std::error::Error;
@@ -185,7 +216,8 @@ impl Sync {
                         warn!(
                             entry = key.to_string(),
                             error,
-                            "could not deregister an entry that this agent does not know; retrying at each full sync"
+                            "could not deregister an entry that this agent does not know; \
+                             retrying at each full sync"
                         );
                     }
                 }
@@ -194,7 +226,8 @@ impl Sync {
                     let error = &error as &dyn std::error::Error;
                     debug!(
                         entry = key.to_string(),
-                        error, "deregistering an entry that this agent does not know failed; retrying"
+                        error,
+                        "deregistering an entry that this agent does not know failed; retrying"
                     );
                 }
             }
@@ -202,16 +235,27 @@ impl Sync {
         complete
     }
 
-    /// Adopts changes from the registry. Returns the writes that the registry lacks and that are due.
-    async fn compare(&mut self, registry: impl Fn() -> Arc<Registry>) -> Vec<(Key, Writer, Vec<Command>)> {
+    /// Adopts changes from the registry. Returns the writes that the registry lacks and that are
+    /// due.
+    async fn compare(
+        &mut self,
+        registry: impl Fn() -> Arc<Registry>,
+    ) -> Vec<(Key, Writer, Vec<Command>)> {
         let shared = self.local.shared.clone();
         let (changed, missing) = {
             let mut entries = shared.entries.lock();
-            // Within the lock: an earlier state would seem to lack the entries that were recorded since.
+            // Within the lock: an earlier state would seem to lack the entries that were recorded
+            // since.
             let registry = &registry();
             let mut keys = match self.compared.replace(registry.clone()) {
-                Some(before) if !shared.ahead.load(Ordering::Acquire) => entries.keys_changed(&before, registry),
-                _ => entries.keys().into_iter().chain(self.reaps.keys().cloned()).collect(),
+                Some(before) if !shared.ahead.load(Ordering::Acquire) => {
+                    entries.keys_changed(&before, registry)
+                }
+                _ => entries
+                    .keys()
+                    .into_iter()
+                    .chain(self.reaps.keys().cloned())
+                    .collect(),
             };
             keys.extend(entries.take_written());
             self.note_critical(&entries, &keys, registry);
@@ -231,9 +275,14 @@ impl Sync {
             (changed, missing)
         };
         self.store(changed).await;
-        self.refused.retain(|key, _| missing.iter().any(|(other, ..)| other == key));
+        self.refused
+            .retain(|key, _| missing.iter().any(|(other, ..)| other == key));
         let now = Instant::now();
-        let due = |key: &Key| self.refused.get(key).is_none_or(|refused| refused.until <= now);
+        let due = |key: &Key| {
+            self.refused
+                .get(key)
+                .is_none_or(|refused| refused.until <= now)
+        };
         missing.into_iter().filter(|(key, ..)| due(key)).collect()
     }
 
@@ -243,7 +292,12 @@ impl Sync {
 
     /// The pause until the next full sync, or until a refused entry is due.
     fn pause(&self) -> Duration {
-        let due = self.refused.values().map(|refused| refused.until).chain([self.full.due()]).min();
+        let due = self
+            .refused
+            .values()
+            .map(|refused| refused.until)
+            .chain([self.full.due()])
+            .min();
         due.map_or(LEAVING, |due| due.saturating_duration_since(Instant::now()))
     }
 
@@ -253,12 +307,20 @@ impl Sync {
         if known.is_none_or(|known| known.reason != reason) {
             warn!(
                 entry = key.to_string(),
-                reason, "the registry refused a registration of this agent; retrying with growing pauses"
+                reason,
+                "the registry refused a registration of this agent; retrying with growing pauses"
             );
         }
         let times = known.map_or(1, |known| known.times + 1);
         let pause = backoff::doubling(REFUSED.0, REFUSED.1, times);
-        self.refused.insert(key, Refused { reason, times, until: Instant::now() + pause });
+        self.refused.insert(
+            key,
+            Refused {
+                reason,
+                times,
+                until: Instant::now() + pause,
+            },
+        );
     }
 
     /// Notes since when checks are critical that deregister their service after a while.
@@ -266,11 +328,17 @@ impl Sync {
         let now = Instant::now();
         for key in keys {
             let mut before = self.reaps.remove(key).unwrap_or_default();
-            let Some(Entry::Registered(registered)) = entries.get(key) else { continue };
+            let Some(Entry::Registered(registered)) = entries.get(key) else {
+                continue;
+            };
             let reaps = registered.checks.iter().filter_map(|check| {
-                let (after, mut reap) = (check.definition.as_deref()?.reap_after?, before.remove(&check.id));
+                let (after, mut reap) = (
+                    check.definition.as_deref()?.reap_after?,
+                    before.remove(&check.id),
+                );
                 if let Some(row) = registry.check(&check.node, check.id.as_str()) {
-                    reap.get_or_insert_with(|| Reap::new(after, row.status, now)).note(row.status, now);
+                    reap.get_or_insert_with(|| Reap::new(after, row.status, now))
+                        .note(row.status, now);
                 }
                 Some((check.id.clone(), reap?))
             });
@@ -288,13 +356,26 @@ impl Sync {
         {
             let mut entries = self.local.shared.entries.lock();
             for (key, registered) in entries.registered() {
-                let Some(instance) = &registered.instance else { continue };
-                let Some(node) = registered.checks.first().map(|check| &check.node) else { continue };
+                let Some(instance) = &registered.instance else {
+                    continue;
+                };
+                let Some(node) = registered.checks.first().map(|check| &check.node) else {
+                    continue;
+                };
                 if registry.instance(node, instance.id.as_str()).is_some() {
                     continue;
                 }
-                if self.reaps.remove(key).unwrap_or_default().values().any(|reap| reap.is_due(late)) {
-                    info!(instance = %instance.id, "forgetting a service that was deregistered because it stayed critical");
+                if self
+                    .reaps
+                    .remove(key)
+                    .unwrap_or_default()
+                    .values()
+                    .any(|reap| reap.is_due(late))
+                {
+                    info!(
+                        instance = %instance.id,
+                        "forgetting a service that was deregistered because it stayed critical"
+                    );
                     reaped.push(key.clone());
                 }
             }

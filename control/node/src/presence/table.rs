@@ -9,9 +9,11 @@ use callboard_proto::{CheckId, NodeName};
 
 /// How long a process that lost its presence has for a heartbeat.
 const GRACE: Duration = Duration::from_millis(400);
-/// A leader that checks this long after the deadline was stalled, and heartbeats may still wait in its sockets.
+/// A leader that checks this long after the deadline was stalled, and heartbeats may still wait in
+/// its sockets.
 const STALL: Duration = Duration::from_millis(250);
-/// When this many hosts lose a presence together, something between them and the registry has failed.
+/// When this many hosts lose a presence together, something between them and the registry has
+/// failed.
 const MANY_HOSTS: usize = 3;
 
 /// A row that ends or fails with a presence.
@@ -57,7 +59,10 @@ impl Table {
         }
         if let Some(presence) = presence {
             self.by_dependent.insert(key.clone(), presence);
-            self.dependents.entry(presence).or_default().insert(key.clone());
+            self.dependents
+                .entry(presence)
+                .or_default()
+                .insert(key.clone());
         }
     }
 
@@ -78,23 +83,51 @@ impl Table {
         self.lost.values().min().copied()
     }
 
-    /// Ends the grace periods that are over. `host_of` returns the address of a dependent's process.
-    pub(crate) fn due(&mut self, now: Instant, host_of: impl Fn(&Dependent) -> Option<Text>) -> Loss {
-        self.lost.values_mut().filter(|end| **end + STALL < now).for_each(|end| *end = now + GRACE);
-        let due: Vec<PresenceId> = self.lost.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
+    /// Ends the grace periods that are over. `host_of` returns the address of a dependent's
+    /// process.
+    pub(crate) fn due(
+        &mut self,
+        now: Instant,
+        host_of: impl Fn(&Dependent) -> Option<Text>,
+    ) -> Loss {
+        self.lost
+            .values_mut()
+            .filter(|end| **end + STALL < now)
+            .for_each(|end| *end = now + GRACE);
+        let due: Vec<PresenceId> = self
+            .lost
+            .iter()
+            .filter(|(_, end)| **end <= now)
+            .map(|(id, _)| *id)
+            .collect();
         if due.is_empty() {
             return Loss::Ended(HashSet::new());
         }
         // A process is on one host, whatever addresses it registers.
-        let host = |presence| self.dependents.get(presence)?.iter().filter_map(&host_of).min();
-        let hosts = self.lost.keys().filter_map(host).collect::<HashSet<_>>().len();
+        let host = |presence| {
+            self.dependents
+                .get(presence)?
+                .iter()
+                .filter_map(&host_of)
+                .min()
+        };
+        let hosts = self
+            .lost
+            .keys()
+            .filter_map(host)
+            .collect::<HashSet<_>>()
+            .len();
         if hosts >= MANY_HOSTS {
             for presence in std::mem::take(&mut self.lost).into_keys() {
                 self.remove(presence);
             }
             return Loss::Widespread(hosts);
         }
-        Loss::Ended(due.into_iter().flat_map(|presence| self.remove(presence)).collect())
+        Loss::Ended(
+            due.into_iter()
+                .flat_map(|presence| self.remove(presence))
+                .collect(),
+        )
     }
 
     /// Forgets a presence, and returns its dependents.
@@ -141,7 +174,11 @@ mod tests {
         presences.bind(&keys[0], Some(PresenceId(7)));
         assert_eq!(due(&mut presences, now + GRACE / 2), Loss::Ended([].into()));
         assert_eq!(due(&mut presences, now + GRACE), Loss::Ended(keys.into()));
-        assert!(presences.by_dependent.is_empty() && presences.dependents.is_empty() && presences.next().is_none());
+        assert!(
+            presences.by_dependent.is_empty()
+                && presences.dependents.is_empty()
+                && presences.next().is_none()
+        );
     }
 
     #[test]
@@ -162,7 +199,10 @@ mod tests {
         assert_eq!(presences.next(), None);
         let checks = [1, 2, 3].map(|process| (key(1, process), process));
         let (mut presences, now) = lost(&checks);
-        assert_eq!(due(&mut presences, now + GRACE), Loss::Ended(checks.map(|(key, _)| key).into()));
+        assert_eq!(
+            due(&mut presences, now + GRACE),
+            Loss::Ended(checks.map(|(key, _)| key).into())
+        );
     }
 
     #[test]
@@ -170,6 +210,9 @@ mod tests {
         let (mut presences, now) = lost(&[(key(1, 1), 7)]);
         let late = now + Duration::from_secs(2);
         assert_eq!(due(&mut presences, late), Loss::Ended([].into()));
-        assert_eq!(due(&mut presences, late + GRACE), Loss::Ended([key(1, 1)].into()));
+        assert_eq!(
+            due(&mut presences, late + GRACE),
+            Loss::Ended([key(1, 1)].into())
+        );
     }
 }

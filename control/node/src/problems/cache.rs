@@ -1,4 +1,5 @@
-//! The last problems that a node has found, so that a scrape neither waits long for the judge nor runs it often.
+//! The last problems that a node has found, so that a scrape neither waits long for the judge nor
+//! runs it often.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +23,10 @@ pub struct ProblemCache {
 
 impl ProblemCache {
     /// Returns the last result, after running `judge` if that is due.
-    pub async fn get(&self, judge: impl Future<Output = Vec<Problem>> + Send + 'static) -> Option<Arc<[Problem]>> {
+    pub async fn get(
+        &self,
+        judge: impl Future<Output = Vec<Problem>> + Send + 'static,
+    ) -> Option<Arc<[Problem]>> {
         if let Ok(mut judged) = Arc::clone(&self.judged).try_lock_owned()
             && judged.is_none_or(|at| at.elapsed() >= FRESH_FOR)
         {

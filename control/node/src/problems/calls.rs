@@ -1,4 +1,5 @@
-//! The calls that SDKs and sidecars report: reads the leader's verdict, and turns it into problems with remedies.
+//! The calls that SDKs and sidecars report: reads the leader's verdict, and turns it into problems
+//! with remedies.
 
 use callboard_proto::api::traffic::FailureCount;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -11,23 +12,39 @@ use crate::traffic::{CallProblem, TrafficReport};
 
 const ROUTE: &str = "/v1/traffic";
 
-/// Reads the traffic with its problems, by at most `requests` requests at a time; none if the leader does not collect it.
+/// Reads the traffic with its problems, by at most `requests` requests at a time; none if the
+/// leader does not collect it.
 ///
 /// # Errors
 /// If the node cannot be reached.
-pub(super) async fn read<S: Source>(api: &S, requests: usize) -> Result<Option<Sight<TrafficReport>>, S::Error> {
+pub(super) async fn read<S: Source>(
+    api: &S,
+    requests: usize,
+) -> Result<Option<Sight<TrafficReport>>, S::Error> {
     let mut seen: Option<Sight<TrafficReport>> = api.look_if_known(Target::new(ROUTE)).await?;
     // A leader of an earlier release has the metrics, but no verdict.
-    let Some(traffic) = seen.as_mut().and_then(Sight::value_mut).filter(|traffic| traffic.problems.is_none()) else {
+    let Some(traffic) = seen
+        .as_mut()
+        .and_then(Sight::value_mut)
+        .filter(|traffic| traffic.problems.is_none())
+    else {
         return Ok(seen);
     };
-    let suspects = traffic.services.iter().filter(|row| row.error_share > 0.0 || row.ejected > 0);
-    let targets: Vec<Target> =
-        suspects.map(|row| Target::new(ROUTE).maybe("service", Some(row.service.as_str()))).collect();
-    let details = stream::iter(targets).map(|target| api.look::<TrafficReport>(target)).buffered(requests);
+    let suspects = traffic
+        .services
+        .iter()
+        .filter(|row| row.error_share > 0.0 || row.ejected > 0);
+    let targets: Vec<Target> = suspects
+        .map(|row| Target::new(ROUTE).maybe("service", Some(row.service.as_str())))
+        .collect();
+    let details = stream::iter(targets)
+        .map(|target| api.look::<TrafficReport>(target))
+        .buffered(requests);
     let mut problems = Vec::new();
     for detail in details.try_collect::<Vec<_>>().await? {
-        let Some(detail) = detail.value() else { return Ok(Some(detail)) };
+        let Some(detail) = detail.value() else {
+            return Ok(Some(detail));
+        };
         problems.extend(detail.estimated_problem());
     }
     traffic.problems = Some(problems);
@@ -41,9 +58,18 @@ pub(super) fn judge(report: &mut Report, seen: &Sight<TrafficReport>) {
     let (rate, error_share) = traffic.total();
     report.calls = Some(Calls { rate, error_share });
     for problem in traffic.problems.iter().flatten() {
-        let severity = if problem.critical { Severity::Critical } else { Severity::Warning };
+        let severity = if problem.critical {
+            Severity::Critical
+        } else {
+            Severity::Warning
+        };
         report
-            .add((severity, Kind::Calls), format!("service {}", problem.service), problem.sentence(), remedy(problem))
+            .add(
+                (severity, Kind::Calls),
+                format!("service {}", problem.service),
+                problem.sentence(),
+                remedy(problem),
+            )
             .of_service(&problem.service);
     }
 }
@@ -52,11 +78,22 @@ fn remedy(problem: &CallProblem) -> String {
     let service = &problem.service;
     let cause = problem.causes.first().map_or("", |row| &row.cause);
     let first = match problem.instances.first() {
-        _ if cause == FailureCount::DENIED => format!("callboard intention match {service} lists who may call it"),
-        _ if cause == FailureCount::RATE_LIMITED => format!("raise the rate limit of {service}, or slow its callers"),
-        _ if problem.alike => "look at what the instances share: a dependency, a release, their load".to_owned(),
-        Some(worst) => format!("look at the log of {} on {}, and restart or drain it", worst.id, worst.node),
-        None => format!("callboard resolve {service} -explain says whether an instance can be called"),
+        _ if cause == FailureCount::DENIED => {
+            format!("callboard intention match {service} lists who may call it")
+        }
+        _ if cause == FailureCount::RATE_LIMITED => {
+            format!("raise the rate limit of {service}, or slow its callers")
+        }
+        _ if problem.alike => {
+            "look at what the instances share: a dependency, a release, their load".to_owned()
+        }
+        Some(worst) => format!(
+            "look at the log of {} on {}, and restart or drain it",
+            worst.id, worst.node
+        ),
+        None => {
+            format!("callboard resolve {service} -explain says whether an instance can be called")
+        }
     };
     format!("{first}; callboard top {service} shows callers and instances")
 }

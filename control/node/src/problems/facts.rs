@@ -53,7 +53,8 @@ pub struct Facts {
     pub(super) rejections: Option<Sight<RejectionReport>>,
     /// The roots of the service mesh.
     pub(super) roots: Sight<CaRoots>,
-    /// The certificates that the contacted node presents, by address. Only a caller over the network adds them.
+    /// The certificates that the contacted node presents, by address. Only a caller over the
+    /// network adds them.
     pub certificates: Vec<(String, Result<Certificate, String>)>,
 }
 
@@ -94,7 +95,11 @@ impl Member {
 
     /// The address at which other servers reach a server.
     pub fn server_address(&self) -> Option<String> {
-        let host = if self.addr.contains(':') { format!("[{}]", self.addr) } else { self.addr.clone() };
+        let host = if self.addr.contains(':') {
+            format!("[{}]", self.addr)
+        } else {
+            self.addr.clone()
+        };
         Some(format!("{host}:{}", self.tags.get("port")?))
     }
 }
@@ -107,7 +112,11 @@ pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
     // An unreachable node fails here, once.
     let leader: Sight<String> = api.look(Target::new("/v1/status/leader")).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
-    let ((node, voters, members, services), (critical, warning), (servers, roots, traffic, datacenters)) = tokio::try_join!(
+    let (
+        (node, voters, members, services),
+        (critical, warning),
+        (servers, roots, traffic, datacenters),
+    ) = tokio::try_join!(
         async {
             tokio::try_join!(
                 api.look(Target::new("/v1/agent/self")),
@@ -126,17 +135,33 @@ pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
             tokio::try_join!(
                 of_leader(api, has_leader, "/v1/operator/autopilot/health"),
                 of_leader(api, has_leader, "/v1/connect/ca/roots"),
-                async { if has_leader { calls::read(api, REQUESTS).await } else { Ok(None) } },
+                async {
+                    if has_leader {
+                        calls::read(api, REQUESTS).await
+                    } else {
+                        Ok(None)
+                    }
+                },
                 datacenters::read(api),
             )
         },
     )?;
     let (checks, schedule) = ([critical, warning], Target::new("/v1/operator/snapshots"));
-    let (unhealthy, rejections, snapshots) =
-        tokio::try_join!(unhealthy(api, &checks), api.look_if_known(Target::new("/v1/xds/rejections")), async {
-            if has_leader { api.look_if_known(schedule).await } else { Ok(None) }
-        },)?;
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let (unhealthy, rejections, snapshots) = tokio::try_join!(
+        unhealthy(api, &checks),
+        api.look_if_known(Target::new("/v1/xds/rejections")),
+        async {
+            if has_leader {
+                api.look_if_known(schedule).await
+            } else {
+                Ok(None)
+            }
+        },
+    )?;
+    let now = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     Ok(Facts {
         now,
@@ -169,22 +194,39 @@ async fn of_leader<T: DeserializeOwned, S: Source>(
     }
 }
 
-/// Reads the instances of every service that has, or runs on a node that has, a check that does not pass.
+/// Reads the instances of every service that has, or runs on a node that has, a check that does not
+/// pass.
 async fn unhealthy<S: Source>(
     api: &S,
     checks: &[Sight<Vec<HealthCheck>>],
 ) -> Result<BTreeMap<String, Sight<Vec<ServiceEntry>>>, S::Error> {
     let checks: Vec<&HealthCheck> = checks.iter().filter_map(Sight::value).flatten().collect();
-    let mut names: BTreeSet<String> =
-        checks.iter().map(|check| check.service.to_string()).filter(|name| !name.is_empty()).collect();
-    let nodes: BTreeSet<&str> =
-        checks.iter().filter(|check| check.service.as_str().is_empty()).map(|check| check.node.as_str()).collect();
-    let targets: Vec<Target> = nodes.into_iter().map(|node| Target::of("/v1/catalog/node/", node)).collect();
-    let on_nodes = stream::iter(targets).map(|target| api.look::<Value>(target)).buffered(REQUESTS);
+    let mut names: BTreeSet<String> = checks
+        .iter()
+        .map(|check| check.service.to_string())
+        .filter(|name| !name.is_empty())
+        .collect();
+    let nodes: BTreeSet<&str> = checks
+        .iter()
+        .filter(|check| check.service.as_str().is_empty())
+        .map(|check| check.node.as_str())
+        .collect();
+    let targets: Vec<Target> = nodes
+        .into_iter()
+        .map(|node| Target::of("/v1/catalog/node/", node))
+        .collect();
+    let on_nodes = stream::iter(targets)
+        .map(|target| api.look::<Value>(target))
+        .buffered(REQUESTS);
     for node in on_nodes.try_collect::<Vec<_>>().await? {
         let services = node.value().and_then(|node| node["Services"].as_object());
         let service = |instance: &Value| instance["Service"].as_str().map(str::to_owned);
-        names.extend(services.into_iter().flat_map(|services| services.values()).filter_map(service));
+        names.extend(
+            services
+                .into_iter()
+                .flat_map(|services| services.values())
+                .filter_map(service),
+        );
     }
     let read = stream::iter(names).map(|name| async move {
         let seen = api.look(Target::of("/v1/health/service/", &name)).await?;

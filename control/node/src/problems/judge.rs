@@ -3,7 +3,9 @@
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::operator::ServerHealth;
-use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE, TTL_EXPIRED};
+use callboard_proto::check::{
+    AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE, TTL_EXPIRED,
+};
 
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
@@ -38,15 +40,34 @@ pub fn judge(facts: &Facts) -> Report {
 /// Judges the leader and the quorum. This needs only the permission to list members.
 fn leader(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
-    let at = |address: &str| members.iter().find(|member| member.server_address().as_deref() == Some(address));
+    let at = |address: &str| {
+        members
+            .iter()
+            .find(|member| member.server_address().as_deref() == Some(address))
+    };
     let voters = facts.voters.value().map(Vec::as_slice).unwrap_or_default();
-    let alive = voters.iter().filter(|voter| at(voter).is_some_and(|member| member.status == ALIVE)).count();
-    let alive = matches!(facts.members, Sight::Seen { is_filtered: false, .. }).then_some(alive);
-    report.voters = Voters { known: voters.len(), alive, quorum: voters.len() / 2 + 1 };
+    let alive = voters
+        .iter()
+        .filter(|voter| at(voter).is_some_and(|member| member.status == ALIVE))
+        .count();
+    let alive = matches!(
+        facts.members,
+        Sight::Seen {
+            is_filtered: false,
+            ..
+        }
+    )
+    .then_some(alive);
+    report.voters = Voters {
+        known: voters.len(),
+        alive,
+        quorum: voters.len() / 2 + 1,
+    };
     let Voters { known, quorum, .. } = report.voters;
     match &facts.leader {
         Sight::Seen { value, .. } if !value.is_empty() => {
-            report.leader = Some(at(value).map_or_else(|| value.clone(), |member| member.name.clone()));
+            report.leader =
+                Some(at(value).map_or_else(|| value.clone(), |member| member.name.clone()));
         }
         Sight::Seen { .. } => {
             let (text, remedy) = no_leader(&report.voters);
@@ -54,33 +75,61 @@ fn leader(report: &mut Report, facts: &Facts) {
         }
         Sight::Denied(_) | Sight::Failed(_) => report.note("the leader", &facts.leader),
     }
-    if let Some(alive) = alive.filter(|alive| report.leader.is_some() && known > 2 && *alive == quorum) {
+    if let Some(alive) =
+        alive.filter(|alive| report.leader.is_some() && known > 2 && *alive == quorum)
+    {
         let text = format!("no further server may fail: {alive} of {known} voters are alive");
-        report.add((Severity::Warning, Kind::Quorum), "quorum", text, "start or replace the missing servers");
+        report.add(
+            (Severity::Warning, Kind::Quorum),
+            "quorum",
+            text,
+            "start or replace the missing servers",
+        );
     }
 }
 
 /// Why there is no leader, and what to do.
 fn no_leader(voters: &Voters) -> (String, &'static str) {
-    let Voters { known, alive, quorum } = voters;
+    let Voters {
+        known,
+        alive,
+        quorum,
+    } = voters;
     if *known == 0 {
         let text = "there is none, and this node knows no server: writes fail";
-        return (text.to_owned(), "start the servers; retry_join must name them, and bootstrap_expect their number");
+        return (
+            text.to_owned(),
+            "start the servers; retry_join must name them, and bootstrap_expect their number",
+        );
     }
     if let Some(alive) = alive.filter(|alive| alive < quorum) {
         return (
-            format!("there is none, because {alive} of {known} voters are alive and {quorum} are needed: writes fail"),
-            "start the missing servers; if they are lost for good, see \"Lost majority\" in cluster.md",
+            format!(
+                "there is none, because {alive} of {known} voters are alive and {quorum} are \
+                 needed: writes fail"
+            ),
+            "start the missing servers; if they are lost for good, see \"Lost majority\" in \
+             cluster.md",
         );
     }
     let text = "there is none at the moment: writes fail until one is elected";
-    (text.to_owned(), "wait a few seconds; if it lasts, check port 8300 (TCP) between the servers")
+    (
+        text.to_owned(),
+        "wait a few seconds; if it lasts, check port 8300 (TCP) between the servers",
+    )
 }
 
 fn members(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
-    let health = facts.servers.value().map(|health| health.servers.as_slice()).unwrap_or_default();
-    let last = health.iter().find(|server| server.leader).map(|leader| leader.last_index);
+    let health = facts
+        .servers
+        .value()
+        .map(|health| health.servers.as_slice())
+        .unwrap_or_default();
+    let last = health
+        .iter()
+        .find(|server| server.leader)
+        .map(|leader| leader.last_index);
     for member in members {
         let kind = if member.is_server() { "server" } else { "node" };
         let is_diverged = member.status == ALIVE && member.tags.contains_key("diverged");
@@ -101,7 +150,8 @@ fn members(report: &mut Report, facts: &Facts) {
                     format!("{kind} {}", member.name),
                     format!("down, no response at {}:{}", member.addr, member.port),
                     format!(
-                        "start it, and open its port {} (TCP and UDP); if it is gone: callboard force-leave {}",
+                        "start it, and open its port {} (TCP and UDP); if it is gone: callboard \
+                         force-leave {}",
                         member.port, member.name
                     ),
                 )
@@ -109,9 +159,13 @@ fn members(report: &mut Report, facts: &Facts) {
         }
         if member.is_server() {
             let known = health.iter().find(|server| *server.name == *member.name);
-            if let Some(server) = known.filter(|server| !server.healthy && member.status == ALIVE && !is_diverged) {
+            if let Some(server) =
+                known.filter(|server| !server.healthy && member.status == ALIVE && !is_diverged)
+            {
                 let text = match last.map(|last| last.saturating_sub(server.last_index)) {
-                    Some(behind) if behind > 0 => format!("too slow: {behind} log entries behind the leader"),
+                    Some(behind) if behind > 0 => {
+                        format!("too slow: {behind} log entries behind the leader")
+                    }
                     _ => "not healthy yet, or too slow to respond to the leader".to_owned(),
                 };
                 report
@@ -119,7 +173,8 @@ fn members(report: &mut Report, facts: &Facts) {
                         (Severity::Warning, Kind::ServerBehind),
                         format!("server {}", member.name),
                         text,
-                        "wait a minute after a start; otherwise check its disk, its load and port 8300 (TCP)",
+                        "wait a minute after a start; otherwise check its disk, its load and port \
+                         8300 (TCP)",
                     )
                     .on_node(&member.name);
             }
@@ -151,10 +206,17 @@ fn server(member: &Member, health: Option<&ServerHealth>, last: Option<u64>) -> 
         },
         behind: health.and_then(|server| Some(last?.saturating_sub(server.last_index))),
         last_contact: match health {
-            Some(server) if !server.leader && server.last_contact.0 < i64::MAX => server.last_contact.to_string(),
+            Some(server) if !server.leader && server.last_contact.0 < i64::MAX => {
+                server.last_contact.to_string()
+            }
             _ => String::new(),
         },
-        release: member.tags.get("release").or_else(|| member.tags.get("build")).cloned().unwrap_or_default(),
+        release: member
+            .tags
+            .get("release")
+            .or_else(|| member.tags.get("build"))
+            .cloned()
+            .unwrap_or_default(),
     }
 }
 
@@ -164,12 +226,15 @@ fn services(report: &mut Report, facts: &Facts) {
         report.note("services", entries);
         let entries = entries.value().map(Vec::as_slice).unwrap_or_default();
         // Maintenance is deliberate, so it does not hide the status of the other instances.
-        let worst = entries.iter().map(ServiceEntry::status).max_by_key(|status| match status {
-            AggregatedStatus::Maintenance => 1,
-            AggregatedStatus::Status(CheckStatus::Passing) => 0,
-            AggregatedStatus::Status(CheckStatus::Warning) => 2,
-            AggregatedStatus::Status(CheckStatus::Critical) => 3,
-        });
+        let worst = entries
+            .iter()
+            .map(ServiceEntry::status)
+            .max_by_key(|status| match status {
+                AggregatedStatus::Maintenance => 1,
+                AggregatedStatus::Status(CheckStatus::Passing) => 0,
+                AggregatedStatus::Status(CheckStatus::Warning) => 2,
+                AggregatedStatus::Status(CheckStatus::Critical) => 3,
+            });
         let services = &mut report.services;
         match worst {
             None | Some(AggregatedStatus::Status(CheckStatus::Passing)) => continue,
@@ -178,11 +243,19 @@ fn services(report: &mut Report, facts: &Facts) {
             Some(AggregatedStatus::Maintenance) => services.maintenance += 1,
         }
         let is_usable = |entry: &&ServiceEntry| {
-            matches!(entry.status(), AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning))
+            matches!(
+                entry.status(),
+                AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning)
+            )
         };
         let usable = entries.iter().filter(is_usable).count();
         let (instances, status) = (entries.len(), worst.map_or("", AggregatedStatus::as_str));
-        services.unhealthy.push(Service { name: name.clone(), status, instances, usable });
+        services.unhealthy.push(Service {
+            name: name.clone(),
+            status,
+            instances,
+            usable,
+        });
         if usable == 0 {
             report
                 .add(
@@ -195,19 +268,27 @@ fn services(report: &mut Report, facts: &Facts) {
         }
     }
     let services = &mut report.services;
-    services.passing = all.saturating_sub(services.warning + services.critical + services.maintenance);
+    services.passing =
+        all.saturating_sub(services.warning + services.critical + services.maintenance);
     report.note("services", &facts.services);
 }
 
 fn checks(report: &mut Report, facts: &Facts) {
     let is_down = |node: &str| {
         let members = facts.members.value().into_iter().flatten();
-        members.into_iter().any(|member| member.status == FAILED && member.name == node)
+        members
+            .into_iter()
+            .any(|member| member.status == FAILED && member.name == node)
     };
-    let found: Vec<&HealthCheck> = facts.checks.iter().filter_map(Sight::value).flatten().collect();
+    let found: Vec<&HealthCheck> = facts
+        .checks
+        .iter()
+        .filter_map(Sight::value)
+        .flatten()
+        .collect();
     for check in found {
-        let is_maintenance =
-            check.id.as_str() == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE);
+        let is_maintenance = check.id.as_str() == NODE_MAINTENANCE
+            || check.id.as_str().starts_with(SERVICE_MAINTENANCE);
         // The failed member is already reported.
         if check.id.as_str() == SERF_HEALTH && is_down(check.node.as_str()) {
             continue;
@@ -216,36 +297,50 @@ fn checks(report: &mut Report, facts: &Facts) {
             "" => format!("node {}", check.node),
             instance => format!("{instance} on {}", check.node),
         };
-        let output = if is_maintenance { &check.notes } else { &check.output };
+        let output = if is_maintenance {
+            &check.notes
+        } else {
+            &check.output
+        };
         let line = first_line(output);
         let (severity, text) = match check.status {
             _ if is_maintenance => (Severity::Warning, format!("in maintenance: {line}")),
             CheckStatus::Critical => (Severity::Critical, format!("{}: {line}", check.name)),
-            CheckStatus::Warning | CheckStatus::Passing => (Severity::Warning, format!("{}: {line}", check.name)),
+            CheckStatus::Warning | CheckStatus::Passing => {
+                (Severity::Warning, format!("{}: {line}", check.name))
+            }
         };
         let remedy = match (is_maintenance, check.instance.as_str()) {
             (true, "") => "callboard maint -disable, at that node".to_owned(),
-            (true, instance) => format!("callboard maint -disable -service {instance}, at that node"),
-            (false, "") => "look at the node".to_owned(),
-            (false, _) => {
-                missing_heartbeats(check).map_or_else(|| format!("callboard doctor {}", check.service), Into::into)
+            (true, instance) => {
+                format!("callboard maint -disable -service {instance}, at that node")
             }
+            (false, "") => "look at the node".to_owned(),
+            (false, _) => missing_heartbeats(check)
+                .map_or_else(|| format!("callboard doctor {}", check.service), Into::into),
         };
-        let kind = if is_maintenance { Kind::Maintenance } else { Kind::Check };
+        let kind = if is_maintenance {
+            Kind::Maintenance
+        } else {
+            Kind::Check
+        };
         report
             .add((severity, kind), subject, text, remedy)
             .of_service(check.service.as_str())
             .on_node(check.node.as_str());
     }
-    facts.checks.iter().for_each(|checks| report.note("checks", checks));
+    facts
+        .checks
+        .iter()
+        .for_each(|checks| report.note("checks", checks));
 }
 
 /// The remedy for a check whose heartbeats are missing, which says nothing about the application.
 #[must_use]
 pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
     check.output.starts_with(TTL_EXPIRED).then_some(
-        "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its agent, or has a token that was \
-         deleted; its log says which",
+        "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its \
+         agent, or has a token that was deleted; its log says which",
     )
 }
 
@@ -257,7 +352,10 @@ mod tests {
     use super::*;
 
     fn seen<T: DeserializeOwned>(value: Value) -> Sight<T> {
-        Sight::Seen { value: serde_json::from_value(value).unwrap(), is_filtered: false }
+        Sight::Seen {
+            value: serde_json::from_value(value).unwrap(),
+            is_filtered: false,
+        }
     }
 
     /// The facts of three servers with the given statuses.
@@ -286,25 +384,39 @@ mod tests {
     }
 
     fn texts(report: &Report) -> Vec<String> {
-        report.problems.iter().map(|problem| format!("{}: {}", problem.subject, problem.text)).collect()
+        report
+            .problems
+            .iter()
+            .map(|problem| format!("{}: {}", problem.subject, problem.text))
+            .collect()
     }
 
     #[test]
     fn a_healthy_cluster_has_no_problems() {
         let report = judge(&facts([1, 1, 1], "10.0.0.1:2"));
-        assert_eq!((texts(&report), report.leader.as_deref()), (Vec::new(), Some("n2")));
+        assert_eq!(
+            (texts(&report), report.leader.as_deref()),
+            (Vec::new(), Some("n2"))
+        );
         assert!(report.hidden.is_empty() && report.services.passing == 2);
     }
 
     #[test]
     fn a_lost_quorum_is_told_by_gossip() {
         let report = judge(&facts([1, 4, 4], ""));
-        let expect = "leader: there is none, because 1 of 3 voters are alive and 2 are needed: writes fail";
-        assert!(texts(&report).iter().any(|text| text == expect) && report.is_critical(), "{report:?}");
+        let expect =
+            "leader: there is none, because 1 of 3 voters are alive and 2 are needed: writes fail";
+        assert!(
+            texts(&report).iter().any(|text| text == expect) && report.is_critical(),
+            "{report:?}"
+        );
         let report = judge(&facts([1, 1, 4], "10.0.0.1:0"));
         let texts = texts(&report);
         assert_eq!(texts[0], "server n2: down, no response at 10.0.0.1:1");
-        assert!(texts[1].contains("no further server may fail: 2 of 3"), "{texts:?}");
+        assert!(
+            texts[1].contains("no further server may fail: 2 of 3"),
+            "{texts:?}"
+        );
     }
 
     #[test]
@@ -319,7 +431,10 @@ mod tests {
         let report = judge(&facts);
         assert_eq!(
             texts(&report),
-            ["service web: none of its 1 instances can be called", "web-1 on n1: http: refused"]
+            [
+                "service web: none of its 1 instances can be called",
+                "web-1 on n1: http: refused"
+            ]
         );
         assert_eq!((report.services.critical, report.services.passing), (1, 1));
     }
@@ -328,7 +443,10 @@ mod tests {
     fn what_the_token_may_not_see_is_named() {
         let mut facts = facts([1, 1, 1], "10.0.0.1:0");
         facts.servers = Sight::Denied("lacks permission 'operator:read'".into());
-        facts.services = Sight::Seen { value: [].into(), is_filtered: true };
+        facts.services = Sight::Seen {
+            value: [].into(),
+            is_filtered: true,
+        };
         let report = judge(&facts);
         let hidden: Vec<_> = report.hidden.iter().map(|hidden| hidden.what).collect();
         assert_eq!(hidden, ["how far the servers are behind", "services"]);

@@ -1,4 +1,5 @@
-//! The metrics of problems and certificates. They are made for each request, because not every node has them.
+//! The metrics of problems and certificates. They are made for each request, because not every node
+//! has them.
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
@@ -14,10 +15,20 @@ pub fn series(problems: Option<&[Problem]>, expiry: Option<i64>) -> Series {
     if let Some(problems) = problems {
         let counts = Family::<[(&str, String); 2], Gauge>::default();
         let name = |value: Value| value.as_str().unwrap_or_default().to_owned();
-        for (kind, severity) in Kind::ALL.into_iter().flat_map(|it| [(it, Severity::Critical), (it, Severity::Warning)])
+        for (kind, severity) in Kind::ALL
+            .into_iter()
+            .flat_map(|it| [(it, Severity::Critical), (it, Severity::Warning)])
         {
-            let count = problems.iter().filter(|problem| (problem.kind, problem.severity) == (kind, severity)).count();
-            counts.get_or_create(&[("kind", name(json!(kind))), ("severity", name(json!(severity)))]).set(count as i64);
+            let count = problems
+                .iter()
+                .filter(|problem| (problem.kind, problem.severity) == (kind, severity))
+                .count();
+            counts
+                .get_or_create(&[
+                    ("kind", name(json!(kind))),
+                    ("severity", name(json!(severity))),
+                ])
+                .set(count as i64);
         }
         series.register(
             "problems",
@@ -27,7 +38,11 @@ pub fn series(problems: Option<&[Problem]>, expiry: Option<i64>) -> Series {
     }
     if let Some(expiry) = expiry {
         let help = "When a certificate of this node or its CA expires, in seconds since 1970";
-        series.register("certificate_expiry_timestamp_seconds", help, ConstGauge::new(expiry));
+        series.register(
+            "certificate_expiry_timestamp_seconds",
+            help,
+            ConstGauge::new(expiry),
+        );
     }
     series
 }

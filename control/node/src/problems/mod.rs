@@ -1,7 +1,9 @@
-//! The one judge of a cluster's problems, behind `status`, `doctor`, the console's overview and the metric.
+//! The one judge of a cluster's problems, behind `status`, `doctor`, the console's overview and the
+//! metric.
 //!
-//! `facts` reads the state through the public HTTP API, and `judge` decides what needs attention. A node reads its own
-//! API without a socket. The command line reads it over the network, so it also judges Consul and earlier releases.
+//! `facts` reads the state through the public HTTP API, and `judge` decides what needs attention. A
+//! node reads its own API without a socket. The command line reads it over the network, so it also
+//! judges Consul and earlier releases.
 
 mod cache;
 mod calls;

@@ -105,7 +105,11 @@ impl Calls {
     /// The success rate and the volume in words; none without calls.
     pub fn text(&self) -> Option<String> {
         let digits = usize::from(self.rate < 100.0);
-        Some(format!("{} success, {:.digits$} calls/s", success_rate(self.rate, self.error_share)?, self.rate))
+        Some(format!(
+            "{} success, {:.digits$} calls/s",
+            success_rate(self.rate, self.error_share)?,
+            self.rate
+        ))
     }
 }
 
@@ -122,7 +126,9 @@ pub struct Hidden {
 impl Report {
     /// Whether something is critical.
     pub fn is_critical(&self) -> bool {
-        self.problems.iter().any(|problem| problem.severity == Severity::Critical)
+        self.problems
+            .iter()
+            .any(|problem| problem.severity == Severity::Critical)
     }
 
     /// Adds a problem with its remedy.
@@ -135,17 +141,31 @@ impl Report {
     ) -> &mut Problem {
         let (subject, text, remedy) = (subject.into(), text.into(), remedy.into());
         let (area, (service, node), place) = (kind.area(), Default::default(), self.problems.len());
-        self.problems.push(Problem { severity, kind, area, subject, text, remedy, service, node });
+        self.problems.push(Problem {
+            severity,
+            kind,
+            area,
+            subject,
+            text,
+            remedy,
+            service,
+            node,
+        });
         &mut self.problems[place]
     }
 
     /// Notes what a response leaves out.
     pub(super) fn note<T>(&mut self, what: &'static str, seen: &Sight<T>) {
         match seen {
-            Sight::Seen { is_filtered: false, .. } => {}
+            Sight::Seen {
+                is_filtered: false, ..
+            } => {}
             Sight::Seen { .. } => self.hide(what, "the token may read only a part".to_owned()),
             // The first sentence names the permission.
-            Sight::Denied(reason) => self.hide(what, reason.split(". ").next().unwrap_or_default().to_owned()),
+            Sight::Denied(reason) => self.hide(
+                what,
+                reason.split(". ").next().unwrap_or_default().to_owned(),
+            ),
             Sight::Failed(reason) => self.unreadable(Severity::Critical, what, reason),
         }
     }
@@ -160,7 +180,12 @@ impl Report {
 
     pub(super) fn unreadable(&mut self, severity: Severity, what: &str, reason: &str) {
         let remedy = "see the log of the node: callboard monitor";
-        self.add((severity, Kind::Unreadable), what, format!("cannot be read: {reason}"), remedy);
+        self.add(
+            (severity, Kind::Unreadable),
+            what,
+            format!("cannot be read: {reason}"),
+            remedy,
+        );
     }
 
     fn hide(&mut self, what: &'static str, reason: String) {

@@ -53,18 +53,24 @@ pub trait Source: Sync {
     ) -> impl Future<Output = Result<Result<Response<Bytes>, String>, Self::Error>> + Send;
 
     /// Reads the node's own view, which works without a leader.
-    fn look<T: DeserializeOwned>(&self, target: Target) -> impl Future<Output = Result<Sight<T>, Self::Error>> + Send {
+    fn look<T: DeserializeOwned>(
+        &self,
+        target: Target,
+    ) -> impl Future<Output = Result<Sight<T>, Self::Error>> + Send {
         async { self.fetch(target.flag("stale", true)).await.map(decode) }
     }
 
-    /// As [`Self::look`], for a route that Consul and earlier releases lack; `None` if the route is unknown.
+    /// As [`Self::look`], for a route that Consul and earlier releases lack; `None` if the route is
+    /// unknown.
     fn look_if_known<T: DeserializeOwned>(
         &self,
         target: Target,
     ) -> impl Future<Output = Result<Option<Sight<T>>, Self::Error>> + Send {
         async {
             let response = self.fetch(target.flag("stale", true)).await?;
-            let is_unknown = response.as_ref().is_ok_and(|response| response.status() == StatusCode::NOT_FOUND);
+            let is_unknown = response
+                .as_ref()
+                .is_ok_and(|response| response.status() == StatusCode::NOT_FOUND);
             Ok((!is_unknown).then(|| decode(response)))
         }
     }
@@ -76,10 +82,15 @@ fn decode<T: DeserializeOwned>(response: Result<Response<Bytes>, String>) -> Sig
         Err(reason) => return Sight::Failed(reason),
     };
     let text = || String::from_utf8_lossy(&body).trim().to_owned();
-    let is_filtered = head.headers.get(FILTERED_BY_ACLS).is_some_and(|value| value == "true");
+    let is_filtered = head
+        .headers
+        .get(FILTERED_BY_ACLS)
+        .is_some_and(|value| value == "true");
     let seen = || serde_json::from_slice(&body).map(|value| Sight::Seen { value, is_filtered });
     match head.status {
-        status if status.is_success() => seen().unwrap_or_else(|error| Sight::Failed(error.to_string())),
+        status if status.is_success() => {
+            seen().unwrap_or_else(|error| Sight::Failed(error.to_string()))
+        }
         // The server health route responds with 429 if a server is unhealthy.
         StatusCode::TOO_MANY_REQUESTS => seen().unwrap_or_else(|_| Sight::Failed(text())),
         StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => Sight::Denied(text()),

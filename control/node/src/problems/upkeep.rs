@@ -1,4 +1,5 @@
-//! Judges what an operator has to keep up: certificates, the quota, snapshots, releases and xDS configuration. Pure.
+//! Judges what an operator has to keep up: certificates, the quota, snapshots, releases and xDS
+//! configuration. Pure.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +12,8 @@ use super::sight::Sight;
 use crate::telemetry::Rejection;
 use crate::text::timestamp::age;
 
-const RENEW: &str =
-    "renew it: callboard init -renew, in the directory of the cluster; rotate.md has other ways, and the CA";
+const RENEW: &str = "renew it: callboard init -renew, in the directory of the cluster; rotate.md \
+                     has other ways, and the CA";
 
 pub(super) fn judge(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
@@ -25,20 +26,45 @@ pub(super) fn judge(report: &mut Report, facts: &Facts) {
 
 fn certificates(report: &mut Report, facts: &Facts, members: &[Member]) {
     // A node without a service mesh has no roots.
-    let roots = facts.roots.value().map(|roots| roots.roots.as_slice()).unwrap_or_default();
-    for root in roots.iter().filter(|root| root.active).filter_map(|root| Certificate::from_pem(&root.root_cert)) {
+    let roots = facts
+        .roots
+        .value()
+        .map(|roots| roots.roots.as_slice())
+        .unwrap_or_default();
+    for root in roots
+        .iter()
+        .filter(|root| root.active)
+        .filter_map(|root| Certificate::from_pem(&root.root_cert))
+    {
         let remedy = "replace it: callboard connect ca set-config";
-        if let Some(problem) = certificate(report, "CA of the service mesh", &root, facts.now, remedy) {
+        if let Some(problem) =
+            certificate(report, "CA of the service mesh", &root, facts.now, remedy)
+        {
             problem.area = Area::Mesh;
         }
     }
     let mut stated = BTreeSet::new();
-    for member in members.iter().filter(|member| matches!(member.status, ALIVE | FAILED)) {
+    for member in members
+        .iter()
+        .filter(|member| matches!(member.status, ALIVE | FAILED))
+    {
         let time = |tag: &str| member.tags.get(tag)?.parse().ok();
-        let (Some(not_before), Some(not_after)) = (time("cert_from"), time("cert_until")) else { continue };
+        let (Some(not_before), Some(not_after)) = (time("cert_from"), time("cert_until")) else {
+            continue;
+        };
         stated.insert(not_after);
-        let own = Certificate { not_before, not_after, ..Certificate::default() };
-        if let Some(problem) = certificate(report, &format!("certificate of {}", member.name), &own, facts.now, RENEW) {
+        let own = Certificate {
+            not_before,
+            not_after,
+            ..Certificate::default()
+        };
+        if let Some(problem) = certificate(
+            report,
+            &format!("certificate of {}", member.name),
+            &own,
+            facts.now,
+            RENEW,
+        ) {
             problem.on_node(&member.name);
         }
     }
@@ -61,21 +87,39 @@ fn certificate<'a>(
 ) -> Option<&'a mut Problem> {
     let (severity, text, remedy) = match certificate.validity(now) {
         Validity::Valid => return None,
-        Validity::EndsSoon => (Severity::Warning, format!("expires {}", certificate.end(now)), remedy),
-        Validity::Ended => (Severity::Critical, format!("expired {}", certificate.end(now)), remedy),
-        Validity::NotYet => (Severity::Critical, "is not valid yet".to_owned(), "compare the clocks"),
+        Validity::EndsSoon => (
+            Severity::Warning,
+            format!("expires {}", certificate.end(now)),
+            remedy,
+        ),
+        Validity::Ended => (
+            Severity::Critical,
+            format!("expired {}", certificate.end(now)),
+            remedy,
+        ),
+        Validity::NotYet => (
+            Severity::Critical,
+            "is not valid yet".to_owned(),
+            "compare the clocks",
+        ),
     };
     Some(report.add((severity, Kind::Certificate), subject, text, remedy))
 }
 
 /// Only the quota of the leader applies.
 fn quota(report: &mut Report, members: &[Member]) {
-    let leader = members.iter().find(|member| report.leader.as_ref() == Some(&member.name));
-    let (severity, text) = match leader.and_then(|leader| leader.tags.get("quota_percent")).map(String::as_str) {
+    let leader = members
+        .iter()
+        .find(|member| report.leader.as_ref() == Some(&member.name));
+    let (severity, text) = match leader
+        .and_then(|leader| leader.tags.get("quota_percent"))
+        .map(String::as_str)
+    {
         None => return,
-        Some("100") => {
-            (Severity::Critical, "at its quota: registrations and other writes that add data fail".to_owned())
-        }
+        Some("100") => (
+            Severity::Critical,
+            "at its quota: registrations and other writes that add data fail".to_owned(),
+        ),
         Some(percent) => (Severity::Warning, format!("above {percent} % of its quota")),
     };
     let remedy = "delete data, or raise limits.registry_max_size on the servers and reload them";
@@ -88,32 +132,58 @@ fn snapshots(report: &mut Report, facts: &Facts) {
     let Some(state) = seen.value() else { return };
     let (leader, warning) = (&state.node, (Severity::Warning, Kind::Snapshots));
     let Some(interval) = state.interval_seconds else {
-        if facts.node.value().is_some_and(|node| !node["DebugConfig"]["SnapshotDirectory"].is_null()) {
-            let text =
-                format!("this node has snapshots.directory, but the leader {leader} does not, so none are saved");
-            report.add(warning, "snapshots", text, "set it on every server, and restart them");
+        if facts
+            .node
+            .value()
+            .is_some_and(|node| !node["DebugConfig"]["SnapshotDirectory"].is_null())
+        {
+            let text = format!(
+                "this node has snapshots.directory, but the leader {leader} does not, so none are \
+                 saved"
+            );
+            report.add(
+                warning,
+                "snapshots",
+                text,
+                "set it on every server, and restart them",
+            );
         }
         return;
     };
     let last = report.snapshots.insert(match state.age_seconds {
-        Some(seconds) => format!("the last snapshot on {leader} is {} old", age(seconds as f64)),
+        Some(seconds) => format!(
+            "the last snapshot on {leader} is {} old",
+            age(seconds as f64)
+        ),
         None => format!("{leader} has no snapshot"),
     });
     let text = match &state.error {
         Some(error) => format!("{last}; saving one failed: {error}"),
         // A second interval leaves time to write the next one.
-        None if state.age_seconds.is_some_and(|seconds| seconds / 2 <= interval) => return,
+        None if state
+            .age_seconds
+            .is_some_and(|seconds| seconds / 2 <= interval) =>
+        {
+            return;
+        }
         None => format!("{last}; one is due every {}", age(interval as f64)),
     };
-    let remedy = format!("check the space and permissions of snapshots.directory on {leader}, and its log");
+    let remedy =
+        format!("check the space and permissions of snapshots.directory on {leader}, and its log");
     report.add(warning, "snapshots", text, remedy);
 }
 
 fn releases(report: &mut Report) {
-    let running = report.servers.iter().filter(|server| server.status == "alive" && !server.release.is_empty());
+    let running = report
+        .servers
+        .iter()
+        .filter(|server| server.status == "alive" && !server.release.is_empty());
     let releases: BTreeSet<&str> = running.map(|server| server.release.as_str()).collect();
     if releases.len() > 1 {
-        let text = format!("the servers run different releases: {}", Vec::from_iter(releases).join(", "));
+        let text = format!(
+            "the servers run different releases: {}",
+            Vec::from_iter(releases).join(", ")
+        );
         report.add(
             (Severity::Warning, Kind::Releases),
             "upgrade",
@@ -125,20 +195,45 @@ fn releases(report: &mut Report) {
 
 fn rejections(report: &mut Report, facts: &Facts) {
     let Some(Sight::Seen { value, is_filtered }) = &facts.rejections else {
-        return facts.rejections.iter().for_each(|seen| report.note_optional("xDS clients", seen));
+        return facts
+            .rejections
+            .iter()
+            .for_each(|seen| report.note_optional("xDS clients", seen));
     };
     let critical = (Severity::Critical, Kind::XdsRejected);
-    for Rejection { node, client, service, resource, reason } in &value.rejections {
-        let (subject, text) = (format!("xDS client {client} at {node}"), format!("rejected its {resource}: {reason}"));
-        let remedy =
-            "correct the config entry or the proxy's registration; until then the client keeps its earlier version";
-        report.add(critical, subject, text, remedy).of_service(service).on_node(node);
+    for Rejection {
+        node,
+        client,
+        service,
+        resource,
+        reason,
+    } in &value.rejections
+    {
+        let (subject, text) = (
+            format!("xDS client {client} at {node}"),
+            format!("rejected its {resource}: {reason}"),
+        );
+        let remedy = "correct the config entry or the proxy's registration; until then the client \
+                      keeps its earlier version";
+        report
+            .add(critical, subject, text, remedy)
+            .of_service(service)
+            .on_node(node);
     }
     if *is_filtered {
         let remedy = "use a token with operator:read to see the reasons";
-        report.add(critical, "xDS clients", "some have rejected their configuration", remedy);
+        report.add(
+            critical,
+            "xDS clients",
+            "some have rejected their configuration",
+            remedy,
+        );
     }
     for (server, reason) in &value.unknown {
-        report.unreadable(Severity::Warning, &format!("xDS clients of {server}"), reason);
+        report.unreadable(
+            Severity::Warning,
+            &format!("xDS clients of {server}"),
+            reason,
+        );
     }
 }

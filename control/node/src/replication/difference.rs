@@ -16,7 +16,9 @@ pub(super) type Rows = BTreeMap<GlobalKey, GlobalRow>;
 pub(super) type Hashes = BTreeMap<u8, u64>;
 
 fn hash(value: &impl Serialize) -> u64 {
-    XxHash3_64::oneshot(&postcard::to_allocvec(value).expect("rows are plain data and always encode"))
+    XxHash3_64::oneshot(
+        &postcard::to_allocvec(value).expect("rows are plain data and always encode"),
+    )
 }
 
 pub(super) fn bucket(key: &impl Serialize) -> u8 {
@@ -33,7 +35,9 @@ pub(super) fn hashes(rows: impl IntoIterator<Item = (impl Serialize, impl Serial
 }
 
 pub(super) fn differing(ours: &Hashes, theirs: &Hashes) -> BTreeSet<u8> {
-    (0..=u8::MAX).filter(|bucket| ours.get(bucket) != theirs.get(bucket)).collect()
+    (0..=u8::MAX)
+        .filter(|bucket| ours.get(bucket) != theirs.get(bucket))
+        .collect()
 }
 
 /// The buckets that differ, with all that the primary has in them.
@@ -55,17 +59,23 @@ impl Difference {
     }
 
     fn outdated<'a>(&self, own: &'a Rows) -> impl Iterator<Item = (&'a GlobalKey, &'a GlobalRow)> {
-        own.iter().filter(|(key, row)| self.buckets.contains(&bucket(key)) && self.rows.get(key) != Some(row))
+        own.iter().filter(|(key, row)| {
+            self.buckets.contains(&bucket(key)) && self.rows.get(key) != Some(row)
+        })
     }
 
-    /// Names the entries that would be removed or replaced, except those that every cluster begins with.
+    /// Names the entries that would be removed or replaced, except those that every cluster begins
+    /// with.
     pub(super) fn erased(&self, own: &Rows) -> Vec<String> {
         let name = |entry: (&GlobalKey, &GlobalRow)| match entry {
-            (_, GlobalRow::Policy(policy)) => (!is_builtin(&policy.id)).then(|| format!("policy {}", policy.name)),
+            (_, GlobalRow::Policy(policy)) => {
+                (!is_builtin(&policy.id)).then(|| format!("policy {}", policy.name))
+            }
             (_, GlobalRow::Role(role)) => Some(format!("role {}", role.name)),
             (_, GlobalRow::Token(token, _)) => {
-                let is_initial =
-                    &*token.accessor == ANONYMOUS && token.roles.is_empty() && token.sources == Sources::default();
+                let is_initial = &*token.accessor == ANONYMOUS
+                    && token.roles.is_empty()
+                    && token.sources == Sources::default();
                 (!is_initial).then(|| format!("token {}", token.accessor))
             }
             (GlobalKey::Config(kind, name), _) => Some(format!("{kind} {name}")),
@@ -74,25 +84,50 @@ impl Difference {
         self.outdated(own).filter_map(name).collect()
     }
 
-    /// The writes, of which each leaves a valid registry: everything but tokens is in the first. Only the last one has the
-    /// primary's index.
-    pub(super) fn writes(self, own: &Rows, mut seen: Option<PrimaryRow>, primary: &PrimaryRow) -> Vec<Replicate> {
+    /// The writes, of which each leaves a valid registry: everything but tokens is in the first.
+    /// Only the last one has the primary's index.
+    pub(super) fn writes(
+        self,
+        own: &Rows,
+        mut seen: Option<PrimaryRow>,
+        primary: &PrimaryRow,
+    ) -> Vec<Replicate> {
         let stays = |key: &GlobalKey| match key {
             GlobalKey::Policy(id) if is_builtin(id) => true,
             GlobalKey::Token(id) if &**id == ANONYMOUS => true,
             _ => self.rows.contains_key(key),
         };
-        let mut removed: Vec<GlobalKey> =
-            self.outdated(own).map(|(key, _)| key.clone()).filter(|key| !stays(key)).collect();
-        let rows = self.rows.into_iter().filter(|(key, row)| own.get(key) != Some(row)).map(|(_, row)| row);
-        let (mut tokens, mut changed): (Vec<_>, Vec<_>) = rows.partition(|row| matches!(row, GlobalRow::Token(..)));
+        let mut removed: Vec<GlobalKey> = self
+            .outdated(own)
+            .map(|(key, _)| key.clone())
+            .filter(|key| !stays(key))
+            .collect();
+        let rows = self
+            .rows
+            .into_iter()
+            .filter(|(key, row)| own.get(key) != Some(row))
+            .map(|(_, row)| row);
+        let (mut tokens, mut changed): (Vec<_>, Vec<_>) =
+            rows.partition(|row| matches!(row, GlobalRow::Token(..)));
         let mut writes = Vec::new();
         while writes.is_empty() || !tokens.is_empty() {
             changed.extend(tokens.drain(..tokens.len().min(TOKENS_PER_WRITE)));
-            let replicated = if tokens.is_empty() { primary.replicated } else { Index::ZERO };
+            let replicated = if tokens.is_empty() {
+                primary.replicated
+            } else {
+                Index::ZERO
+            };
             let (removed, changed) = (std::mem::take(&mut removed), std::mem::take(&mut changed));
-            let primary = PrimaryRow { replicated, ..primary.clone() };
-            writes.push(Replicate { seen: seen.replace(primary.clone()), primary, removed, changed });
+            let primary = PrimaryRow {
+                replicated,
+                ..primary.clone()
+            };
+            writes.push(Replicate {
+                seen: seen.replace(primary.clone()),
+                primary,
+                removed,
+                changed,
+            });
         }
         writes
     }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use callboard_registry::{Command, Fact, FactKey, Federate, Federation, GlobalKey, RISING_INDEX_COMMANDS, Registry};
+use callboard_registry::{
+    Command, Fact, FactKey, Federate, Federation, GlobalKey, RISING_INDEX_COMMANDS, Registry,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
@@ -43,16 +45,29 @@ pub(super) fn describe(fact: &FactKey) -> String {
 impl FactsAnswer {
     pub(super) fn new(federation: &Federation, theirs: &Hashes) -> FactsAnswer {
         let buckets = differing(&fact_hashes(federation), theirs);
-        let facts = federation.facts.iter().filter(|(key, _)| buckets.contains(&bucket(key)));
+        let facts = federation
+            .facts
+            .iter()
+            .filter(|(key, _)| buckets.contains(&bucket(key)));
         let facts = facts.map(|(key, fact)| (key.clone(), *fact)).collect();
-        FactsAnswer { buckets, facts, restored: federation.restored.clone() }
+        FactsAnswer {
+            buckets,
+            facts,
+            restored: federation.restored.clone(),
+        }
     }
 
     /// Some of a secondary's facts that the primary does not have.
     pub(super) fn lacking(&self, own: &Federation) -> Vec<(FactKey, Fact)> {
-        let is_newer =
-            |(key, fact): &(&FactKey, &Fact)| self.buckets.contains(&bucket(key)) && self.facts.get(key) < Some(fact);
-        own.facts.iter().filter(is_newer).take(OFFERED).map(|(key, fact)| (key.clone(), *fact)).collect()
+        let is_newer = |(key, fact): &(&FactKey, &Fact)| {
+            self.buckets.contains(&bucket(key)) && self.facts.get(key) < Some(fact)
+        };
+        own.facts
+            .iter()
+            .filter(is_newer)
+            .take(OFFERED)
+            .map(|(key, fact)| (key.clone(), *fact))
+            .collect()
     }
 }
 
@@ -60,27 +75,47 @@ impl Replication {
     /// Whether all servers of this datacenter can store facts.
     pub(super) async fn has_facts(&self) -> bool {
         self.cluster.registry().federation().is_on()
-            || self.cluster.all_read(RISING_INDEX_COMMANDS, Duration::ZERO).await
+            || self
+                .cluster
+                .all_read(RISING_INDEX_COMMANDS, Duration::ZERO)
+                .await
     }
 
     pub(super) async fn federate(&self, command: Federate) -> Result<(), String> {
         if !self.has_facts().await {
-            return Err(format!("upgrade all servers and read replicas of {} first", self.links.own()));
+            return Err(format!(
+                "upgrade all servers and read replicas of {} first",
+                self.links.own()
+            ));
         }
-        self.cluster.propose(Command::Federate(command)).await.map(drop).map_err(|error| error.to_string())
+        self.cluster
+            .propose(Command::Federate(command))
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
     /// States the facts that do not hold yet, if this datacenter can store them.
     pub(super) async fn note(&self, facts: [FactKey; 2]) -> Result<(), String> {
-        let new = facts.into_iter().filter(|fact| !self.cluster.registry().federation().holds(fact));
+        let new = facts
+            .into_iter()
+            .filter(|fact| !self.cluster.registry().federation().holds(fact));
         let new: Vec<_> = new.map(|fact| (fact, true)).collect();
-        if new.is_empty() || !self.has_facts().await { Ok(()) } else { self.federate(Federate::State(new)).await }
+        if new.is_empty() || !self.has_facts().await {
+            Ok(())
+        } else {
+            self.federate(Federate::State(new)).await
+        }
     }
 
     /// Takes over facts. Returns whether any was new.
     pub(super) async fn merge(&self, mut facts: Vec<(FactKey, Fact)>) -> Result<bool, String> {
         facts.retain(|(key, fact)| self.cluster.registry().federation().is_news(key, *fact));
-        if facts.is_empty() { Ok(false) } else { self.federate(Federate::Merge(facts)).await.map(|()| true) }
+        if facts.is_empty() {
+            Ok(false)
+        } else {
+            self.federate(Federate::Merge(facts)).await.map(|()| true)
+        }
     }
 
     /// Expels another datacenter, or admits it again. The others learn of it through the primary.
@@ -89,26 +124,41 @@ impl Replication {
     /// Says why not.
     pub async fn set_expelled(&self, datacenter: &str, is_expelled: bool) -> Result<(), String> {
         if datacenter == self.links.own() {
-            return Err(format!("this is {datacenter}; run the command in another datacenter"));
+            return Err(format!(
+                "this is {datacenter}; run the command in another datacenter"
+            ));
         }
         if is_expelled && *datacenter == *self.links.primary() {
-            return Err(format!("{datacenter} is the primary; promote another datacenter first"));
+            return Err(format!(
+                "{datacenter} is the primary; promote another datacenter first"
+            ));
         }
         let admitted = FactKey::Admitted(datacenter.into());
         let is_known = self.links.status(datacenter).is_some()
             || self.links.is_expelled(datacenter)
             || self.cluster.registry().federation().holds(&admitted);
         if !is_known {
-            return Err(format!("no datacenter {datacenter:?} is known; callboard join -wan links a new one"));
+            return Err(format!(
+                "no datacenter {datacenter:?} is known; callboard join -wan links a new one"
+            ));
         }
-        let mut facts = vec![(FactKey::Expelled(datacenter.into()), is_expelled), (admitted, !is_expelled)];
+        let mut facts = vec![
+            (FactKey::Expelled(datacenter.into()), is_expelled),
+            (admitted, !is_expelled),
+        ];
         facts.extend(is_expelled.then(|| (FactKey::WasPrimary(datacenter.into()), false)));
         self.federate(Federate::State(facts)).await?;
-        info!(datacenter, is_expelled, "the list of datacenters has changed");
+        info!(
+            datacenter,
+            is_expelled, "the list of datacenters has changed"
+        );
         if self.is_secondary()
             && let Err(reason) = self.check().await
         {
-            warn!(reason, "the primary may not know of the change yet; it is sent again");
+            warn!(
+                reason,
+                "the primary may not know of the change yet; it is sent again"
+            );
         }
         Ok(())
     }
@@ -117,11 +167,18 @@ impl Replication {
     #[must_use]
     pub fn members(&self) -> Vec<(String, bool)> {
         let member = |fact: &FactKey| match fact {
-            FactKey::Admitted(name) if !self.links.is_expelled(name) => Some((name.to_string(), false)),
+            FactKey::Admitted(name) if !self.links.is_expelled(name) => {
+                Some((name.to_string(), false))
+            }
             FactKey::Expelled(name) => Some((name.to_string(), true)),
             _ => None,
         };
-        self.cluster.registry().federation().holding().filter_map(member).collect()
+        self.cluster
+            .registry()
+            .federation()
+            .holding()
+            .filter_map(member)
+            .collect()
     }
 
     /// Compares a saved state with the present one.
@@ -133,12 +190,18 @@ impl Replication {
         if !self.is_secondary() {
             let rows = present.global_rows();
             effect.lost = Difference::new(saved.global_rows(), &hashes(&rows)).erased(&rows);
-            let others =
-                self.members().into_iter().filter(|(name, is_expelled)| !is_expelled && name != self.links.own());
+            let others = self
+                .members()
+                .into_iter()
+                .filter(|(name, is_expelled)| !is_expelled && name != self.links.own());
             effect.kept_in = others.map(|(name, _)| name).collect();
         }
         if saved.stays_federated_over(&present) {
-            effect.still_revoked = saved.contradicted(present.federation()).iter().map(describe).collect();
+            effect.still_revoked = saved
+                .contradicted(present.federation())
+                .iter()
+                .map(describe)
+                .collect();
         }
         effect
     }

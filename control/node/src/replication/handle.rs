@@ -7,14 +7,17 @@ use callboard_cluster::Cluster;
 use callboard_cluster::acl::Acl;
 use callboard_cluster::links::Links;
 use callboard_proto::Index;
-use callboard_registry::{Author, Command, Outcome, PrimaryRow, REPLICATION_COMMANDS, Replicate, Topic};
+use callboard_registry::{
+    Author, Command, Outcome, PrimaryRow, REPLICATION_COMMANDS, Replicate, Topic,
+};
 use parking_lot::Mutex;
 
 use crate::connect::Authority;
 
 /// The largest write, in bytes: all changed entries except tokens.
 const WRITE_MAX: usize = 8 * 1024 * 1024;
-/// How long a global write waits for its own replication, and a server for the statements of the others.
+/// How long a global write waits for its own replication, and a server for the statements of the
+/// others.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Replication at one server; clones share it.
@@ -40,7 +43,13 @@ impl Replication {
     /// Nothing is replicated before [`Self::run`].
     #[must_use]
     pub fn new(cluster: Cluster, links: Links, acl: Arc<Acl>, authority: Authority) -> Self {
-        Self { cluster, links, acl, authority, status: Arc::default() }
+        Self {
+            cluster,
+            links,
+            acl,
+            authority,
+            status: Arc::default(),
+        }
     }
 
     /// Whether another datacenter is the primary.
@@ -55,11 +64,17 @@ impl Replication {
         self.status.lock().clone()
     }
 
-    /// Waits, for a few seconds at most, until this server has the primary's entries up to an index.
+    /// Waits, for a few seconds at most, until this server has the primary's entries up to an
+    /// index.
     pub async fn caught_up(&self, index: Index) {
         let mut changes = self.cluster.hub().subscribe(&[Topic::Primary]);
         let waited = async {
-            while self.cluster.registry().primary().is_none_or(|row| row.replicated < index) {
+            while self
+                .cluster
+                .registry()
+                .primary()
+                .is_none_or(|row| row.replicated < index)
+            {
                 changes.changed().await;
             }
         };
@@ -67,30 +82,56 @@ impl Replication {
         let _ = tokio::time::timeout(PATIENCE, waited).await;
     }
 
-    pub(super) async fn set_primary(&self, seen: Option<PrimaryRow>, primary: PrimaryRow) -> Result<(), String> {
-        self.write(Replicate { seen, primary, removed: Vec::new(), changed: Vec::new() }).await
+    pub(super) async fn set_primary(
+        &self,
+        seen: Option<PrimaryRow>,
+        primary: PrimaryRow,
+    ) -> Result<(), String> {
+        self.write(Replicate {
+            seen,
+            primary,
+            removed: Vec::new(),
+            changed: Vec::new(),
+        })
+        .await
     }
 
     pub(super) async fn write(&self, write: Replicate) -> Result<(), String> {
         if !self.cluster.all_read(REPLICATION_COMMANDS, PATIENCE).await {
-            return Err(format!("upgrade all servers and read replicas of {} first", self.links.own()));
+            return Err(format!(
+                "upgrade all servers and read replicas of {} first",
+                self.links.own()
+            ));
         }
         if postcard::serialize_with_flavor(&write, postcard::ser_flavors::Size::default())
             .is_ok_and(|size| size > WRITE_MAX)
         {
-            return Err(format!("the policies, roles and config entries to replicate exceed {WRITE_MAX} bytes"));
+            return Err(format!(
+                "the policies, roles and config entries to replicate exceed {WRITE_MAX} bytes"
+            ));
         }
         // The versions of config entries are needed here after a promotion.
         let description = format!("replication from {}", write.primary.datacenter).into();
-        let author = Author { time: callboard_cluster::acl::now(), description, ..Author::default() };
-        let author = self.cluster.registry().history_limits().is_enabled().then(|| Arc::new(author));
+        let author = Author {
+            time: callboard_cluster::acl::now(),
+            description,
+            ..Author::default()
+        };
+        let author = self
+            .cluster
+            .registry()
+            .history_limits()
+            .is_enabled()
+            .then(|| Arc::new(author));
         match self
             .cluster
             .propose(Command::Replicate(Box::new(write)).by(author))
             .await
             .map_err(|error| error.to_string())?
         {
-            Outcome::Conflict => Err("the primary has changed, or later entries have arrived".to_owned()),
+            Outcome::Conflict => {
+                Err("the primary has changed, or later entries have arrived".to_owned())
+            }
             _ => Ok(()),
         }
     }
@@ -99,5 +140,9 @@ impl Replication {
 /// The row of a federation that has no other member yet.
 pub(super) fn new_federation(primary: &str) -> PrimaryRow {
     let federation = callboard_registry::Hidden::new(&uuid::Uuid::new_v4().to_string());
-    PrimaryRow { datacenter: primary.into(), federation, ..PrimaryRow::default() }
+    PrimaryRow {
+        datacenter: primary.into(),
+        federation,
+        ..PrimaryRow::default()
+    }
 }

@@ -56,7 +56,16 @@ pub(super) struct FactsAnswer {
 }
 
 /// Decodes a message, and the part that release 0.3.1 does not send.
-pub(super) fn decode<T: DeserializeOwned, U: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<(T, Option<U>)> {
+pub(super) fn decode<T: DeserializeOwned, U: DeserializeOwned>(
+    bytes: &[u8],
+) -> postcard::Result<(T, Option<U>)> {
     let (message, rest) = postcard::take_from_bytes(bytes)?;
-    Ok((message, if rest.is_empty() { None } else { postcard::from_bytes(rest)? }))
+    Ok((
+        message,
+        if rest.is_empty() {
+            None
+        } else {
+            postcard::from_bytes(rest)?
+        },
+    ))
 }

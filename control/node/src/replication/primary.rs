@@ -34,7 +34,10 @@ impl LinkHandler for Replication {
 
     fn answer_link(&self, datacenter: String, request: Request<Incoming>) -> AgentResponse<'_> {
         Box::pin(async move {
-            let body = Limited::new(request.into_body(), ASK_MAX).collect().await.ok();
+            let body = Limited::new(request.into_body(), ASK_MAX)
+                .collect()
+                .await
+                .ok();
             let answer = match body.and_then(|body| decode(&body.to_bytes()).ok()) {
                 Some((ask, facts)) => self.answer(&datacenter, ask, facts).await,
                 None => Err("the request cannot be read".to_owned()),
@@ -43,7 +46,9 @@ impl LinkHandler for Replication {
                 Ok((row, difference, facts)) => (Ok((row, difference)), facts),
                 Err(reason) => (Err(reason), None),
             };
-            Response::new(whole_body(postcard::to_allocvec(&answer).expect("rows are plain data and always encode")))
+            Response::new(whole_body(
+                postcard::to_allocvec(&answer).expect("rows are plain data and always encode"),
+            ))
         })
     }
 }
@@ -55,20 +60,36 @@ impl Replication {
         ask: Ask,
         mut facts: Option<FactsAsk>,
     ) -> Result<(PrimaryRow, Difference, Option<FactsAnswer>), String> {
-        let topics = EntryKind::ALL.into_iter().map(Topic::Config).chain(Topic::PERMISSIONS);
-        let mut changes =
-            self.cluster.hub().subscribe(&topics.chain([Topic::CaRoots, Topic::Primary]).collect::<Vec<_>>());
+        let topics = EntryKind::ALL
+            .into_iter()
+            .map(Topic::Config)
+            .chain(Topic::PERMISSIONS);
+        let mut changes = self.cluster.hub().subscribe(
+            &topics
+                .chain([Topic::CaRoots, Topic::Primary])
+                .collect::<Vec<_>>(),
+        );
         let deadline = Instant::now() + WAIT;
         loop {
             // A lagging server would bring back what was deleted.
-            let view = self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?;
+            let view = self
+                .cluster
+                .query(Consistency::Leader)
+                .await
+                .map_err(|error| error.to_string())?;
             self.permit(&view.registry, secondary, &ask)?;
             drop(view);
             let mut row = self.found_federation().await?;
-            self.note([FactKey::Admitted(secondary.into()), FactKey::WasPrimary(self.links.own().into())]).await?;
+            self.note([
+                FactKey::Admitted(secondary.into()),
+                FactKey::WasPrimary(self.links.own().into()),
+            ])
+            .await?;
             if let Some(facts) = facts.as_mut().filter(|_| is_member(&row, &ask)) {
-                for (key, _) in
-                    facts.offered.iter().filter(|(key, fact)| fact.holds && !self.cluster.registry().is_in_effect(key))
+                for (key, _) in facts
+                    .offered
+                    .iter()
+                    .filter(|(key, fact)| fact.holds && !self.cluster.registry().is_in_effect(key))
                 {
                     warn!(
                         from = secondary,
@@ -85,7 +106,11 @@ impl Replication {
                     replicated: Index::ZERO,
                     ..row.clone()
                 };
-                self.set_primary(Some(std::mem::replace(&mut row, successor.clone())), successor).await?;
+                self.set_primary(
+                    Some(std::mem::replace(&mut row, successor.clone())),
+                    successor,
+                )
+                .await?;
                 info!(primary = secondary, "another datacenter is the primary now");
             }
             let registry = self.cluster.registry();
@@ -94,9 +119,15 @@ impl Replication {
             let asked = facts.as_ref().filter(|_| registry.federation().is_on());
             let facts = asked.map(|asked| FactsAnswer::new(registry.federation(), &asked.hashes));
             drop(registry);
-            let is_equal = difference.is_empty() && facts.as_ref().is_none_or(|facts| facts.buckets.is_empty());
-            let waits = ask.purpose == Purpose::Wait && is_equal && ask.known.as_ref() == Some(&row);
-            if !waits || tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
+            let is_equal = difference.is_empty()
+                && facts.as_ref().is_none_or(|facts| facts.buckets.is_empty());
+            let waits =
+                ask.purpose == Purpose::Wait && is_equal && ask.known.as_ref() == Some(&row);
+            if !waits
+                || tokio::time::timeout_at(deadline, changes.changed())
+                    .await
+                    .is_err()
+            {
                 return Ok((row, difference, facts));
             }
             tokio::time::sleep(GATHER).await;
@@ -105,23 +136,37 @@ impl Replication {
 
     fn permit(&self, registry: &Registry, secondary: &str, ask: &Ask) -> Result<(), String> {
         if self.is_secondary() {
-            return Err(format!("the primary datacenter is {}, not {}", self.links.primary(), self.links.own()));
+            return Err(format!(
+                "the primary datacenter is {}, not {}",
+                self.links.primary(),
+                self.links.own()
+            ));
         }
         if self.links.is_expelled(secondary) {
             return Err(format!("{secondary} is expelled"));
         }
         // With access control, its certificate has proved its name.
-        let was_primary = registry.federation().holds(&FactKey::WasPrimary(secondary.into()));
+        let was_primary = registry
+            .federation()
+            .holds(&FactKey::WasPrimary(secondary.into()));
         if was_primary && registry.primary().is_some_and(|row| is_member(row, ask)) {
             return Ok(());
         }
-        if !self.acl.access_or_none(registry, &Secret::new(ask.token.reveal())).may(Resource::Acl, "", Level::Write) {
-            return Err("acl.tokens.replication must be a token of the primary with acl = \"write\"".to_owned());
+        if !self
+            .acl
+            .access_or_none(registry, &Secret::new(ask.token.reveal()))
+            .may(Resource::Acl, "", Level::Write)
+        {
+            return Err(
+                "acl.tokens.replication must be a token of the primary with acl = \"write\""
+                    .to_owned(),
+            );
         }
         Ok(())
     }
 
-    /// Returns the row of this primary. The first request of a secondary creates it, and the root of the mesh.
+    /// Returns the row of this primary. The first request of a secondary creates it, and the root
+    /// of the mesh.
     async fn found_federation(&self) -> Result<PrimaryRow, String> {
         match self.authority.started().await {
             Ok(_) | Err(connect::Error::Disabled) => {}
@@ -133,10 +178,16 @@ impl Replication {
         let row = new_federation(self.links.own());
         // Another request may be faster; then its row applies.
         let written = self.set_primary(None, row).await;
-        self.cluster.registry().primary().cloned().ok_or_else(|| written.err().unwrap_or_default())
+        self.cluster
+            .registry()
+            .primary()
+            .cloned()
+            .ok_or_else(|| written.err().unwrap_or_default())
     }
 }
 
 fn is_member(row: &PrimaryRow, ask: &Ask) -> bool {
-    ask.known.as_ref().is_some_and(|known| known.federation == row.federation)
+    ask.known
+        .as_ref()
+        .is_some_and(|known| known.federation == row.federation)
 }

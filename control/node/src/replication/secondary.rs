@@ -27,7 +27,8 @@ const NAMED: usize = 10;
 /// How many requests may be needed until the primary has all facts.
 const ROUNDS: usize = 12;
 
-/// What happens to the own entries of a datacenter that joins a federation, or whose primary has gone backwards.
+/// What happens to the own entries of a datacenter that joins a federation, or whose primary has
+/// gone backwards.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OwnEntries {
     Keep,
@@ -47,7 +48,10 @@ impl Replication {
     /// Replicates while this server leads a secondary, until stopped.
     pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (mut links, mut rows) = (self.links.subscribe(), self.cluster.hub().subscribe(&[Topic::Primary]));
+            let (mut links, mut rows) = (
+                self.links.subscribe(),
+                self.cluster.hub().subscribe(&[Topic::Primary]),
+            );
             let rounds = async {
                 loop {
                     let leads = self.cluster.is_leader();
@@ -67,11 +71,17 @@ impl Replication {
     /// Returns the time until the next round; none at the primary.
     async fn round(&self, leads: bool) -> Option<Duration> {
         let stored = self.cluster.registry().primary().cloned();
-        if let Some(heard) =
-            self.links.primary_row().filter(|heard| leads && stored.as_ref().is_some_and(|row| heard.outranks(row)))
+        if let Some(heard) = self
+            .links
+            .primary_row()
+            .filter(|heard| leads && stored.as_ref().is_some_and(|row| heard.outranks(row)))
         {
             info!(primary = %heard.datacenter, "the primary datacenter has changed");
-            return Some(self.set_primary(stored, heard).await.map_or(RETRY, |()| Duration::ZERO));
+            return Some(
+                self.set_primary(stored, heard)
+                    .await
+                    .map_or(RETRY, |()| Duration::ZERO),
+            );
         }
         if !self.is_secondary() {
             *self.status.lock() = ReplicationStatus::default();
@@ -80,27 +90,52 @@ impl Replication {
         }
         let status = self.status();
         let is_current = leads && status.failure.is_none() && status.last_success.is_some();
-        let result = match self.plan(if is_current { Purpose::Wait } else { Purpose::Look }, OwnEntries::Keep).await {
-            Ok(plan) if leads => self
-                .apply(plan)
-                .await
-                .map(|has_written| if has_written || !is_current { Duration::ZERO } else { RETRY / 10 }),
+        let result = match self
+            .plan(
+                if is_current {
+                    Purpose::Wait
+                } else {
+                    Purpose::Look
+                },
+                OwnEntries::Keep,
+            )
+            .await
+        {
+            Ok(plan) if leads => self.apply(plan).await.map(|has_written| {
+                if has_written || !is_current {
+                    Duration::ZERO
+                } else {
+                    RETRY / 10
+                }
+            }),
             planned => planned.map(|_| PROBE),
         };
         self.links.state_following(Some(result.clone().map(drop)));
         let now = SystemTime::now();
         match result {
             Ok(pause) => {
-                *self.status.lock() = ReplicationStatus { last_success: Some(now), failure: None };
+                *self.status.lock() = ReplicationStatus {
+                    last_success: Some(now),
+                    failure: None,
+                };
                 Some(pause)
             }
             // This datacenter was promoted while it waited.
             Err(_) if !self.is_secondary() => Some(Duration::ZERO),
             Err(reason) => {
-                if status.failure.as_ref().is_none_or(|(_, earlier)| *earlier != reason) {
-                    warn!(primary = %self.links.primary(), reason, "global entries are not replicated; retrying");
+                if status
+                    .failure
+                    .as_ref()
+                    .is_none_or(|(_, earlier)| *earlier != reason)
+                {
+                    warn!(
+                        primary = %self.links.primary(),
+                        reason,
+                        "global entries are not replicated; retrying"
+                    );
                 }
-                self.status.lock().failure = Some((status.failure.map_or(now, |(since, _)| since), reason));
+                self.status.lock().failure =
+                    Some((status.failure.map_or(now, |(since, _)| since), reason));
                 Some(RETRY)
             }
         }
@@ -110,23 +145,44 @@ impl Replication {
     pub(super) async fn plan(&self, mut purpose: Purpose, own: OwnEntries) -> Result<Plan, String> {
         let mut offered = Vec::new();
         for _ in 0..ROUNDS {
-            let registry = self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?.registry;
+            let registry = self
+                .cluster
+                .query(Consistency::Leader)
+                .await
+                .map_err(|error| error.to_string())?
+                .registry;
             let mut rows = registry.global_rows();
             let token = Hidden::new(self.acl.replication_token().reveal());
-            let ask = Ask { purpose, token, known: registry.primary().cloned(), hashes: hashes(&rows) };
-            let facts = FactsAsk { hashes: fact_hashes(registry.federation()), offered: std::mem::take(&mut offered) };
+            let ask = Ask {
+                purpose,
+                token,
+                known: registry.primary().cloned(),
+                hashes: hashes(&rows),
+            };
+            let facts = FactsAsk {
+                hashes: fact_hashes(registry.federation()),
+                offered: std::mem::take(&mut offered),
+            };
             let followed = registry.federation().followed.clone();
             drop(registry);
-            let answer = timeout(3 * WAIT, self.ask(&ask, facts)).await.map_err(|_| "the primary does not respond")?;
+            let answer = timeout(3 * WAIT, self.ask(&ask, facts))
+                .await
+                .map_err(|_| "the primary does not respond")?;
             let (answer, facts) = answer.map_err(|error| error.to_string())?;
             let (primary, difference) = answer?;
             let name = &primary.datacenter;
-            let member = ask.known.as_ref().filter(|known| known.federation == primary.federation);
+            let member = ask
+                .known
+                .as_ref()
+                .filter(|known| known.federation == primary.federation);
             if member.is_none() && own == OwnEntries::Keep {
                 refuse_erasing(&difference.erased(&rows), name, "write them there")?;
             }
             if let Some(facts) = &facts {
-                if self.merge(facts.facts.clone().into_iter().collect()).await? {
+                if self
+                    .merge(facts.facts.clone().into_iter().collect())
+                    .await?
+                {
                     rows = self.cluster.registry().global_rows();
                 }
                 offered = facts.lacking(self.cluster.registry().federation());
@@ -135,12 +191,19 @@ impl Replication {
                 purpose = Purpose::Look;
                 continue;
             }
-            let restored = facts.map(|facts| facts.restored).filter(|id| !id.is_empty() && *id != followed);
-            let is_older =
-                member.is_some_and(|known| !primary.outranks(known) && primary.replicated < known.replicated);
+            let restored = facts
+                .map(|facts| facts.restored)
+                .filter(|id| !id.is_empty() && *id != followed);
+            let is_older = member.is_some_and(|known| {
+                !primary.outranks(known) && primary.replicated < known.replicated
+            });
             let has_gone_back = restored.is_some() || is_older;
             let is_new_primary = member.is_none_or(|known| known.replicated == Index::ZERO);
-            let erased = if has_gone_back || is_new_primary { difference.erased(&rows) } else { Vec::new() };
+            let erased = if has_gone_back || is_new_primary {
+                difference.erased(&rows)
+            } else {
+                Vec::new()
+            };
             if has_gone_back && own == OwnEntries::Keep {
                 let keep = "keep them with `callboard operator datacenter promote -force`";
                 refuse_erasing(&erased, name, keep)
@@ -148,9 +211,15 @@ impl Replication {
             }
             let mut writes = difference.writes(&rows, ask.known, &primary);
             writes.retain(|write| {
-                write.seen.as_ref() != Some(&write.primary) || !write.changed.is_empty() || !write.removed.is_empty()
+                write.seen.as_ref() != Some(&write.primary)
+                    || !write.changed.is_empty()
+                    || !write.removed.is_empty()
             });
-            return Ok(Plan { writes, erased, restored });
+            return Ok(Plan {
+                writes,
+                erased,
+                restored,
+            });
         }
         Err("the primary does not take over what was revoked here".to_owned())
     }
@@ -161,7 +230,8 @@ impl Replication {
         facts: FactsAsk,
     ) -> Result<(Answer, Option<FactsAnswer>), Box<dyn std::error::Error + Send + Sync>> {
         let facts = self.has_facts().await.then_some(facts);
-        let request = Request::post(PATH).body(whole_body(postcard::to_allocvec(&(ask, facts))?))?;
+        let request =
+            Request::post(PATH).body(whole_body(postcard::to_allocvec(&(ask, facts))?))?;
         let response = self.links.fetch(&self.links.primary(), request).await?;
         if !response.status().is_success() {
             return Err(String::from_utf8_lossy(response.body()).into());
@@ -170,7 +240,14 @@ impl Replication {
     }
 
     /// Returns whether there was anything to write.
-    async fn apply(&self, Plan { writes, erased, restored }: Plan) -> Result<bool, String> {
+    async fn apply(
+        &self,
+        Plan {
+            writes,
+            erased,
+            restored,
+        }: Plan,
+    ) -> Result<bool, String> {
         let has_writes = !writes.is_empty();
         for write in writes {
             self.write(write).await?;
@@ -200,7 +277,9 @@ impl Replication {
     /// # Errors
     /// Says why not.
     pub async fn discard_own_entries(&self) -> Result<(), String> {
-        self.apply(self.plan(Purpose::Look, OwnEntries::Discard).await?).await.map(drop)
+        self.apply(self.plan(Purpose::Look, OwnEntries::Discard).await?)
+            .await
+            .map(drop)
     }
 }
 
@@ -212,6 +291,7 @@ fn refuse_erasing(names: &[String], primary: &str, keep: &str) -> Result<(), Str
     let count = names.len();
     let first = names[..count.min(NAMED)].join(", ");
     Err(format!(
-        "following {primary} would erase {count} global entries, such as {first}; {keep}, or discard them with `callboard operator datacenter follow -discard`"
+        "following {primary} would erase {count} global entries, such as {first}; {keep}, or \
+         discard them with `callboard operator datacenter follow -discard`"
     ))
 }

@@ -1,7 +1,8 @@
 //! The metrics under Consul's names, as JSON and as Prometheus text.
 //!
-//! Gauges show the present. Samples and counters cover the last ten seconds in JSON, as with Consul, and the time since
-//! the start in Prometheus text; quantiles always cover the last ten seconds.
+//! Gauges show the present. Samples and counters cover the last ten seconds in JSON, as with
+//! Consul, and the time since the start in Prometheus text; quantiles always cover the last ten
+//! seconds.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -23,14 +24,22 @@ pub(super) struct Series {
 
 impl Series {
     fn of(name: &'static str, path: Option<&'static str>, timings: &Timings) -> Series {
-        Series { name, path, reading: timings.read() }
+        Series {
+            name,
+            path,
+            reading: timings.read(),
+        }
     }
 
     fn counter(name: &'static str, last: u64, total: u64) -> Series {
         Series {
             name,
             path: None,
-            reading: Reading { last: counted(last), total: counted(total), ..Reading::default() },
+            reading: Reading {
+                last: counted(last),
+                total: counted(total),
+                ..Reading::default()
+            },
         }
     }
 
@@ -40,19 +49,41 @@ impl Series {
         let labels = |quantile: Option<f64>| {
             let quantile = quantile.map(|quantile| format!("quantile=\"{quantile}\""));
             let all: Vec<String> = path.iter().cloned().chain(quantile).collect();
-            if all.is_empty() { String::new() } else { format!("{{{}}}", all.join(",")) }
+            if all.is_empty() {
+                String::new()
+            } else {
+                format!("{{{}}}", all.join(","))
+            }
         };
         // Writing to a String cannot fail.
         for (share, value) in QUANTILES.into_iter().zip(self.reading.quantiles) {
             let _ = writeln!(text, "{name}{} {value}", labels(Some(share)));
         }
-        let _ = writeln!(text, "{name}_sum{} {}", labels(None), self.reading.total.sum);
-        let _ = writeln!(text, "{name}_count{} {}", labels(None), self.reading.total.count);
+        let _ = writeln!(
+            text,
+            "{name}_sum{} {}",
+            labels(None),
+            self.reading.total.sum
+        );
+        let _ = writeln!(
+            text,
+            "{name}_count{} {}",
+            labels(None),
+            self.reading.total.count
+        );
     }
 
     fn json(&self, naming: &Naming) -> Value {
-        let Sample { count, sum, min, max, .. } = self.reading.last;
-        let labels = self.path.map_or_else(|| json!({}), |path| json!({"path": label(path)}));
+        let Sample {
+            count,
+            sum,
+            min,
+            max,
+            ..
+        } = self.reading.last;
+        let labels = self
+            .path
+            .map_or_else(|| json!({}), |path| json!({"path": label(path)}));
         json!({
             "Name": naming.other(self.name), "Count": count, "Rate": sum / SLICE_SECONDS as f64,
             "Sum": sum, "Min": min, "Max": max, "Mean": self.reading.last.mean(), "Stddev": self.reading.last.deviation(),
@@ -65,12 +96,22 @@ impl Telemetry {
     pub(super) fn gauges(&self, cluster: &Cluster) -> Vec<(&'static str, f64)> {
         let registry = cluster.registry();
         let status = cluster.status();
-        let resident = callboard::check::process::read(std::process::id()).map_or(0.0, |own| own.memory);
-        let instances: usize = registry.services().map(|row| registry.members(row).count()).sum();
+        let resident =
+            callboard::check::process::read(std::process::id()).map_or(0.0, |own| own.memory);
+        let instances: usize = registry
+            .services()
+            .map(|row| registry.members(row).count())
+            .sum();
         let members = cluster.members();
-        let servers = members.iter().filter(|member| member.info.is_server()).count();
+        let servers = members
+            .iter()
+            .filter(|member| member.info.is_server())
+            .count();
         let health = self.server.health.lock().map(|(healthy, tolerance)| {
-            [("autopilot.failure_tolerance", tolerance as f64), ("autopilot.healthy", f64::from(u8::from(healthy)))]
+            [
+                ("autopilot.failure_tolerance", tolerance as f64),
+                ("autopilot.healthy", f64::from(u8::from(healthy))),
+            ]
         });
         let mut gauges = vec![
             ("catalog.index", registry.index().0 as f64),
@@ -106,13 +147,21 @@ impl Telemetry {
         for route in &self.routes {
             let series = Series::of("api.http", Some(route.name), &route.timings);
             if is_of_the_registry(route.name) {
-                calls = (calls.0 + series.reading.last.count, calls.1 + series.reading.total.count);
+                calls = (
+                    calls.0 + series.reading.last.count,
+                    calls.1 + series.reading.total.count,
+                );
             }
             if series.reading.total.count > 0 {
                 samples.push(series);
             }
         }
-        samples.extend(OPERATIONS.iter().zip(&self.operations).map(|(name, timings)| Series::of(name, None, timings)));
+        samples.extend(
+            OPERATIONS
+                .iter()
+                .zip(&self.operations)
+                .map(|(name, timings)| Series::of(name, None, timings)),
+        );
         let commits = Series::of("raft.commitTime", None, cluster.commit_timings());
         let server = &self.server;
         let events = |name, events: &Timings| {
@@ -121,7 +170,11 @@ impl Telemetry {
         };
         let counters = vec![
             Series::counter("client.rpc", calls.0, calls.1),
-            Series::counter("raft.apply", commits.reading.last.count, commits.reading.total.count),
+            Series::counter(
+                "raft.apply",
+                commits.reading.last.count,
+                commits.reading.total.count,
+            ),
             events("raft.state.candidate", &server.candidacies),
             events("raft.state.leader", &server.elections_won),
         ];
@@ -140,11 +193,22 @@ impl Telemetry {
     pub fn consul(&self, cluster: &Cluster, now: SystemTime) -> Value {
         let naming = &self.naming;
         let gauges = self.gauges(cluster).into_iter();
-        let gauges = gauges.flat_map(|(name, value)| naming.gauge(name).into_iter().map(move |name| (name, value)));
-        let gauges: Vec<Value> =
-            gauges.map(|(name, value)| json!({"Name": name, "Value": value, "Labels": {}})).collect();
+        let gauges = gauges.flat_map(|(name, value)| {
+            naming
+                .gauge(name)
+                .into_iter()
+                .map(move |name| (name, value))
+        });
+        let gauges: Vec<Value> = gauges
+            .map(|(name, value)| json!({"Name": name, "Value": value, "Labels": {}}))
+            .collect();
         let (samples, counters) = self.series(cluster);
-        let shown = |series: &[Series]| series.iter().map(|series| series.json(naming)).collect::<Vec<_>>();
+        let shown = |series: &[Series]| {
+            series
+                .iter()
+                .map(|series| series.json(naming))
+                .collect::<Vec<_>>()
+        };
         json!({
             "Timestamp": timestamp(now), "Gauges": gauges, "Points": [], "Counters": shown(&counters),
             "Samples": shown(&samples),
@@ -162,18 +226,26 @@ impl Telemetry {
         // Writing to a String cannot fail.
         for (name, value) in self.gauges(cluster) {
             let name = plain(name);
-            let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} gauge\n{name} {value}");
+            let _ = writeln!(
+                text,
+                "# HELP {name} {name}\n# TYPE {name} gauge\n{name} {value}"
+            );
         }
         let (samples, counters) = self.series(cluster);
         for group in samples.chunk_by(|one, other| one.name == other.name) {
             let name = plain(group[0].name);
             let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} summary");
-            group.iter().for_each(|series| series.prometheus(&name, &mut text));
+            group
+                .iter()
+                .for_each(|series| series.prometheus(&name, &mut text));
         }
         for series in counters {
             let name = plain(series.name);
-            let _ =
-                writeln!(text, "# HELP {name} {name}\n# TYPE {name} counter\n{name} {}", series.reading.total.count);
+            let _ = writeln!(
+                text,
+                "# HELP {name} {name}\n# TYPE {name} counter\n{name} {}",
+                series.reading.total.count
+            );
         }
         Some(text)
     }
@@ -187,20 +259,30 @@ fn counted(count: u64) -> Sample {
 
 /// Whether a route reads or writes the registry, as opposed to data of the node.
 fn is_of_the_registry(route: &str) -> bool {
-    route.starts_with("/v1/") && !route.starts_with("/v1/agent/") && !route.starts_with("/v1/status/")
+    route.starts_with("/v1/")
+        && !route.starts_with("/v1/agent/")
+        && !route.starts_with("/v1/status/")
 }
 
 /// A path as Consul's label: `v1.kv._` for `/v1/kv/`.
 pub(super) fn label(path: &str) -> String {
     let plain = path.trim_start_matches('/').replace('/', ".");
-    if plain.ends_with('.') { format!("{plain}_") } else { plain }
+    if plain.ends_with('.') {
+        format!("{plain}_")
+    } else {
+        plain
+    }
 }
 
 /// The start of the interval shown, in Go's time format.
 fn timestamp(now: SystemTime) -> String {
-    let seconds = now.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let seconds = now
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs());
     let seconds = seconds - seconds % SLICE_SECONDS;
-    crate::text::timestamp::rfc3339(seconds.cast_signed()).replace('T', " ").replace('Z', " +0000 UTC")
+    crate::text::timestamp::rfc3339(seconds.cast_signed())
+        .replace('T', " ")
+        .replace('Z', " +0000 UTC")
 }
 
 #[cfg(test)]
@@ -212,7 +294,10 @@ mod tests {
     #[test]
     fn times_have_gos_format() {
         let check = |seconds: u64, expect: &str| {
-            assert_eq!(timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)), expect);
+            assert_eq!(
+                timestamp(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)),
+                expect
+            );
         };
         check(0, "1970-01-01 00:00:00 +0000 UTC");
         check(951_782_409, "2000-02-29 00:00:00 +0000 UTC");

@@ -1,5 +1,5 @@
-//! Records the metrics of a server that cannot be read from its current state: changes of its role, its contact with
-//! the other servers, and their health.
+//! Records the metrics of a server that cannot be read from its current state: changes of its role,
+//! its contact with the other servers, and their health.
 
 use std::sync::Arc;
 use std::time::Duration;

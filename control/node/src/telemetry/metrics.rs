@@ -1,7 +1,7 @@
 //! The metrics of this node and their Prometheus text.
 //!
-//! Every series exists from the start; label values are names known at compile time, never client input. The request
-//! path touches only handles that are looked up once, at start.
+//! Every series exists from the start; label values are names known at compile time, never client
+//! input. The request path touches only handles that are looked up once, at start.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -85,27 +85,40 @@ impl Telemetry {
     pub fn new(routes: impl Iterator<Item = &'static str>, naming: Naming) -> Arc<Telemetry> {
         let mut series = Series::with_prefix("callboard");
         let answers = Family::<Labels, Counter>::default();
-        let seconds = Family::<[(&'static str, &'static str); 1], Histogram>::new_with_constructor(|| {
-            Histogram::new(exponential_buckets(0.000_1, 4.0, 10))
-        });
+        let seconds =
+            Family::<[(&'static str, &'static str); 1], Histogram>::new_with_constructor(|| {
+                Histogram::new(exponential_buckets(0.000_1, 4.0, 10))
+            });
         let routes = routes
             .chain(["other"])
             .map(|name| Route {
                 name,
-                answers: CLASSES.map(|code| answers.get_or_create(&[("route", name), ("code", code)]).clone()),
+                answers: CLASSES.map(|code| {
+                    answers
+                        .get_or_create(&[("route", name), ("code", code)])
+                        .clone()
+                }),
                 seconds: seconds.get_or_create(&[("route", name)]).clone(),
                 timings: Timings::default(),
                 operation: operation(name),
             })
             .collect();
-        series.register("http_requests", "Responses by route and status class", answers);
+        series.register(
+            "http_requests",
+            "Responses by route and status class",
+            answers,
+        );
         series.register(
             "http_request_duration_seconds",
             "Time to the response, including the wait of blocking queries",
             seconds,
         );
         let connections = Gauge::default();
-        series.register("http_connections", "Open HTTP connections", connections.clone());
+        series.register(
+            "http_connections",
+            "Open HTTP connections",
+            connections.clone(),
+        );
         let state = StateGauges::default();
         state.register(&mut series);
         let xds = XdsMetrics::default();
@@ -137,7 +150,9 @@ impl Telemetry {
         let class = usize::from(response.status().as_u16() / 100).clamp(1, CLASSES.len()) - 1;
         route.answers[class].inc();
         let ended = Instant::now();
-        route.seconds.observe(ended.duration_since(started).as_secs_f64());
+        route
+            .seconds
+            .observe(ended.duration_since(started).as_secs_f64());
         route.timings.record_between(started, ended);
         if let Some(operation) = route.operation.filter(|_| writes) {
             self.operations[operation].record_between(started, ended);
@@ -186,11 +201,24 @@ impl Telemetry {
 
     /// The metrics in Prometheus' text format 0.0.4.
     #[must_use]
-    pub fn render(&self, cluster: &Cluster, datacenters: &[DatacenterReport], problems: &Series) -> String {
+    pub fn render(
+        &self,
+        cluster: &Cluster,
+        datacenters: &[DatacenterReport],
+        problems: &Series,
+    ) -> String {
         self.state.read(cluster, &self.dns);
         let mut text = String::with_capacity(16 * 1024);
-        let all = [&super::datacenters::series(datacenters), problems, &self.series];
-        if all.into_iter().try_for_each(|series| encode_registry(&mut text, series)).is_err() {
+        let all = [
+            &super::datacenters::series(datacenters),
+            problems,
+            &self.series,
+        ];
+        if all
+            .into_iter()
+            .try_for_each(|series| encode_registry(&mut text, series))
+            .is_err()
+        {
             // Writing to a String cannot fail; if it did, the operator would see this line.
             let _ = writeln!(text, "# encoding failed");
         }
@@ -203,13 +231,17 @@ impl Telemetry {
     }
 }
 
-/// The library writes OpenMetrics, where `HELP` and `TYPE` name a counter without the `_total` of its samples. In the text
-/// format, such samples would have no type.
+/// The library writes OpenMetrics, where `HELP` and `TYPE` name a counter without the `_total` of
+/// its samples. In the text format, such samples would have no type.
 fn with_full_counter_names(open_metrics: &str) -> String {
     let mut text = String::with_capacity(open_metrics.len());
     let mut lines = open_metrics.lines().peekable();
     while let Some(line) = lines.next() {
-        let type_line = if line.starts_with("# HELP ") { lines.peek().copied() } else { Some(line) };
+        let type_line = if line.starts_with("# HELP ") {
+            lines.peek().copied()
+        } else {
+            Some(line)
+        };
         match type_line.and_then(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter")) {
             Some(name) => text += &line.replacen(name, &format!("{name}_total"), 1),
             None => text += line,
@@ -223,29 +255,93 @@ impl StateGauges {
     fn register(&self, series: &mut Series) {
         series.register("catalog_index", "Index of the registry", self.index.clone());
         series.register("catalog_nodes", "Nodes in the registry", self.nodes.clone());
-        series.register("catalog_services", "Services in the registry", self.services.clone());
-        series.register("registry_size_bytes", "Size of the registry, as the quota counts it", self.size.clone());
-        series.register("registry_quota_bytes", "Quota of the registry", self.quota.clone());
-        series.register("history_size_bytes", "Size of the versions of keys and config entries", self.history.clone());
+        series.register(
+            "catalog_services",
+            "Services in the registry",
+            self.services.clone(),
+        );
+        series.register(
+            "registry_size_bytes",
+            "Size of the registry, as the quota counts it",
+            self.size.clone(),
+        );
+        series.register(
+            "registry_quota_bytes",
+            "Quota of the registry",
+            self.quota.clone(),
+        );
+        series.register(
+            "history_size_bytes",
+            "Size of the versions of keys and config entries",
+            self.history.clone(),
+        );
         series.register("watch_waiters", "Blocked reads", self.waiters.clone());
-        series.register("watch_wakeups", "Readers woken by a change", self.wakeups.clone());
-        series.register("presences", "Processes whose end this leader would notice", self.presences.clone());
+        series.register(
+            "watch_wakeups",
+            "Readers woken by a change",
+            self.wakeups.clone(),
+        );
+        series.register(
+            "presences",
+            "Processes whose end this leader would notice",
+            self.presences.clone(),
+        );
         series.register("raft_term", "Raft term", self.term.clone());
-        series.register("raft_commit_index", "Index of the last committed log entry", self.committed.clone());
-        series.register("raft_applied_index", "Index of the last applied log entry", self.applied.clone());
+        series.register(
+            "raft_commit_index",
+            "Index of the last committed log entry",
+            self.committed.clone(),
+        );
+        series.register(
+            "raft_applied_index",
+            "Index of the last applied log entry",
+            self.applied.clone(),
+        );
         series.register(
             "raft_checkpoint_index",
             "Index of the last log entry in the newest checkpoint",
             self.checkpoint.clone(),
         );
-        series.register("raft_is_leader", "1 while this node is the leader", self.is_leader.clone());
-        series.register("raft_diverged", "1 while the registry differs from the leader's", self.diverged.clone());
-        series.register("process_resident_memory_bytes", "Resident memory", self.resident.clone());
-        series.register("process_open_fds", "Open file descriptors", self.open_files.clone());
-        series.register("process_max_fds", "Maximum number of open file descriptors", self.open_files_max.clone());
-        series.register("dns_queries", "DNS responses by record type and response code", self.dns.clone());
-        series.register("dns_truncated", "DNS responses truncated to fit the message size", self.dns_truncated.clone());
-        series.register("dns_forwarded", "DNS queries forwarded to recursors", self.dns_forwarded.clone());
+        series.register(
+            "raft_is_leader",
+            "1 while this node is the leader",
+            self.is_leader.clone(),
+        );
+        series.register(
+            "raft_diverged",
+            "1 while the registry differs from the leader's",
+            self.diverged.clone(),
+        );
+        series.register(
+            "process_resident_memory_bytes",
+            "Resident memory",
+            self.resident.clone(),
+        );
+        series.register(
+            "process_open_fds",
+            "Open file descriptors",
+            self.open_files.clone(),
+        );
+        series.register(
+            "process_max_fds",
+            "Maximum number of open file descriptors",
+            self.open_files_max.clone(),
+        );
+        series.register(
+            "dns_queries",
+            "DNS responses by record type and response code",
+            self.dns.clone(),
+        );
+        series.register(
+            "dns_truncated",
+            "DNS responses truncated to fit the message size",
+            self.dns_truncated.clone(),
+        );
+        series.register(
+            "dns_forwarded",
+            "DNS queries forwarded to recursors",
+            self.dns_forwarded.clone(),
+        );
     }
 
     fn read(&self, cluster: &Cluster, dns: &DnsCounters) {
@@ -261,7 +357,12 @@ impl StateGauges {
         self.quota.set(cluster.quota().max());
         set(&self.wakeups, cluster.hub().wakeups());
         for (record_type, code, count) in dns.queries() {
-            set(&self.dns.get_or_create(&[("type", record_type), ("rcode", code)]), count);
+            set(
+                &self
+                    .dns
+                    .get_or_create(&[("type", record_type), ("rcode", code)]),
+                count,
+            );
         }
         set(&self.dns_truncated, dns.truncated());
         set(&self.dns_forwarded, dns.forwarded());
@@ -274,9 +375,11 @@ impl StateGauges {
         let own = callboard::check::process::read(std::process::id());
         self.resident.set(own.map_or(0, |own| own.memory as i64));
         // 0 where there is no /proc.
-        self.open_files.set(std::fs::read_dir("/proc/self/fd").map_or(0, |files| count(files.count())));
+        self.open_files
+            .set(std::fs::read_dir("/proc/self/fd").map_or(0, |files| count(files.count())));
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-        self.open_files_max.set(limit.map_or(0, |limit| i64::try_from(limit).unwrap_or(i64::MAX)));
+        self.open_files_max
+            .set(limit.map_or(0, |limit| i64::try_from(limit).unwrap_or(i64::MAX)));
     }
 }
 

@@ -5,7 +5,8 @@
 pub struct Naming {
     /// The prefix of every name.
     pub prefix: String,
-    /// A gauge is reported once with each of these host names; without any, it is named like other metrics.
+    /// A gauge is reported once with each of these host names; without any, it is named like other
+    /// metrics.
     pub hosts: Vec<String>,
     /// Whether Consul's Prometheus text is enabled.
     pub prometheus: bool,
@@ -13,7 +14,11 @@ pub struct Naming {
 
 impl Default for Naming {
     fn default() -> Naming {
-        Naming { prefix: "consul".to_owned(), hosts: Vec::new(), prometheus: true }
+        Naming {
+            prefix: "consul".to_owned(),
+            hosts: Vec::new(),
+            prometheus: true,
+        }
     }
 }
 
@@ -22,7 +27,10 @@ impl Naming {
     pub(super) fn gauge(&self, name: &str) -> Vec<String> {
         match &self.hosts[..] {
             [] => vec![self.other(name)],
-            hosts => hosts.iter().map(|host| format!("{}.{host}.{name}", self.prefix)).collect(),
+            hosts => hosts
+                .iter()
+                .map(|host| format!("{}.{host}.{name}", self.prefix))
+                .collect(),
         }
     }
 

@@ -40,6 +40,8 @@ const ROUTES: [(&str, &str); 17] = [
 /// The index in [`OPERATIONS`] of a write to a route.
 #[must_use]
 pub fn operation(route: &str) -> Option<usize> {
-    let (_, name) = ROUTES.iter().find(|(beginning, _)| route.starts_with(beginning))?;
+    let (_, name) = ROUTES
+        .iter()
+        .find(|(beginning, _)| route.starts_with(beginning))?;
     OPERATIONS.iter().position(|known| known == name)
 }

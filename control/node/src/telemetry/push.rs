@@ -1,6 +1,7 @@
 //! Sends the metrics to servers that collect them, after every interval.
 //!
-//! A server that is slow or unreachable misses the interval: nothing is kept for it, and no request waits for it.
+//! A server that is slow or unreachable misses the interval: nothing is kept for it, and no request
+//! waits for it.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -34,7 +35,9 @@ pub enum Receiver {
 impl Receiver {
     fn address(&self) -> &str {
         match self {
-            Receiver::Statsd(address) | Receiver::Dogstatsd(address, _) | Receiver::Statsite(address) => address,
+            Receiver::Statsd(address)
+            | Receiver::Dogstatsd(address, _)
+            | Receiver::Statsite(address) => address,
         }
     }
 
@@ -52,9 +55,16 @@ impl Receiver {
             return stream.shutdown().await;
         }
         let Some(address) = lookup_host(self.address()).await?.next() else {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "the name has no address",
+            ));
         };
-        let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let any = if address.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
         let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
         socket.connect(address).await?;
         for datagram in datagrams(lines) {
@@ -65,12 +75,19 @@ impl Receiver {
 }
 
 /// Sends the metrics of each interval until `stop` is cancelled.
-pub async fn push(telemetry: Arc<Telemetry>, cluster: Cluster, receiver: Receiver, stop: CancellationToken) {
+pub async fn push(
+    telemetry: Arc<Telemetry>,
+    cluster: Cluster,
+    receiver: Receiver,
+    stop: CancellationToken,
+) {
     let (address, mut failing) = (receiver.address(), false);
     let interval = async || {
         tokio::time::sleep(until_next_interval()).await;
         let lines = telemetry.statsd(&cluster, receiver.dialect());
-        tokio::time::timeout(SEND_LIMIT, receiver.send(lines)).await.unwrap_or_else(|late| Err(late.into()))
+        tokio::time::timeout(SEND_LIMIT, receiver.send(lines))
+            .await
+            .unwrap_or_else(|late| Err(late.into()))
     };
     loop {
         let sent = tokio::select! {
@@ -78,7 +95,9 @@ pub async fn push(telemetry: Arc<Telemetry>, cluster: Cluster, receiver: Receive
             () = stop.cancelled() => return,
         };
         match &sent {
-            Err(error) if !failing => warn!(address, %error, "sending metrics failed; trying again every interval"),
+            Err(error) if !failing => {
+                warn!(address, %error, "sending metrics failed; trying again every interval")
+            }
             Ok(()) if failing => info!(address, "metrics are sent again"),
             _ => {}
         }

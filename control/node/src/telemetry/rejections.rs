@@ -1,4 +1,5 @@
-//! The xDS resources that connected clients have rejected, until they accept a later version or disconnect.
+//! The xDS resources that connected clients have rejected, until they accept a later version or
+//! disconnect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +59,10 @@ impl Rejections {
         let key = all.last_key_value().map_or(0, |(last, _)| last + 1);
         all.insert(key, rejection);
         self.count.inc();
-        RejectionGuard { list: self.clone(), key }
+        RejectionGuard {
+            list: self.clone(),
+            key,
+        }
     }
 
     /// The oldest rejections.

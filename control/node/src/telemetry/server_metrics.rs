@@ -1,4 +1,5 @@
-//! Metrics of a server that cannot be read from its current state. Recorded by `follow`, shown by `consul`.
+//! Metrics of a server that cannot be read from its current state. Recorded by `follow`, shown by
+//! `consul`.
 
 use callboard_cluster::timings::Timings;
 use parking_lot::Mutex;

@@ -20,18 +20,33 @@ pub(super) enum Dialect<'a> {
 }
 
 impl Dialect<'_> {
-    fn line(self, mut name: String, label: Option<&str>, value: impl Display, kind: &str) -> String {
+    fn line(
+        self,
+        mut name: String,
+        label: Option<&str>,
+        value: impl Display,
+        kind: &str,
+    ) -> String {
         let tags = match self {
             Dialect::Plain => {
                 name.extend(label.into_iter().flat_map(|label| [".", label]));
                 Vec::new()
             }
-            Dialect::Tagged(tags) => {
-                label.map(|label| format!("path:{label}")).into_iter().chain(tags.iter().cloned()).collect()
-            }
+            Dialect::Tagged(tags) => label
+                .map(|label| format!("path:{label}"))
+                .into_iter()
+                .chain(tags.iter().cloned())
+                .collect(),
         };
-        let tags = if tags.is_empty() { String::new() } else { format!("|#{}", tags.join(",")) };
-        format!("{}:{value}|{kind}{tags}\n", name.replace([':', ' ', '|', '\n'], "_"))
+        let tags = if tags.is_empty() {
+            String::new()
+        } else {
+            format!("|#{}", tags.join(","))
+        };
+        format!(
+            "{}:{value}|{kind}{tags}\n",
+            name.replace([':', ' ', '|', '\n'], "_")
+        )
     }
 }
 
@@ -44,19 +59,30 @@ impl Telemetry {
             Dialect::Tagged(_) => vec![naming.other(name)],
         };
         let gauges = self.gauges(cluster).into_iter();
-        let gauges = gauges.flat_map(|(name, value)| gauge(name).into_iter().map(move |name| (name, value)));
-        let mut lines: Vec<String> = gauges.map(|(name, value)| dialect.line(name, None, value, "g")).collect();
+        let gauges =
+            gauges.flat_map(|(name, value)| gauge(name).into_iter().map(move |name| (name, value)));
+        let mut lines: Vec<String> = gauges
+            .map(|(name, value)| dialect.line(name, None, value, "g"))
+            .collect();
         let (samples, counters) = self.series(cluster);
-        for series in counters.iter().filter(|series| series.reading.last.count > 0) {
-            lines.push(dialect.line(naming.other(series.name), None, series.reading.last.count, "c"));
+        for series in counters
+            .iter()
+            .filter(|series| series.reading.last.count > 0)
+        {
+            lines.push(dialect.line(
+                naming.other(series.name),
+                None,
+                series.reading.last.count,
+                "c",
+            ));
         }
         for series in samples {
             let (values, count) = (&series.reading.values, series.reading.last.count);
             let kind = rated(values.len(), count);
             let path = series.path.map(label);
-            lines.extend(
-                values.iter().map(|value| dialect.line(naming.other(series.name), path.as_deref(), value, &kind)),
-            );
+            lines.extend(values.iter().map(|value| {
+                dialect.line(naming.other(series.name), path.as_deref(), value, &kind)
+            }));
         }
         lines
     }
@@ -64,14 +90,21 @@ impl Telemetry {
 
 /// The type of a time, with the share of all values that is sent.
 fn rated(sent: usize, count: u64) -> String {
-    if sent as u64 == count { "ms".to_owned() } else { format!("ms|@{}", sent as f64 / count as f64) }
+    if sent as u64 == count {
+        "ms".to_owned()
+    } else {
+        format!("ms|@{}", sent as f64 / count as f64)
+    }
 }
 
 /// Joins lines to datagrams.
 pub(super) fn datagrams(lines: Vec<String>) -> Vec<String> {
     let mut datagrams: Vec<String> = Vec::new();
     for line in lines {
-        match datagrams.last_mut().filter(|last| last.len() + line.len() <= DATAGRAM_MAX) {
+        match datagrams
+            .last_mut()
+            .filter(|last| last.len() + line.len() <= DATAGRAM_MAX)
+        {
             Some(last) => last.push_str(&line),
             None => datagrams.push(line),
         }
@@ -86,13 +119,24 @@ mod tests {
     #[test]
     fn labels_are_part_of_the_name_or_tags() {
         let check = |dialect: Dialect<'_>, label, expect: &str| {
-            assert_eq!(dialect.line("consul.a b".to_owned(), label, 1.5, "ms"), expect);
+            assert_eq!(
+                dialect.line("consul.a b".to_owned(), label, 1.5, "ms"),
+                expect
+            );
         };
         let tags = ["env:test".to_owned()];
         check(Dialect::Plain, None, "consul.a_b:1.5|ms\n");
-        check(Dialect::Plain, Some("v1.kv._"), "consul.a_b.v1.kv._:1.5|ms\n");
+        check(
+            Dialect::Plain,
+            Some("v1.kv._"),
+            "consul.a_b.v1.kv._:1.5|ms\n",
+        );
         check(Dialect::Tagged(&[]), None, "consul.a_b:1.5|ms\n");
-        check(Dialect::Tagged(&tags), Some("v1.kv._"), "consul.a_b:1.5|ms|#path:v1.kv._,env:test\n");
+        check(
+            Dialect::Tagged(&tags),
+            Some("v1.kv._"),
+            "consul.a_b:1.5|ms|#path:v1.kv._,env:test\n",
+        );
     }
 
     #[test]

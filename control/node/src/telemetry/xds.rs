@@ -23,8 +23,16 @@ pub struct XdsMetrics {
 impl XdsMetrics {
     pub(super) fn register(&self, series: &mut Series) {
         series.register("xds_streams", "Open xDS streams", self.streams.clone());
-        series.register("xds_responses", "xDS responses sent", self.responses.clone());
-        series.register("xds_refused", "xDS responses that a client refused", self.refused.clone());
+        series.register(
+            "xds_responses",
+            "xDS responses sent",
+            self.responses.clone(),
+        );
+        series.register(
+            "xds_refused",
+            "xDS responses that a client refused",
+            self.refused.clone(),
+        );
         series.register(
             "xds_rejections",
             "xDS resources that connected clients currently reject",

@@ -1,5 +1,5 @@
-//! Decodes the text of a file. Editors and shells write UTF-8 or UTF-16, some with a byte-order mark, which is no part of
-//! the text.
+//! Decodes the text of a file. Editors and shells write UTF-8 or UTF-16, some with a byte-order
+//! mark, which is no part of the text.
 
 use std::io;
 
@@ -17,14 +17,21 @@ pub fn decode(mut bytes: Vec<u8>) -> io::Result<String> {
             }
             return String::from_utf8(bytes).map_err(|error| {
                 let place = error.utf8_error().valid_up_to();
-                let line = error.as_bytes()[..place].iter().filter(|byte| **byte == b'\n').count() + 1;
+                let line = error.as_bytes()[..place]
+                    .iter()
+                    .filter(|byte| **byte == b'\n')
+                    .count()
+                    + 1;
                 io::Error::other(format!("line {line} is not UTF-8 text"))
             });
         }
     };
     let (pairs, rest) = bytes[2..].as_chunks::<2>();
-    let text = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<String, _>>();
-    text.ok().filter(|_| rest.is_empty()).ok_or_else(|| io::Error::other("the file is not UTF-16 text"))
+    let text =
+        char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<String, _>>();
+    text.ok()
+        .filter(|_| rest.is_empty())
+        .ok_or_else(|| io::Error::other("the file is not UTF-16 text"))
 }
 
 #[cfg(test)]
@@ -34,7 +41,10 @@ mod tests {
     #[test]
     fn marks_are_no_part_of_the_text() {
         let utf16 = |mark: u16, bytes: fn(u16) -> [u8; 2]| {
-            std::iter::once(mark).chain("é=1".encode_utf16()).flat_map(bytes).collect::<Vec<u8>>()
+            std::iter::once(mark)
+                .chain("é=1".encode_utf16())
+                .flat_map(bytes)
+                .collect::<Vec<u8>>()
         };
         for bytes in [
             "é=1".as_bytes().to_vec(),

@@ -1,8 +1,8 @@
 //! Masks secrets before a text or JSON is logged, shown or archived.
 //!
-//! A value is secret if its name says so: `name=value` in a text (cloud join settings, query strings, fields of a log
-//! line), or a member of a JSON object. The password in a URL is secret, too. Used by `/v1/agent/self`, the log, error
-//! messages and debug archives.
+//! A value is secret if its name says so: `name=value` in a text (cloud join settings, query
+//! strings, fields of a log line), or a member of a JSON object. The password in a URL is secret,
+//! too. Used by `/v1/agent/self`, the log, error messages and debug archives.
 
 use std::borrow::Cow;
 
@@ -12,8 +12,17 @@ use serde_json::Value;
 const MASK: &str = "<hidden>";
 
 /// A name with one of these parts has a secret value.
-const SECRET_PARTS: [&str; 9] =
-    ["token", "secret", "password", "passphrase", "private", "encrypt", "credential", "access_key", "authorization"];
+const SECRET_PARTS: [&str; 9] = [
+    "token",
+    "secret",
+    "password",
+    "passphrase",
+    "private",
+    "encrypt",
+    "credential",
+    "access_key",
+    "authorization",
+];
 
 /// Names that end with `key` but are not secret.
 const PLAIN_KEYS: [&str; 2] = ["key", "tag_key"];
@@ -21,7 +30,8 @@ const PLAIN_KEYS: [&str; 2] = ["key", "tag_key"];
 /// Whether a value with this name is a secret.
 fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    SECRET_PARTS.iter().any(|part| name.contains(part)) || (name.ends_with("key") && !PLAIN_KEYS.contains(&&*name))
+    SECRET_PARTS.iter().any(|part| name.contains(part))
+        || (name.ends_with("key") && !PLAIN_KEYS.contains(&&*name))
 }
 
 /// Masks the secrets in a text.
@@ -40,7 +50,11 @@ pub fn mask_json(value: &mut Value) {
     match value {
         Value::Object(members) => {
             for (name, value) in members {
-                if is_secret(name) { hide(value) } else { mask_json(value) }
+                if is_secret(name) {
+                    hide(value)
+                } else {
+                    mask_json(value)
+                }
             }
         }
         Value::Array(values) => values.iter_mut().for_each(mask_json),
@@ -68,7 +82,10 @@ fn masked_values(text: &str) -> Cow<'_, str> {
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || "_-.".contains(letter);
     let (mut masked, mut done) = (String::new(), 0);
     for (at, _) in text.match_indices('=').filter(|(at, _)| *at > 0) {
-        let name = text[..at].rsplit(|letter| !is_name(letter)).next().unwrap_or_default();
+        let name = text[..at]
+            .rsplit(|letter| !is_name(letter))
+            .next()
+            .unwrap_or_default();
         if at < done || !is_secret(name) {
             continue;
         }
@@ -87,12 +104,16 @@ fn masked_values(text: &str) -> Cow<'_, str> {
     Cow::Owned(masked)
 }
 
-/// The value that starts at a position: up to its closing quote, or to the next space, quote or `&`.
+/// The value that starts at a position: up to its closing quote, or to the next space, quote or
+/// `&`.
 fn value_at(text: &str, at: usize) -> (usize, &str) {
     let rest = &text[at..];
     for quote in ["\\\"", "\"", "'"] {
         if let Some(quoted) = rest.strip_prefix(quote) {
-            return (at + quote.len(), quoted.split(quote).next().unwrap_or_default());
+            return (
+                at + quote.len(),
+                quoted.split(quote).next().unwrap_or_default(),
+            );
         }
     }
     let ends = |letter: char| letter.is_whitespace() || "&\"'\\".contains(letter);
@@ -106,7 +127,8 @@ fn masked_passwords(text: &str) -> Option<String> {
     let mut found = false;
     for part in parts {
         masked.push_str("://");
-        let host_end = part.find(|letter: char| letter.is_whitespace() || "/?#\"'".contains(letter));
+        let host_end =
+            part.find(|letter: char| letter.is_whitespace() || "/?#\"'".contains(letter));
         let authority = &part[..host_end.unwrap_or(part.len())];
         match authority.rfind('@') {
             Some(at) => {
@@ -133,10 +155,22 @@ mod tests {
                 "provider=aws region=x secret_access_key=a/b+c= tag_key=t",
                 "provider=aws region=x secret_access_key=<hidden> tag_key=t",
             ),
-            ("provider=x api_key='a b' next=1", "provider=x api_key='<hidden>' next=1"),
-            (r#"join="provider=x token=\"a b\" y=1""#, r#"join="provider=x token=\"<hidden>\" y=1""#),
-            ("GET /v1/kv/a?token=abc&recurse", "GET /v1/kv/a?token=<hidden>&recurse"),
-            ("http://user:pass@host:1/a@b and https://host/c@d", "http://<hidden>@host:1/a@b and https://host/c@d"),
+            (
+                "provider=x api_key='a b' next=1",
+                "provider=x api_key='<hidden>' next=1",
+            ),
+            (
+                r#"join="provider=x token=\"a b\" y=1""#,
+                r#"join="provider=x token=\"<hidden>\" y=1""#,
+            ),
+            (
+                "GET /v1/kv/a?token=abc&recurse",
+                "GET /v1/kv/a?token=<hidden>&recurse",
+            ),
+            (
+                "http://user:pass@host:1/a@b and https://host/c@d",
+                "http://<hidden>@host:1/a@b and https://host/c@d",
+            ),
             (
                 "key=a/b keys=2 encrypt_verify_incoming=true =x token=",
                 "key=a/b keys=2 encrypt_verify_incoming=true =x token=",

@@ -1,4 +1,5 @@
-//! Text from users, decoded from files and made safe for logs and terminals; times and rates as text.
+//! Text from users, decoded from files and made safe for logs and terminals; times and rates as
+//! text.
 
 pub mod encoding;
 pub mod mask;

@@ -1,12 +1,13 @@
 //! Escapes characters that would control a terminal, reorder a line or forge another one.
 //!
-//! Names, notes, outputs and error texts come from users. They are printed by the command line and the log with these
-//! characters in the form `\u001b`, which is also valid inside a JSON text.
+//! Names, notes, outputs and error texts come from users. They are printed by the command line and
+//! the log with these characters in the form `\u001b`, which is also valid inside a JSON text.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// Whether a character is a control character (C0, DEL, C1), or changes the direction of the text (Unicode, UAX #9).
+/// Whether a character is a control character (C0, DEL, C1), or changes the direction of the text
+/// (Unicode, UAX #9).
 fn is_unsafe(letter: char) -> bool {
     letter.is_control() || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -51,6 +52,9 @@ mod tests {
         assert_eq!(lines(text), "a\\u001b[31m\nb\tc\\u009b\\u202e\\u007f é\\r");
         assert!(matches!(lines("a\nb é"), Cow::Borrowed(_)));
         let json = lines("{\"a\": \"\u{9b}\"}").into_owned();
-        assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["a"], "\u{9b}");
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(&json).unwrap()["a"],
+            "\u{9b}"
+        );
     }
 }

@@ -9,7 +9,9 @@ use callboard_proto::text::Text;
 pub fn rfc3339(seconds: i64) -> Text {
     // The format ends with the year 9999.
     let since = Duration::from_secs(seconds.clamp(0, 253_402_300_799).cast_unsigned());
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + since).to_string().into()
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + since)
+        .to_string()
+        .into()
 }
 
 /// Whole seconds, as in `2m5s`.

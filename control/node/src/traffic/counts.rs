@@ -1,4 +1,5 @@
-//! Call counts, and the recent calls of a caller and service whose last summary has too few calls to judge.
+//! Call counts, and the recent calls of a caller and service whose last summary has too few calls
+//! to judge.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -21,7 +22,11 @@ pub(super) struct Counts {
 impl Counts {
     /// From the fields of a summary, whose errors do not include the unanswered calls.
     pub(super) fn new(calls: u64, errors: u64, unanswered: u64) -> Self {
-        Self { begun: calls, failed: errors.saturating_add(unanswered), unanswered }
+        Self {
+            begun: calls,
+            failed: errors.saturating_add(unanswered),
+            unanswered,
+        }
     }
 
     pub(super) fn add(&mut self, other: Self) {
@@ -51,14 +56,26 @@ impl LastCalls {
             return;
         }
         self.0.push_back((now, counts));
-        while self.0.iter().skip(1).map(|(_, counts)| counts.calls().min(SAMPLE)).sum::<u64>() >= SAMPLE {
+        while self
+            .0
+            .iter()
+            .skip(1)
+            .map(|(_, counts)| counts.calls().min(SAMPLE))
+            .sum::<u64>()
+            >= SAMPLE
+        {
             self.0.pop_front();
         }
     }
 
-    /// Adds up the newest summaries of several pairs until they hold [`SAMPLE`] calls, or are a minute old.
+    /// Adds up the newest summaries of several pairs until they hold [`SAMPLE`] calls, or are a
+    /// minute old.
     pub(super) fn sample(pairs: &[&Self], now: Instant) -> Counts {
-        let mut summaries: Vec<_> = pairs.iter().flat_map(|pair| &pair.0).filter(|(at, _)| now < *at + KEPT).collect();
+        let mut summaries: Vec<_> = pairs
+            .iter()
+            .flat_map(|pair| &pair.0)
+            .filter(|(at, _)| now < *at + KEPT)
+            .collect();
         summaries.sort_by_key(|(at, _)| *at);
         let mut sum = Counts::default();
         while sum.calls() < SAMPLE

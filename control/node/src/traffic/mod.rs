@@ -1,7 +1,8 @@
 //! Which services call each other, according to the summaries that SDKs and sidecars send.
 //!
-//! The leader keeps the last summary of each process in memory, and a timeline of the last hour. Only its verdicts
-//! on instances go through the log: a new leader knows the present after one round of summaries.
+//! The leader keeps the last summary of each process in memory, and a timeline of the last hour.
+//! Only its verdicts on instances go through the log: a new leader knows the present after one
+//! round of summaries.
 
 mod counts;
 mod problem;

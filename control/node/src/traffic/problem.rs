@@ -69,10 +69,14 @@ pub(super) struct InstanceCalls<'a> {
 impl CallProblem {
     /// The problem, its worst instances and its main causes as one sentence.
     pub fn sentence(&self) -> String {
-        let causes = self.causes.iter().take(NAMES_MAX).map(|row| match row.route.as_str() {
-            "" => format!("{} ({})", row.cause, row.calls),
-            route => format!("{} on {route} ({})", row.cause, row.calls),
-        });
+        let causes = self
+            .causes
+            .iter()
+            .take(NAMES_MAX)
+            .map(|row| match row.route.as_str() {
+                "" => format!("{} ({})", row.cause, row.calls),
+                route => format!("{} on {route} ({})", row.cause, row.calls),
+            });
         match causes.collect::<Vec<_>>().join(", ").as_str() {
             "" => self.with_instances(),
             causes => format!("{}; cause: {causes}", self.with_instances()),
@@ -83,8 +87,12 @@ impl CallProblem {
         let shown = self.instances.iter().take(NAMES_MAX);
         let more = self.instances.len() - shown.len() + self.omitted;
         let mut parts: Vec<String> = match self.alike {
-            true => shown.map(|instance| format!("{} on {}", instance.id, instance.node)).collect(),
-            false => shown.map(|instance| format!("{} on {}: {}", instance.id, instance.node, instance.text)).collect(),
+            true => shown
+                .map(|instance| format!("{} on {}", instance.id, instance.node))
+                .collect(),
+            false => shown
+                .map(|instance| format!("{} on {}: {}", instance.id, instance.node, instance.text))
+                .collect(),
         };
         if parts.is_empty() {
             return self.text.clone();
@@ -102,7 +110,8 @@ pub(super) fn has_failures(calls: Counts) -> bool {
     calls.failed >= WARNING.0.min(INSTANCE.0)
 }
 
-/// Judges the calls to a service. Instances on nodes that are not readable count, but are not named.
+/// Judges the calls to a service. Instances on nodes that are not readable count, but are not
+/// named.
 pub(super) fn judge(
     service: &str,
     calls: Counts,
@@ -110,15 +119,29 @@ pub(super) fn judge(
     may_read_node: impl Fn(&str) -> bool,
 ) -> Option<CallProblem> {
     let is_failing = reaches(calls, WARNING);
-    let called: Vec<Counts> = instances.iter().map(|at| at.counts).filter(|counts| counts.calls() > 0).collect();
+    let called: Vec<Counts> = instances
+        .iter()
+        .map(|at| at.counts)
+        .filter(|counts| counts.calls() > 0)
+        .collect();
     let alike = is_failing && fail_alike(&called);
-    let stands_out = |at: &InstanceCalls<'_>| !at.ejections.is_empty() || reaches(at.counts, INSTANCE);
+    let stands_out =
+        |at: &InstanceCalls<'_>| !at.ejections.is_empty() || reaches(at.counts, INSTANCE);
     let any_failure_counts = alike || is_failing && !instances.iter().any(stands_out);
-    let mut failing: Vec<_> =
-        instances.iter().filter(|at| stands_out(at) || any_failure_counts && at.counts.failed > 0).collect();
+    let mut failing: Vec<_> = instances
+        .iter()
+        .filter(|at| stands_out(at) || any_failure_counts && at.counts.failed > 0)
+        .collect();
     failing.sort_by_key(|at| (at.ejections.is_empty(), Reverse(at.counts.failed)));
-    let text = match (failing.len(), failing.iter().all(|at| !at.ejections.is_empty())) {
-        _ if alike => format!("{}, at all {} called instances alike", failures(calls), called.len()),
+    let text = match (
+        failing.len(),
+        failing.iter().all(|at| !at.ejections.is_empty()),
+    ) {
+        _ if alike => format!(
+            "{}, at all {} called instances alike",
+            failures(calls),
+            called.len()
+        ),
         _ if is_failing => failures(calls),
         (0, _) => return None,
         (1, true) => "1 instance is ejected".to_owned(),
@@ -126,10 +149,21 @@ pub(super) fn judge(
         (count, true) => format!("{count} instances are ejected"),
         (count, false) => format!("{count} instances fail"),
     };
-    let named = failing.iter().filter(|at| may_read_node(at.node)).take(INSTANCES_MAX);
+    let named = failing
+        .iter()
+        .filter(|at| may_read_node(at.node))
+        .take(INSTANCES_MAX);
     let instances: Vec<_> = named.map(|at| describe(at)).collect();
     let (critical, omitted) = (reaches(calls, CRITICAL), failing.len() - instances.len());
-    Some(CallProblem { service: service.to_owned(), critical, text, alike, instances, omitted, causes: Vec::new() })
+    Some(CallProblem {
+        service: service.to_owned(),
+        critical,
+        text,
+        alike,
+        instances,
+        omitted,
+        causes: Vec::new(),
+    })
 }
 
 /// A cause of ejection in a few words.
@@ -147,8 +181,8 @@ fn reaches(counts: Counts, (failed, share): (u64, f64)) -> bool {
     counts.failed >= failed && counts.failed_share() >= share
 }
 
-/// Whether most instances had a failure, and each had between half and twice its part of them. A difference of two
-/// calls counts as noise.
+/// Whether most instances had a failure, and each had between half and twice its part of them. A
+/// difference of two calls counts as noise.
 fn fail_alike(called: &[Counts]) -> bool {
     let mut all = Counts::default();
     called.iter().for_each(|counts| all.add(*counts));
@@ -163,28 +197,63 @@ fn fail_alike(called: &[Counts]) -> bool {
 fn failures(calls: Counts) -> String {
     // Rounded down, so that 100% means all.
     let percent = u128::from(calls.failed) * 100 / u128::from(calls.calls().max(1));
-    format!("{percent}% of calls fail ({} of {}{})", calls.failed, calls.calls(), unanswered(calls))
+    format!(
+        "{percent}% of calls fail ({} of {}{})",
+        calls.failed,
+        calls.calls(),
+        unanswered(calls)
+    )
 }
 
 fn unanswered(counts: Counts) -> String {
-    if counts.unanswered == 0 { String::new() } else { format!(", {} unanswered", counts.unanswered) }
+    if counts.unanswered == 0 {
+        String::new()
+    } else {
+        format!(", {} unanswered", counts.unanswered)
+    }
 }
 
 fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
     let (counts, mut parts) = (instance.counts, Vec::new());
     if counts.failed > 0 {
-        parts.push(format!("{} of {} calls failed{}", counts.failed, counts.calls(), unanswered(counts)));
+        parts.push(format!(
+            "{} of {} calls failed{}",
+            counts.failed,
+            counts.calls(),
+            unanswered(counts)
+        ));
     }
     if !instance.ejections.is_empty() {
-        let callers: BTreeSet<&str> = instance.ejections.iter().map(|(caller, _)| *caller).collect();
-        let causes: BTreeSet<&str> = instance.ejections.iter().map(|(_, cause)| cause_words(*cause)).collect();
-        parts.push(format!("ejected by {} ({})", listed(&callers), listed(&causes)));
+        let callers: BTreeSet<&str> = instance
+            .ejections
+            .iter()
+            .map(|(caller, _)| *caller)
+            .collect();
+        let causes: BTreeSet<&str> = instance
+            .ejections
+            .iter()
+            .map(|(_, cause)| cause_words(*cause))
+            .collect();
+        parts.push(format!(
+            "ejected by {} ({})",
+            listed(&callers),
+            listed(&causes)
+        ));
     }
-    FailingInstance { id: instance.id.to_owned(), node: instance.node.to_owned(), text: parts.join(", ") }
+    FailingInstance {
+        id: instance.id.to_owned(),
+        node: instance.node.to_owned(),
+        text: parts.join(", "),
+    }
 }
 
 fn listed(names: &BTreeSet<&str>) -> String {
-    let shown = names.iter().take(NAMES_MAX).copied().collect::<Vec<_>>().join(", ");
+    let shown = names
+        .iter()
+        .take(NAMES_MAX)
+        .copied()
+        .collect::<Vec<_>>()
+        .join(", ");
     match names.len().saturating_sub(NAMES_MAX) {
         0 => shown,
         more => format!("{shown} and {more} more"),

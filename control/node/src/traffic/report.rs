@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use callboard_proto::acl::Resource;
-use callboard_proto::api::traffic::{BOUNDS_US, EjectionCause, EndpointCalls, FailureCount, INTERVAL_MS, ServiceCalls};
+use callboard_proto::api::traffic::{
+    BOUNDS_US, EjectionCause, EndpointCalls, FailureCount, INTERVAL_MS, ServiceCalls,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,11 +28,13 @@ const PROBLEMS_MAX: usize = 1_000;
 pub struct TrafficReport {
     /// The calls to each service, of all callers together.
     pub services: Vec<Figures>,
-    /// The calls of each caller to each service. A pair stays for five minutes after its last call.
+    /// The calls of each caller to each service. A pair stays for five minutes after its last
+    /// call.
     pub edges: Vec<Figures>,
     /// The calls to each endpoint; only if a service was named.
     pub endpoints: Vec<EndpointFigures>,
-    /// The services that need attention, the critical ones first. Missing if the leader's release does not judge calls.
+    /// The services that need attention, the critical ones first. Missing if the leader's release
+    /// does not judge calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problems: Option<Vec<CallProblem>>,
     /// Whether calls are missing, because a summary, the leader's table or this report was full.
@@ -51,7 +55,8 @@ pub struct Figures {
     pub(crate) processes: usize,
     /// Calls a second.
     pub rate: f64,
-    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1 minus this.
+    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1
+    /// minus this.
     pub error_share: f64,
     /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     #[serde(default)]
@@ -75,7 +80,8 @@ pub struct EndpointFigures {
     pub node: String,
     /// Calls a second.
     pub rate: f64,
-    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1 minus this.
+    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1
+    /// minus this.
     pub error_share: f64,
     /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     #[serde(default)]
@@ -109,31 +115,48 @@ impl TrafficReport {
     /// The calls a second to all services, and the share of them that did not succeed.
     pub fn total(&self) -> (f64, f64) {
         let rate = self.services.iter().fold(0.0, |sum, row| sum + row.rate);
-        let failed = self.services.iter().fold(0.0, |sum, row| sum + row.rate * row.error_share);
+        let failed = self
+            .services
+            .iter()
+            .fold(0.0, |sum, row| sum + row.rate * row.error_share);
         (rate, if rate > 0.0 { failed / rate } else { 0.0 })
     }
 
-    /// Judges the report on one service by its rates, for a leader whose release does not judge calls.
+    /// Judges the report on one service by its rates, for a leader whose release does not judge
+    /// calls.
     pub fn estimated_problem(&self) -> Option<CallProblem> {
         let counts = |rate: f64, error_share: f64| {
             let calls = rate * f64::from(INTERVAL_MS) / 1000.0;
-            Counts::new(calls.round() as u64, (calls * error_share).round() as u64, 0)
+            Counts::new(
+                calls.round() as u64,
+                (calls * error_share).round() as u64,
+                0,
+            )
         };
         let instances = self.endpoints.iter().map(|row| InstanceCalls {
             id: &row.id,
             node: &row.node,
             counts: counts(row.rate, row.error_share),
-            ejections: row.ejections.iter().map(|by| (by.caller.as_str(), by.cause)).collect(),
+            ejections: row
+                .ejections
+                .iter()
+                .map(|by| (by.caller.as_str(), by.cause))
+                .collect(),
         });
         let all = self.services.first()?;
-        judge(&all.service, counts(all.rate, all.error_share), &instances.collect::<Vec<_>>(), |_| true)
+        judge(
+            &all.service,
+            counts(all.rate, all.error_share),
+            &instances.collect::<Vec<_>>(),
+            |_| true,
+        )
     }
 }
 
 /// Makes a report of the calls whose caller and service are both readable.
 ///
-/// `is_out_of_use` tells by node and ID whether the registry keeps callers from an instance. Its ejection is no problem: it
-/// lasts only because the instance gets no call that could end it.
+/// `is_out_of_use` tells by node and ID whether the registry keeps callers from an instance. Its
+/// ejection is no problem: it lasts only because the instance gets no call that could end it.
 pub fn report(
     table: &TrafficTable,
     selection: Selection<'_>,
@@ -141,7 +164,9 @@ pub fn report(
     may_read: impl Fn(Resource, &str) -> bool,
     is_out_of_use: impl Fn(&str, &str) -> bool,
 ) -> TrafficReport {
-    let is = |wanted: Option<&str>, name: &str| wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name));
+    let is = |wanted: Option<&str>, name: &str| {
+        wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name))
+    };
     let is_shown = |caller: &str, service: &str| {
         let is_selected = is(selection.caller, caller) && is(selection.service, service);
         is_selected && may_read(Resource::Service, caller) && may_read(Resource::Service, service)
@@ -149,36 +174,78 @@ pub fn report(
     let may_read_node = |node: &str| may_read(Resource::Node, node);
     let mut services: BTreeMap<&str, ServiceSum<'_>> = BTreeMap::new();
     let mut edges: BTreeMap<(&str, &str), Sum<'_>> = BTreeMap::new();
-    let mut report = TrafficReport { incomplete: table.full.is_some(), ..TrafficReport::default() };
+    let mut report = TrafficReport {
+        incomplete: table.full.is_some(),
+        ..TrafficReport::default()
+    };
     let mut shown = Vec::new();
     for summary in table.summaries.values().map(|stored| &stored.summary) {
         report.incomplete |= summary.omitted > 0 && is(selection.caller, &summary.caller);
-        let selected = summary.services.iter().filter(|calls| is_shown(&summary.caller, &calls.service));
+        let selected = summary
+            .services
+            .iter()
+            .filter(|calls| is_shown(&summary.caller, &calls.service));
         shown.extend(selected.map(|calls| (summary, calls)));
     }
     // Rows are given out in this order until the report is full.
     shown.sort_by_cached_key(|(_, calls)| {
-        Reverse((calls.errors.saturating_add(calls.unanswered), calls.endpoints.iter().any(is_troubled), calls.calls))
+        Reverse((
+            calls.errors.saturating_add(calls.unanswered),
+            calls.endpoints.iter().any(is_troubled),
+            calls.calls,
+        ))
     });
     for (summary, calls) in shown {
-        let (caller, seconds) = (summary.caller.as_str(), f64::from(summary.period_ms) / 1000.0);
-        let Some(service) = row(&mut services, &calls.service, SERVICE_ROWS_MAX, &mut report.incomplete) else {
+        let (caller, seconds) = (
+            summary.caller.as_str(),
+            f64::from(summary.period_ms) / 1000.0,
+        );
+        let Some(service) = row(
+            &mut services,
+            &calls.service,
+            SERVICE_ROWS_MAX,
+            &mut report.incomplete,
+        ) else {
             continue;
         };
         service.all.add(calls, seconds);
         service.failures.extend(&calls.failures);
         service.listed.push((caller, seconds, &calls.endpoints));
-        if let Some(edge) = row(&mut edges, (caller, &calls.service), PAIRS_MAX, &mut report.incomplete) {
+        if let Some(edge) = row(
+            &mut edges,
+            (caller, &calls.service),
+            PAIRS_MAX,
+            &mut report.incomplete,
+        ) {
             edge.add(calls, seconds);
         }
     }
-    for ((caller, name), pair) in table.pairs.iter().filter(|((caller, service), _)| is_shown(caller, service)) {
-        let Some(service) = row(&mut services, name, SERVICE_ROWS_MAX, &mut report.incomplete) else { continue };
+    for ((caller, name), pair) in table
+        .pairs
+        .iter()
+        .filter(|((caller, service), _)| is_shown(caller, service))
+    {
+        let Some(service) = row(
+            &mut services,
+            name,
+            SERVICE_ROWS_MAX,
+            &mut report.incomplete,
+        ) else {
+            continue;
+        };
         service.last.push(&pair.last);
         service.earlier_failures.extend(&pair.failure);
-        row(&mut edges, (caller, name), PAIRS_MAX, &mut report.incomplete);
+        row(
+            &mut edges,
+            (caller, name),
+            PAIRS_MAX,
+            &mut report.incomplete,
+        );
     }
-    report.edges = edges.iter().map(|((caller, service), sum)| sum.figures(caller, service)).collect();
+    report.edges = edges
+        .iter()
+        .map(|((caller, service), sum)| sum.figures(caller, service))
+        .collect();
     let mut problems = Vec::new();
     for (name, service) in &services {
         report.services.push(service.all.figures("", name));
@@ -188,20 +255,40 @@ pub fn report(
         }
         let endpoints = service.endpoints(&mut report.incomplete);
         if selection.service.is_some() {
-            let readable = endpoints.iter().filter(|((_, node), _)| may_read_node(node));
-            report.endpoints.extend(readable.map(|((id, node), sum)| sum.figures(id, node)));
+            let readable = endpoints
+                .iter()
+                .filter(|((_, node), _)| may_read_node(node));
+            report
+                .endpoints
+                .extend(readable.map(|((id, node), sum)| sum.figures(id, node)));
         }
         let instances = endpoints.iter().map(|(&(id, node), sum)| {
-            let ejections = sum.ejections.keys().filter(|_| !is_out_of_use(node, id)).copied().collect();
-            InstanceCalls { id, node, counts: sum.rates.counts, ejections }
+            let ejections = sum
+                .ejections
+                .keys()
+                .filter(|_| !is_out_of_use(node, id))
+                .copied()
+                .collect();
+            InstanceCalls {
+                id,
+                node,
+                counts: sum.rates.counts,
+                ejections,
+            }
         });
         let problem = judge(name, sample, &instances.collect::<Vec<_>>(), may_read_node);
-        problems.extend(problem.map(|problem| CallProblem { causes: service.causes(), ..problem }));
+        problems.extend(problem.map(|problem| CallProblem {
+            causes: service.causes(),
+            ..problem
+        }));
     }
     problems.sort_by_key(|problem| !problem.critical);
     report.incomplete |= problems.len() > PROBLEMS_MAX;
     problems.truncate(PROBLEMS_MAX);
-    TrafficReport { problems: Some(problems), ..report }
+    TrafficReport {
+        problems: Some(problems),
+        ..report
+    }
 }
 
 /// The row of a key. A new one is added unless there are `max` rows; then the report is incomplete.
@@ -211,7 +298,11 @@ fn row<'r, K: Ord, V: Default>(
     max: usize,
     incomplete: &mut bool,
 ) -> Option<&'r mut V> {
-    let row = if rows.len() < max { Some(rows.entry(key).or_default()) } else { rows.get_mut(&key) };
+    let row = if rows.len() < max {
+        Some(rows.entry(key).or_default())
+    } else {
+        rows.get_mut(&key)
+    };
     *incomplete |= row.is_none();
     row
 }
@@ -238,9 +329,14 @@ impl Rates {
         self.counts.add(counts);
     }
 
-    /// A call may begin in one summary and fail in the next, so there can be more failures than calls.
+    /// A call may begin in one summary and fail in the next, so there can be more failures than
+    /// calls.
     fn share(&self, part: f64) -> f64 {
-        if part > 0.0 { rounded(part / self.calls.max(self.failed)) } else { 0.0 }
+        if part > 0.0 {
+            rounded(part / self.calls.max(self.failed))
+        } else {
+            0.0
+        }
     }
 }
 
@@ -251,27 +347,40 @@ struct ServiceSum<'a> {
     last: Vec<&'a LastCalls>,
     failures: Vec<&'a FailureCount>,
     earlier_failures: Vec<&'a FailureCount>,
-    /// The caller, the seconds and the endpoints of each summary. Added up only when they are needed.
+    /// The caller, the seconds and the endpoints of each summary. Added up only when they are
+    /// needed.
     listed: Vec<(&'a str, f64, &'a [EndpointCalls])>,
 }
 
 impl<'a> ServiceSum<'a> {
-    /// The calls by which the service is judged: those of the last summaries, and earlier ones if they are few.
+    /// The calls by which the service is judged: those of the last summaries, and earlier ones if
+    /// they are few.
     fn sample(&self, now: Instant) -> Counts {
         let present = self.all.rates.counts;
         if present.calls() >= SAMPLE {
             return present;
         }
         let earlier = LastCalls::sample(&self.last, now);
-        if earlier.calls() > present.calls() { earlier } else { present }
+        if earlier.calls() > present.calls() {
+            earlier
+        } else {
+            present
+        }
     }
 
-    /// The failures of the last summaries. If they have none, as during an ejection, the last known ones.
+    /// The failures of the last summaries. If they have none, as during an ejection, the last known
+    /// ones.
     fn causes(&self) -> Vec<FailureCount> {
-        let mut rows = if self.failures.is_empty() { &self.earlier_failures } else { &self.failures }.clone();
+        let mut rows = if self.failures.is_empty() {
+            &self.earlier_failures
+        } else {
+            &self.failures
+        }
+        .clone();
         rows.sort_by_key(|row| Reverse(row.calls));
         let mut causes = Vec::new();
-        rows.into_iter().for_each(|row| row.clone().add_to(&mut causes));
+        rows.into_iter()
+            .for_each(|row| row.clone().add_to(&mut causes));
         causes.sort_by_key(|row| Reverse(row.calls));
         causes
     }
@@ -280,13 +389,25 @@ impl<'a> ServiceSum<'a> {
     fn endpoints(&self, incomplete: &mut bool) -> BTreeMap<(&'a str, &'a str), EndpointSum<'a>> {
         let mut sums: BTreeMap<_, EndpointSum<'a>> = BTreeMap::new();
         let key = |endpoint: &'a EndpointCalls| (endpoint.id.as_str(), endpoint.node.as_str());
-        for endpoint in self.listed.iter().flat_map(|(_, _, endpoints)| *endpoints).filter(|at| is_troubled(at)) {
+        for endpoint in self
+            .listed
+            .iter()
+            .flat_map(|(_, _, endpoints)| *endpoints)
+            .filter(|at| is_troubled(at))
+        {
             row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete);
         }
         for &(caller, seconds, endpoints) in &self.listed {
             for endpoint in endpoints {
-                let Some(sum) = row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete) else { continue };
-                sum.rates.add(endpoint.calls, endpoint.errors, endpoint.unanswered, seconds);
+                let Some(sum) = row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete) else {
+                    continue;
+                };
+                sum.rates.add(
+                    endpoint.calls,
+                    endpoint.errors,
+                    endpoint.unanswered,
+                    seconds,
+                );
                 if let Some(cause) = endpoint.ejected {
                     *sum.ejections.entry((caller, cause)).or_default() += 1;
                 }
@@ -308,10 +429,18 @@ struct Sum<'a> {
 impl<'a> Sum<'a> {
     fn add(&mut self, calls: &'a ServiceCalls, seconds: f64) {
         self.processes += 1;
-        self.rates.add(calls.calls, calls.errors, calls.unanswered, seconds);
-        self.durations.iter_mut().zip(calls.durations).for_each(|(sum, count)| *sum += count as f64 / seconds);
-        let ejected = calls.endpoints.iter().filter(|endpoint| endpoint.ejected.is_some());
-        self.ejected.extend(ejected.map(|endpoint| (endpoint.id.as_str(), endpoint.node.as_str())));
+        self.rates
+            .add(calls.calls, calls.errors, calls.unanswered, seconds);
+        self.durations
+            .iter_mut()
+            .zip(calls.durations)
+            .for_each(|(sum, count)| *sum += count as f64 / seconds);
+        let ejected = calls
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.ejected.is_some());
+        self.ejected
+            .extend(ejected.map(|endpoint| (endpoint.id.as_str(), endpoint.node.as_str())));
     }
 
     fn figures(&self, caller: &str, service: &str) -> Figures {
@@ -355,7 +484,11 @@ impl EndpointSum<'_> {
     fn figures(&self, id: &str, node: &str) -> EndpointFigures {
         let mut ejections = Vec::new();
         for (&(caller, cause), &processes) in &self.ejections {
-            ejections.push(Ejection { caller: caller.to_owned(), cause, processes });
+            ejections.push(Ejection {
+                caller: caller.to_owned(),
+                cause,
+                processes,
+            });
         }
         EndpointFigures {
             id: id.to_owned(),

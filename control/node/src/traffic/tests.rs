@@ -8,13 +8,23 @@ use serde_json::{Value, json};
 use super::{CallProblem, Selection, TrafficTable, report, validate};
 
 fn summary(caller: &str, process: &str, period_ms: u32, calls: &Value) -> TrafficSummary {
-    let summary = json!({"Caller": caller, "Process": process, "PeriodMs": period_ms, "Services": [calls]});
+    let summary =
+        json!({"Caller": caller, "Process": process, "PeriodMs": period_ms, "Services": [calls]});
     serde_json::from_value(summary).unwrap()
 }
 
 fn shown(table: &TrafficTable, hidden: &str) -> Value {
-    let selection = Selection { service: Some("db"), caller: None };
-    json!(report(table, selection, Instant::now(), |_, name| name != hidden, |_, _| false))
+    let selection = Selection {
+        service: Some("db"),
+        caller: None,
+    };
+    json!(report(
+        table,
+        selection,
+        Instant::now(),
+        |_, name| name != hidden,
+        |_, _| false
+    ))
 }
 
 /// Calls, errors, unanswered calls and the cause of an ejection.
@@ -22,23 +32,47 @@ type Instance = (u64, u64, u64, Option<&'static str>);
 
 /// Adds a summary of `web` about the instances `db-1` on `n1`, `db-2` on `n2` and so on.
 fn put(table: &mut TrafficTable, instances: &[Instance], now: Instant) {
-    let endpoints = instances.iter().zip(1..).map(|((calls, errors, unanswered, ejected), number)| {
-        json!({"ID": format!("db-{number}"), "Node": format!("n{number}"),
+    let endpoints =
+        instances
+            .iter()
+            .zip(1..)
+            .map(|((calls, errors, unanswered, ejected), number)| {
+                json!({"ID": format!("db-{number}"), "Node": format!("n{number}"),
             "Calls": calls, "Errors": errors, "Unanswered": unanswered, "Ejected": ejected})
-    });
+            });
     let sum = |field: fn(&Instance) -> u64| instances.iter().map(field).sum::<u64>();
     let calls = json!({"Service": "db", "Calls": sum(|at| at.0), "Errors": sum(|at| at.1),
         "Unanswered": sum(|at| at.2), "Endpoints": endpoints.collect::<Vec<_>>()});
     table.put(summary("web", "a", 5000, &calls), |_| true, now);
 }
 
-/// The problem of `db` for a reader who may not see `hidden`, while the instance `out` is critical; empty without one.
+/// The problem of `db` for a reader who may not see `hidden`, while the instance `out` is critical;
+/// empty without one.
 fn verdict(table: &mut TrafficTable, now: Instant, hidden: &str, out: &str) -> String {
-    let report = report(&table.at(now), Selection::default(), now, |_, name| name != hidden, |_, id| id == out);
+    let report = report(
+        &table.at(now),
+        Selection::default(),
+        now,
+        |_, name| name != hidden,
+        |_, id| id == out,
+    );
     let line = |problem: &CallProblem| {
-        format!("{}: {}", if problem.critical { "critical" } else { "warning" }, problem.sentence())
+        format!(
+            "{}: {}",
+            if problem.critical {
+                "critical"
+            } else {
+                "warning"
+            },
+            problem.sentence()
+        )
     };
-    report.problems.unwrap().first().map(line).unwrap_or_default()
+    report
+        .problems
+        .unwrap()
+        .first()
+        .map(line)
+        .unwrap_or_default()
 }
 
 #[test]
@@ -48,11 +82,19 @@ fn failing_services_and_instances_are_named() {
         (&[WELL, WELL], ""),
         (&[(3, 1, 0, None), (2, 0, 0, None)], ""),
         (&[(1000, 4, 0, None), (1000, 3, 1, None)], ""),
-        (&[(4, 3, 0, None)], "warning: 75% of calls fail (3 of 4); db-1 on n1: 3 of 4 calls failed"),
         (
-            &[(10, 6, 0, None), (10, 4, 0, None), (10, 8, 0, None), (10, 6, 0, None)],
-            "critical: 60% of calls fail (24 of 40), at all 4 called instances alike: \
-             db-3 on n3, db-1 on n1, db-4 on n4, and 1 more",
+            &[(4, 3, 0, None)],
+            "warning: 75% of calls fail (3 of 4); db-1 on n1: 3 of 4 calls failed",
+        ),
+        (
+            &[
+                (10, 6, 0, None),
+                (10, 4, 0, None),
+                (10, 8, 0, None),
+                (10, 6, 0, None),
+            ],
+            "critical: 60% of calls fail (24 of 40), at all 4 called instances alike: db-3 on n3, \
+             db-1 on n1, db-4 on n4, and 1 more",
         ),
         (
             &[(100, 2, 0, None), (100, 100, 0, None), (100, 1, 0, None)],
@@ -60,7 +102,8 @@ fn failing_services_and_instances_are_named() {
         ),
         (
             &[(10, 10, 0, None), (10, 0, 0, None), (10, 10, 0, None)],
-            "critical: 66% of calls fail (20 of 30); db-1 on n1: 10 of 10 calls failed; db-3 on n3: 10 of 10 calls failed",
+            "critical: 66% of calls fail (20 of 30); db-1 on n1: 10 of 10 calls failed; db-3 on \
+             n3: 10 of 10 calls failed",
         ),
         (
             &[WELL, (0, 0, 0, Some("connect"))],
@@ -71,11 +114,15 @@ fn failing_services_and_instances_are_named() {
             "warning: 1 instance is ejected; db-2 on n2: 1 of 1 calls failed, 1 unanswered, \
              ejected by web (worse than the other instances)",
         ),
-        (&[(1000, 0, 0, None), (8, 4, 0, None)], "warning: 1 instance fails; db-2 on n2: 4 of 8 calls failed"),
+        (
+            &[(1000, 0, 0, None), (8, 4, 0, None)],
+            "warning: 1 instance fails; db-2 on n2: 4 of 8 calls failed",
+        ),
         // These calls began in the summary before.
         (
             &[(0, 1, 6, None)],
-            "critical: 100% of calls fail (7 of 7, 6 unanswered); db-1 on n1: 7 of 7 calls failed, 6 unanswered",
+            "critical: 100% of calls fail (7 of 7, 6 unanswered); db-1 on n1: 7 of 7 calls \
+             failed, 6 unanswered",
         ),
     ];
     for (instances, expected) in cases {
@@ -88,8 +135,15 @@ fn failing_services_and_instances_are_named() {
 #[test]
 fn a_problem_names_only_readable_instances_that_are_in_use() {
     let (mut table, now) = (TrafficTable::default(), Instant::now());
-    put(&mut table, &[(100, 0, 0, None), (0, 0, 0, Some("failures"))], now);
-    assert_eq!(verdict(&mut table, now, "n2", ""), "warning: 1 instance is ejected");
+    put(
+        &mut table,
+        &[(100, 0, 0, None), (0, 0, 0, Some("failures"))],
+        now,
+    );
+    assert_eq!(
+        verdict(&mut table, now, "n2", ""),
+        "warning: 1 instance is ejected"
+    );
     for (hidden, out) in [("web", ""), ("db", ""), ("", "db-2")] {
         assert_eq!(verdict(&mut table, now, hidden, out), "", "{hidden}{out}");
     }
@@ -108,7 +162,10 @@ fn a_quiet_service_is_judged_by_its_last_calls_and_a_busy_one_by_the_present() {
     assert_eq!(after(15, 2, 2), "critical: 100% of calls fail (5 of 5)");
     assert_eq!(after(20, 1, 0), "critical: 83% of calls fail (5 of 6)");
     assert_eq!(after(71, 0, 0), "");
-    assert_eq!(after(75, 500, 300), "critical: 60% of calls fail (300 of 500)");
+    assert_eq!(
+        after(75, 500, 300),
+        "critical: 60% of calls fail (300 of 500)"
+    );
     assert_eq!(after(80, 20, 0), "");
 }
 
@@ -119,8 +176,17 @@ fn processes_add_up_as_far_as_they_are_readable() {
         "Service": "db", "Calls": 100, "Errors": 6, "Unanswered": 4, "Durations": [0, 0, 0, 0, 100, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
         "Endpoints": [{"ID": "db-1", "Node": "n1", "Calls": 10, "Errors": 10, "Ejected": "failures"}],
     });
-    for (caller, process, period) in [("web", "a", 1), ("web", "a", 5000), ("web", "b", 10_000), ("job", "a", 1000)] {
-        assert!(table.put(summary(caller, process, period, &calls), |_| true, now).stored);
+    for (caller, process, period) in [
+        ("web", "a", 1),
+        ("web", "a", 5000),
+        ("web", "b", 10_000),
+        ("job", "a", 1000),
+    ] {
+        assert!(
+            table
+                .put(summary(caller, process, period, &calls), |_| true, now)
+                .stored
+        );
     }
     assert_eq!(shown(&table, "")["Services"][0]["Rate"], 130.0);
     let of_web = shown(&table, "job");
@@ -129,7 +195,10 @@ fn processes_add_up_as_far_as_they_are_readable() {
         "P50Ms": 7.5, "P99Ms": 9.95, "Ejected": 1,
     }]);
     assert_eq!(of_web["Services"], expected);
-    assert_eq!(of_web["Endpoints"][0]["Ejections"], json!([{"Caller": "web", "Cause": "failures", "Processes": 2}]));
+    assert_eq!(
+        of_web["Endpoints"][0]["Ejections"],
+        json!([{"Caller": "web", "Cause": "failures", "Processes": 2}])
+    );
     assert_eq!(shown(&table, "n1")["Endpoints"], json!([]));
     assert_eq!(shown(&table, "db")["Edges"], json!([]));
 }
@@ -137,30 +206,50 @@ fn processes_add_up_as_far_as_they_are_readable() {
 #[test]
 fn a_silent_process_stops_counting_before_its_edge_goes() {
     let (mut table, now) = (TrafficTable::default(), Instant::now());
-    table.put(summary("web", "a", 1000, &json!({"Service": "db", "Calls": 7})), |_| true, now);
-    let mut rate = |seconds| shown(&table.at(now + Duration::from_secs(seconds)), "")["Edges"][0]["Rate"].as_f64();
-    assert_eq!([rate(11), rate(13), rate(301)], [Some(7.0), Some(0.0), None]);
+    table.put(
+        summary("web", "a", 1000, &json!({"Service": "db", "Calls": 7})),
+        |_| true,
+        now,
+    );
+    let mut rate = |seconds| {
+        shown(&table.at(now + Duration::from_secs(seconds)), "")["Edges"][0]["Rate"].as_f64()
+    };
+    assert_eq!(
+        [rate(11), rate(13), rate(301)],
+        [Some(7.0), Some(0.0), None]
+    );
 }
 
 #[test]
 fn a_full_table_says_so_and_recovers() {
     let (mut table, now) = (TrafficTable::default(), Instant::now());
-    let calls = json!({"Service": "db", "Calls": u64::MAX, "Endpoints": [{"ID": "x".repeat(32_000)}]});
+    let calls =
+        json!({"Service": "db", "Calls": u64::MAX, "Endpoints": [{"ID": "x".repeat(32_000)}]});
     let mut large = summary("web", "", 1, &calls);
     let mut receipts = (0..3000).map(|process| {
         large.process = process.to_string();
         table.put(large.clone(), |_| true, now)
     });
     let refused = receipts.find(|receipt| !receipt.stored).unwrap();
-    assert!(refused.next_ms > 9000, "many processes report less often: {refused:?}");
+    assert!(
+        refused.next_ms > 9000,
+        "many processes report less often: {refused:?}"
+    );
     assert_eq!(shown(&table, "")["Incomplete"], true);
-    assert!(table.put(large, |_| true, now + Duration::from_secs(61)).stored);
+    assert!(
+        table
+            .put(large, |_| true, now + Duration::from_secs(61))
+            .stored
+    );
     assert_eq!(shown(&table, "")["Incomplete"], false);
 }
 
 #[test]
 fn an_invalid_field_is_named() {
-    let (good, many) = (json!({"Service": "db"}), json!({"Service": "db", "Endpoints": vec![json!({}); 257]}));
+    let (good, many) = (
+        json!({"Service": "db"}),
+        json!({"Service": "db", "Endpoints": vec![json!({}); 257]}),
+    );
     for (summary, field) in [
         (summary("", "a", 1, &good), "Caller"),
         (summary("web", "", 1, &good), "Process"),
@@ -168,6 +257,11 @@ fn an_invalid_field_is_named() {
         (summary("web", "a", 1, &json!({})), "Service"),
         (summary("web", "a", 1, &many), "Services"),
     ] {
-        assert!(validate(&summary).unwrap_err().starts_with(&format!("Invalid {field}:")), "{field}");
+        assert!(
+            validate(&summary)
+                .unwrap_err()
+                .starts_with(&format!("Invalid {field}:")),
+            "{field}"
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! The calls of the last hour in steps of 15 seconds, by service, caller and instance, within a bound on memory.
+//! The calls of the last hour in steps of 15 seconds, by service, caller and instance, within a
+//! bound on memory.
 //!
-//! When memory is short, the service that uses most of it loses its oldest step, so one large service does not shorten the
-//! timelines of the others.
+//! When memory is short, the service that uses most of it loses its oldest step, so one large
+//! service does not shorten the timelines of the others.
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
@@ -18,7 +19,8 @@ const STEPS: u32 = 240;
 const SIZE_MAX: usize = 64 << 20;
 /// The part of a summary's period that counts: the longest interval between two summaries.
 const PERIOD_COUNTED: Duration = Duration::from_secs(300);
-/// The memory of a service and of a series without names and points, in bytes, with the slack of their maps.
+/// The memory of a service and of a series without names and points, in bytes, with the slack of
+/// their maps.
 const SERVICE_SIZE: usize = 1280;
 const SERIES_SIZE: usize = 320;
 
@@ -56,7 +58,8 @@ pub(super) struct Source {
     pub(super) instance: Option<(String, String)>,
 }
 
-/// Numbers of calls. They have fractions because a summary is divided among the steps that it covers.
+/// Numbers of calls. They have fractions because a summary is divided among the steps that it
+/// covers.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sample {
     pub(super) calls: f32,
@@ -86,10 +89,20 @@ impl Default for Timelines {
 impl Timelines {
     fn new(term: u64, size_max: usize) -> Self {
         let services = BTreeMap::new();
-        Self { term, origin: None, interval: Duration::ZERO, services, size: 0, size_max, swept: 0, dropped_before: 0 }
+        Self {
+            term,
+            origin: None,
+            interval: Duration::ZERO,
+            services,
+            size: 0,
+            size_max,
+            swept: 0,
+            dropped_before: 0,
+        }
     }
 
-    /// Starts again in a new term: the time under another leader would look like a time without calls.
+    /// Starts again in a new term: the time under another leader would look like a time without
+    /// calls.
     pub fn in_term(&mut self, term: u64) -> &mut Self {
         if term > self.term {
             *self = Self::new(term, self.size_max);
@@ -103,8 +116,12 @@ impl Timelines {
         let begun = now.checked_sub(period.min(PERIOD_COUNTED)).unwrap_or(now);
         let origin = *self.origin.get_or_insert(begun);
         let (from, to) = (begun.duration_since(origin), now.duration_since(origin));
-        let share = |step: u32| (to.min(STEP * (step + 1)) - from.max(STEP * step)).div_duration_f32(period);
-        let shares: Vec<_> = (step_at(from)..=step_at(to)).map(|step| (step, share(step))).collect();
+        let share = |step: u32| {
+            (to.min(STEP * (step + 1)) - from.max(STEP * step)).div_duration_f32(period)
+        };
+        let shares: Vec<_> = (step_at(from)..=step_at(to))
+            .map(|step| (step, share(step)))
+            .collect();
         self.interval = interval;
         if step_at(to) > self.swept {
             self.swept = step_at(to);
@@ -118,8 +135,14 @@ impl Timelines {
     /// The last hour of a service, or as much of it as is known.
     #[must_use]
     pub fn window(&self, service: &str, now: Instant) -> Window {
-        let Some(origin) = self.origin else { return Window::default() };
-        let timeline = self.services.get(&service.to_ascii_lowercase()).cloned().unwrap_or_else(|| self.empty());
+        let Some(origin) = self.origin else {
+            return Window::default();
+        };
+        let timeline = self
+            .services
+            .get(&service.to_ascii_lowercase())
+            .cloned()
+            .unwrap_or_else(|| self.empty());
         let elapsed = now.duration_since(origin);
         let end = step_at(elapsed.saturating_sub(self.interval));
         let hour_ago = end.saturating_sub(STEPS);
@@ -134,7 +157,10 @@ impl Timelines {
     }
 
     fn empty(&self) -> Arc<Timeline> {
-        Arc::new(Timeline { series: BTreeMap::new(), first: self.dropped_before })
+        Arc::new(Timeline {
+            series: BTreeMap::new(),
+            first: self.dropped_before,
+        })
     }
 
     fn add_calls(&mut self, caller: &str, calls: &ServiceCalls, shares: &[(u32, f32)]) {
@@ -150,13 +176,15 @@ impl Timelines {
                 Vec::new()
             });
             for &(step, share) in shares {
-                let at = points.binary_search_by_key(&step, |(step, _)| *step).unwrap_or_else(|at| {
-                    // Doubling the capacity would waste up to half of the bound.
-                    points.reserve_exact(1);
-                    points.insert(at, (step, Sample::default()));
-                    self.size += size_of::<(u32, Sample)>();
-                    at
-                });
+                let at = points
+                    .binary_search_by_key(&step, |(step, _)| *step)
+                    .unwrap_or_else(|at| {
+                        // Doubling the capacity would waste up to half of the bound.
+                        points.reserve_exact(1);
+                        points.insert(at, (step, Sample::default()));
+                        self.size += size_of::<(u32, Sample)>();
+                        at
+                    });
                 points[at].1.add(sample, share);
             }
         }
@@ -168,19 +196,32 @@ impl Timelines {
 
     /// Removes the steps before `first` from all services.
     fn sweep(&mut self, first: u32) {
-        self.services.retain(|_, timeline| Arc::make_mut(timeline).keep_from(first));
-        self.size = self.services.iter().map(|(name, timeline)| timeline.size(name)).sum();
+        self.services
+            .retain(|_, timeline| Arc::make_mut(timeline).keep_from(first));
+        self.size = self
+            .services
+            .iter()
+            .map(|(name, timeline)| timeline.size(name))
+            .sum();
     }
 
     /// Frees a sixteenth of the memory, so that few summaries pay for this pass over all services.
     fn make_room(&mut self) {
-        let mut largest: BinaryHeap<_> =
-            self.services.iter().map(|(name, timeline)| (timeline.size(name), name.clone())).collect();
+        let mut largest: BinaryHeap<_> = self
+            .services
+            .iter()
+            .map(|(name, timeline)| (timeline.size(name), name.clone()))
+            .collect();
         while self.size > self.size_max / 16 * 15
             && let Some((size, name)) = largest.pop()
             && let Some(timeline) = self.services.get_mut(&name).map(Arc::make_mut)
         {
-            let oldest = timeline.series.values().filter_map(|points| points.first()).map(|(step, _)| *step).min();
+            let oldest = timeline
+                .series
+                .values()
+                .filter_map(|points| points.first())
+                .map(|(step, _)| *step)
+                .min();
             timeline.first = timeline.first.max(oldest.unwrap_or_default() + 1);
             self.size -= size;
             if timeline.keep_from(timeline.first) {
@@ -207,22 +248,36 @@ impl Timeline {
     }
 
     fn size(&self, name: &str) -> usize {
-        let series = self.series.iter().map(|(source, points)| source.size() + size_of_val(points.as_slice()));
+        let series = self
+            .series
+            .iter()
+            .map(|(source, points)| source.size() + size_of_val(points.as_slice()));
         SERVICE_SIZE + name.len() + series.sum::<usize>()
     }
 }
 
 impl Source {
     fn size(&self) -> usize {
-        SERIES_SIZE + self.caller.len() + self.instance.as_ref().map_or(0, |(id, node)| id.len() + node.len())
+        SERIES_SIZE
+            + self.caller.len()
+            + self
+                .instance
+                .as_ref()
+                .map_or(0, |(id, node)| id.len() + node.len())
     }
 }
 
 impl Sample {
     fn new(calls: u64, errors: u64, unanswered: u64, latency_us: Option<u32>) -> Self {
         let (calls, failed) = (calls as f32, errors.saturating_add(unanswered) as f32);
-        let (timed, total_ms) = latency_us.map_or((0.0, 0.0), |us| (calls, calls * us as f32 / 1000.0));
-        Self { calls, failed, timed, total_ms }
+        let (timed, total_ms) =
+            latency_us.map_or((0.0, 0.0), |us| (calls, calls * us as f32 / 1000.0));
+        Self {
+            calls,
+            failed,
+            timed,
+            total_ms,
+        }
     }
 
     /// Adds a share of another sample.
@@ -240,13 +295,31 @@ impl Sample {
 
 /// The sample of each instance, and that of the whole service.
 fn samples(caller: &str, calls: &ServiceCalls) -> Vec<(Source, Sample)> {
-    let source = |instance| Source { caller: caller.to_owned(), instance };
+    let source = |instance| Source {
+        caller: caller.to_owned(),
+        instance,
+    };
     let mut all = Sample::new(calls.calls, calls.errors, calls.unanswered, None);
     let mut samples = Vec::new();
     for endpoint in &calls.endpoints {
-        let sample = Sample::new(endpoint.calls, endpoint.errors, endpoint.unanswered, endpoint.latency_us);
-        all.add(Sample { calls: 0.0, failed: 0.0, ..sample }, 1.0);
-        samples.push((source(Some((endpoint.id.clone(), endpoint.node.clone()))), sample));
+        let sample = Sample::new(
+            endpoint.calls,
+            endpoint.errors,
+            endpoint.unanswered,
+            endpoint.latency_us,
+        );
+        all.add(
+            Sample {
+                calls: 0.0,
+                failed: 0.0,
+                ..sample
+            },
+            1.0,
+        );
+        samples.push((
+            source(Some((endpoint.id.clone(), endpoint.node.clone()))),
+            sample,
+        ));
     }
     samples.push((source(None), all));
     samples

@@ -69,7 +69,8 @@ struct InstanceLines {
 }
 
 impl TimelineReport {
-    /// Reports the calls of readable callers, and lists the instances on readable nodes that are selected by ID and node.
+    /// Reports the calls of readable callers, and lists the instances on readable nodes that are
+    /// selected by ID and node.
     pub fn new(
         window: &Window,
         now: SystemTime,
@@ -95,16 +96,30 @@ impl TimelineReport {
         }
         let mut instances: Vec<_> = instances.into_iter().collect();
         let latency = |sum: &Sample| sum.latency_ms().unwrap_or_default();
-        instances
-            .sort_by(|(_, (a, _)), (_, (b, _))| b.failed.total_cmp(&a.failed).then(latency(b).total_cmp(&latency(a))));
-        let listed = instances.iter().take(INSTANCES_MAX).map(|((id, node), (_, series))| InstanceLines {
-            id: (*id).clone(),
-            node: (*node).clone(),
-            lines: Lines::sum(series, &window.steps),
+        instances.sort_by(|(_, (a, _)), (_, (b, _))| {
+            b.failed
+                .total_cmp(&a.failed)
+                .then(latency(b).total_cmp(&latency(a)))
         });
-        let cause = if window.lacks_memory { ShortenedBy::Memory } else { ShortenedBy::Leader };
+        let listed = instances
+            .iter()
+            .take(INSTANCES_MAX)
+            .map(|((id, node), (_, series))| InstanceLines {
+                id: (*id).clone(),
+                node: (*node).clone(),
+                lines: Lines::sum(series, &window.steps),
+            });
+        let cause = if window.lacks_memory {
+            ShortenedBy::Memory
+        } else {
+            ShortenedBy::Leader
+        };
         Self {
-            start_ms: now.duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(window.age).as_millis() as u64,
+            start_ms: now
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .saturating_sub(window.age)
+                .as_millis() as u64,
             step_ms: STEP.as_millis() as u64,
             shortened_by: (!window.is_whole_hour).then_some(cause),
             total: Lines::sum(&total, &window.steps),
@@ -127,9 +142,15 @@ impl Lines {
             (calls > 0.0).then(|| rounded((sum.failed / calls).into()))
         };
         Self {
-            rate: sums.iter().map(|sum| rounded(f64::from(sum.calls) / STEP.as_secs_f64())).collect(),
+            rate: sums
+                .iter()
+                .map(|sum| rounded(f64::from(sum.calls) / STEP.as_secs_f64()))
+                .collect(),
             error_share: sums.iter().map(error_share).collect(),
-            latency_ms: sums.iter().map(|sum| sum.latency_ms().map(|ms| rounded(ms.into()))).collect(),
+            latency_ms: sums
+                .iter()
+                .map(|sum| sum.latency_ms().map(|ms| rounded(ms.into())))
+                .collect(),
         }
     }
 }

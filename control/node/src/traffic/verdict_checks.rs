@@ -1,7 +1,7 @@
 //! Publishes the leader's verdicts on instances, each as a passing check.
 //!
-//! A check reaches every reader with the instance, at any agent and in any datacenter. Since it passes, it changes
-//! nothing for DNS or for clients that do not know it.
+//! A check reaches every reader with the instance, at any agent and in any datacenter. Since it
+//! passes, it changes nothing for DNS or for clients that do not know it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use callboard_cluster::Cluster;
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CALLERS_VERDICT, CheckOwner};
-use callboard_proto::{Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{
+    Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
+};
 use callboard_registry::{Command, Missing, NodeUpdate, Registration, Registry};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -25,13 +27,21 @@ const ROUNDS: u32 = 10;
 const BATCH_MAX: usize = 256;
 
 /// Runs until `stop` is cancelled.
-pub async fn publish_verdicts(cluster: Cluster, table: Arc<Mutex<TrafficTable>>, stop: CancellationToken) {
-    cluster.while_leader(stop, || as_leader(&cluster, &table)).await;
+pub async fn publish_verdicts(
+    cluster: Cluster,
+    table: Arc<Mutex<TrafficTable>>,
+    stop: CancellationToken,
+) {
+    cluster
+        .while_leader(stop, || as_leader(&cluster, &table))
+        .await;
 }
 
 /// Whether an instance or its node has a critical check; maintenance counts as one.
 pub fn is_critical(registry: &Registry, node: &NodeName, id: &InstanceId) -> bool {
-    let mut checks = registry.checks_of(node, id).chain(registry.checks_of(node, &InstanceId::none()));
+    let mut checks = registry
+        .checks_of(node, id)
+        .chain(registry.checks_of(node, &InstanceId::none()));
     checks.any(|check| check.status == CheckStatus::Critical)
 }
 
@@ -51,8 +61,11 @@ async fn as_leader(cluster: &Cluster, table: &Mutex<TrafficTable>) {
         if rounds.next() == Some(ROUNDS * 6 - 1)
             && std::mem::replace(&mut searched, registry.checks_index()) != searched
         {
-            let found = registry.checks().filter(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
-            published.extend(found.map(|check| (check.node.to_string(), check.instance.to_string())));
+            let found = registry
+                .checks()
+                .filter(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
+            published
+                .extend(found.map(|check| (check.node.to_string(), check.instance.to_string())));
         }
         let wanted = verdicts.places();
         let mut commands = Vec::new();
@@ -69,15 +82,24 @@ async fn as_leader(cluster: &Cluster, table: &Mutex<TrafficTable>) {
         if !commands.is_empty()
             && let Err(error) = cluster.propose_as_leader(&commands).await
         {
-            warn!(error = &error as &dyn std::error::Error, "could not publish verdicts on instances; retrying");
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not publish verdicts on instances; retrying"
+            );
         }
     }
 }
 
 fn candidates(registry: &Registry, service: &str) -> Candidates {
-    let Ok(name) = ServiceName::parse(service) else { return Candidates { places: BTreeSet::new(), room: 0 } };
+    let Ok(name) = ServiceName::parse(service) else {
+        return Candidates {
+            places: BTreeSet::new(),
+            room: 0,
+        };
+    };
     let place = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
-        (!is_critical(registry, &node.name, &instance.id)).then(|| (node.name.to_string(), instance.id.to_string()))
+        (!is_critical(registry, &node.name, &instance.id))
+            .then(|| (node.name.to_string(), instance.id.to_string()))
     };
     let mut places: BTreeSet<Place> = registry.service(&name).filter_map(place).collect();
     let room = places.len() / 2;
@@ -95,7 +117,11 @@ fn change(registry: &Registry, (node, instance): &Place, is_wanted: bool) -> Opt
     }
     if !is_wanted {
         info!(%node, %instance, "the verdict on an instance has ended; it gets its calls again");
-        return Some(Command::DeregisterCheck { node, id, missing: Missing::Ignore });
+        return Some(Command::DeregisterCheck {
+            node,
+            id,
+            missing: Missing::Ignore,
+        });
     }
     warn!(%node, %instance, "several callers fail at an instance; all callers will avoid it");
     let mut check = Check {
@@ -104,7 +130,8 @@ fn change(registry: &Registry, (node, instance): &Place, is_wanted: bool) -> Opt
         name: "Avoided by callers".into(),
         status: CheckStatus::Passing,
         notes: "".into(),
-        output: "Several callers fail here and succeed at other instances. This ends by itself.".into(),
+        output: "Several callers fail here and succeed at other instances. This ends by itself."
+            .into(),
         instance,
         service: ServiceName::none(),
         service_tags: Default::default(),
@@ -118,10 +145,16 @@ fn change(registry: &Registry, (node, instance): &Place, is_wanted: bool) -> Opt
     // Agents of every release leave such a check alone.
     check.set_of_application();
     Some(Command::Register(Box::new(Registration {
-        node: Node { name: node, ..Node::default() },
+        node: Node {
+            name: node,
+            ..Node::default()
+        },
         node_update: NodeUpdate::Skip,
         instance: None,
-        checks: vec![NewCheck { check, status_given: true }],
+        checks: vec![NewCheck {
+            check,
+            status_given: true,
+        }],
         checks_replace: false,
     })))
 }

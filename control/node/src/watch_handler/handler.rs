@@ -54,10 +54,13 @@ impl Handler {
         stop: &CancellationToken,
     ) -> Result<Option<String>, HandlerError> {
         match self {
-            Handler::Program { words, by_shell } => run_program(words, *by_shell, change, stop).await,
-            Handler::Http { request, timeout } => {
-                stop.run_until_cancelled(send(request.clone(), *timeout, change, context)).await.transpose()
+            Handler::Program { words, by_shell } => {
+                run_program(words, *by_shell, change, stop).await
             }
+            Handler::Http { request, timeout } => stop
+                .run_until_cancelled(send(request.clone(), *timeout, change, context))
+                .await
+                .transpose(),
         }
     }
 }
@@ -88,7 +91,9 @@ async fn run_program(
     let output = String::from_utf8_lossy(&output).trim_end().to_owned();
     match status.success() {
         true => Ok(Some(output)),
-        false => Err(HandlerError::Failed(format!("{status}; output: {output:?}"))),
+        false => Err(HandlerError::Failed(format!(
+            "{status}; output: {output:?}"
+        ))),
     }
 }
 
@@ -100,9 +105,17 @@ async fn send(
     context: &Context,
 ) -> Result<String, HandlerError> {
     request.body = change.line().into();
-    request.header.push((INDEX.into(), change.index.to_string().into()));
-    if !request.header.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type")) {
-        request.header.push(("content-type".into(), "application/json".into()));
+    request
+        .header
+        .push((INDEX.into(), change.index.to_string().into()));
+    if !request
+        .header
+        .iter()
+        .any(|(name, _)| name.eq_ignore_ascii_case("content-type"))
+    {
+        request
+            .header
+            .push(("content-type".into(), "application/json".into()));
     }
     // The URL of a webhook is often its secret, so it stays out of the log.
     let url = format!(" {}", request.url);
@@ -117,5 +130,9 @@ async fn send(
     };
     let report = probe(&definition, context).await;
     let output = one_line(&report.output.replace(&url, "")).into_owned();
-    if report.status == CheckStatus::Passing { Ok(output) } else { Err(HandlerError::Failed(output)) }
+    if report.status == CheckStatus::Passing {
+        Ok(output)
+    } else {
+        Err(HandlerError::Failed(output))
+    }
 }

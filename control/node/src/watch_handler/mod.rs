@@ -1,7 +1,9 @@
-//! Watches that run a handler for each change: the key `watches` of the configuration, and the command `watch`.
+//! Watches that run a handler for each change: the key `watches` of the configuration, and the
+//! command `watch`.
 //!
-//! Both use `query`, the blocking query of each type, and `progress`, which decides what counts as a change. `handler`
-//! runs the programs and sends the HTTP requests of the watches in the configuration.
+//! Both use `query`, the blocking query of each type, and `progress`, which decides what counts as
+//! a change. `handler` runs the programs and sends the HTTP requests of the watches in the
+//! configuration.
 
 mod definition;
 mod handler;

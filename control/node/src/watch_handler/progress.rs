@@ -1,7 +1,7 @@
 //! Decides which results of a watch's query are changes, and when to ask again. Pure.
 //!
-//! As with Consul's clients, the first request has no index, a lower index restarts the query, and an unchanged index or
-//! result is no change.
+//! As with Consul's clients, the first request has no index, a lower index restarts the query, and
+//! an unchanged index or result is no change.
 
 use std::time::Duration;
 
@@ -26,7 +26,11 @@ pub struct Progress {
 impl Progress {
     /// The progress of a watch that has no result yet.
     pub fn new(kind: Type) -> Progress {
-        Progress { kind, index: 0, value: None }
+        Progress {
+            kind,
+            index: 0,
+            value: None,
+        }
     }
 
     /// The index for the next request; 0 for none.
@@ -34,18 +38,25 @@ impl Progress {
         self.index
     }
 
-    /// Stores a result, and returns it if it is a change. Of events, only the new ones are returned.
+    /// Stores a result, and returns it if it is a change. Of events, only the new ones are
+    /// returned.
     pub fn advance(&mut self, mut found: Found) -> Option<Found> {
         if found.index == self.index {
             return None;
         }
         // A lower index means that the registry was restored: start again.
-        self.index = if found.index < self.index { 0 } else { found.index };
+        self.index = if found.index < self.index {
+            0
+        } else {
+            found.index
+        };
         if self.value.as_ref() == Some(&found.value) {
             return None;
         }
         let before = self.value.replace(found.value.clone());
-        if let (Type::Event, Some(Value::Array(known)), Value::Array(events)) = (self.kind, before, &mut found.value) {
+        if let (Type::Event, Some(Value::Array(known)), Value::Array(events)) =
+            (self.kind, before, &mut found.value)
+        {
             events.retain(|event| known.iter().all(|old| old["ID"] != event["ID"]));
             if events.is_empty() {
                 return None;
@@ -57,7 +68,9 @@ impl Progress {
 
 /// The pause after a number of consecutive failures.
 pub fn pause(failures: u32) -> Duration {
-    RETRY.saturating_mul(failures.saturating_mul(failures)).min(RETRY_MAX)
+    RETRY
+        .saturating_mul(failures.saturating_mul(failures))
+        .min(RETRY_MAX)
 }
 
 #[cfg(test)]
@@ -69,8 +82,17 @@ mod tests {
     #[test]
     fn only_changes_are_reported() {
         let mut progress = Progress::new(Type::Key);
-        let mut advance =
-            |index: u64, value: u64| (progress.advance(Found { index, value: json!(value) }).is_some(), progress.index);
+        let mut advance = |index: u64, value: u64| {
+            (
+                progress
+                    .advance(Found {
+                        index,
+                        value: json!(value),
+                    })
+                    .is_some(),
+                progress.index,
+            )
+        };
         assert_eq!(advance(5, 1), (true, 5));
         assert_eq!(advance(5, 2), (false, 5), "the time was over");
         assert_eq!(advance(7, 1), (false, 7), "a change of another key");
@@ -83,7 +105,14 @@ mod tests {
     fn each_event_is_reported_once() {
         let events = |ids: &str| ids.chars().map(|id| json!({"ID": id})).collect::<Value>();
         let mut progress = Progress::new(Type::Event);
-        let mut advance = |index, ids| progress.advance(Found { index, value: events(ids) }).map(|found| found.value);
+        let mut advance = |index, ids| {
+            progress
+                .advance(Found {
+                    index,
+                    value: events(ids),
+                })
+                .map(|found| found.value)
+        };
         // The index of events is a hash.
         assert_eq!(advance(50, "a"), Some(events("a")));
         assert_eq!(advance(20, "abc"), Some(events("bc")));
@@ -94,7 +123,9 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_three_minutes() {
-        let seconds: Vec<u64> = [1, 2, 3, 6, 7, 70_000].map(|failures| pause(failures).as_secs()).to_vec();
+        let seconds: Vec<u64> = [1, 2, 3, 6, 7, 70_000]
+            .map(|failures| pause(failures).as_secs())
+            .to_vec();
         assert_eq!(seconds, [5, 20, 45, 180, 180, 180]);
     }
 }

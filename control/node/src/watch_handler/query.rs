@@ -51,12 +51,21 @@ impl Found {
 impl Type {
     /// Whether a response with this status is a result. A missing key is one.
     pub fn is_result(self, status: StatusCode) -> bool {
-        status.is_success() || (status == StatusCode::NOT_FOUND && matches!(self, Type::Key | Type::Keyprefix))
+        status.is_success()
+            || (status == StatusCode::NOT_FOUND && matches!(self, Type::Key | Type::Keyprefix))
     }
 
     /// Decodes a response that is a result.
-    pub fn decode(self, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> serde_json::Result<Found> {
-        let index = headers.get(INDEX).and_then(|value| value.to_str().ok()?.parse().ok()).filter(|index| *index > 0);
+    pub fn decode(
+        self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> serde_json::Result<Found> {
+        let index = headers
+            .get(INDEX)
+            .and_then(|value| value.to_str().ok()?.parse().ok())
+            .filter(|index| *index > 0);
         let index = index.ok_or_else(|| serde_json::Error::custom("the response has no index"))?;
         let value = match self {
             _ if status == StatusCode::NOT_FOUND => Value::Null,
@@ -117,24 +126,38 @@ impl Query {
         let filter = self.filter.as_deref();
         Ok(match self.kind {
             Type::Key => key_target(needed("key", self.key.as_ref())?),
-            Type::Keyprefix => key_target(needed("prefix", self.prefix.as_ref())?).flag("recurse", true),
+            Type::Keyprefix => {
+                key_target(needed("prefix", self.prefix.as_ref())?).flag("recurse", true)
+            }
             Type::Services => Target::new("/v1/catalog/services").maybe("filter", filter),
             Type::Nodes => Target::new("/v1/catalog/nodes").maybe("filter", filter),
             Type::Service => {
-                let target = Target::of("/v1/health/service/", needed("service", self.service.as_ref())?);
-                let target = self.tag.iter().fold(target, |target, tag| target.parameter("tag", tag));
-                target.parameter_if("passing", "1", self.passingonly).maybe("filter", filter)
+                let target = Target::of(
+                    "/v1/health/service/",
+                    needed("service", self.service.as_ref())?,
+                );
+                let target = self
+                    .tag
+                    .iter()
+                    .fold(target, |target, tag| target.parameter("tag", tag));
+                target
+                    .parameter_if("passing", "1", self.passingonly)
+                    .maybe("filter", filter)
             }
             Type::Checks => match (&self.service, &self.state) {
                 (Some(_), Some(_)) => return Err(QueryError::ServiceAndState),
-                (Some(service), None) => Target::of("/v1/health/checks/", service).maybe("filter", filter),
-                (None, state) => {
-                    Target::of("/v1/health/state/", state.as_deref().unwrap_or("any")).maybe("filter", filter)
+                (Some(service), None) => {
+                    Target::of("/v1/health/checks/", service).maybe("filter", filter)
                 }
+                (None, state) => Target::of("/v1/health/state/", state.as_deref().unwrap_or("any"))
+                    .maybe("filter", filter),
             },
             Type::Event => Target::new("/v1/event/list").maybe("name", self.name.as_deref()),
             Type::ConnectRoots => Target::new("/v1/agent/connect/ca/roots"),
-            Type::ConnectLeaf => Target::of("/v1/agent/connect/ca/leaf/", needed("service", self.service.as_ref())?),
+            Type::ConnectLeaf => Target::of(
+                "/v1/agent/connect/ca/leaf/",
+                needed("service", self.service.as_ref())?,
+            ),
         })
     }
 
@@ -143,19 +166,33 @@ impl Query {
         let parameters: [(&str, bool, &[Type]); 8] = [
             ("key", self.key.is_some(), &[Type::Key]),
             ("prefix", self.prefix.is_some(), &[Type::Keyprefix]),
-            ("service", self.service.is_some(), &[Type::Service, Type::Checks, Type::ConnectLeaf]),
+            (
+                "service",
+                self.service.is_some(),
+                &[Type::Service, Type::Checks, Type::ConnectLeaf],
+            ),
             ("tag", !self.tag.is_empty(), &[Type::Service]),
             ("passingonly", self.passingonly, &[Type::Service]),
             ("state", self.state.is_some(), &[Type::Checks]),
             ("name", self.name.is_some(), &[Type::Event]),
-            ("filter", self.filter.is_some(), &[Type::Services, Type::Nodes, Type::Service, Type::Checks]),
+            (
+                "filter",
+                self.filter.is_some(),
+                &[Type::Services, Type::Nodes, Type::Service, Type::Checks],
+            ),
         ];
-        parameters.into_iter().find(|(_, is_set, types)| *is_set && !types.contains(&self.kind)).map(|(name, ..)| name)
+        parameters
+            .into_iter()
+            .find(|(_, is_set, types)| *is_set && !types.contains(&self.kind))
+            .map(|(name, ..)| name)
     }
 }
 
 fn needed<'a>(name: &'static str, value: Option<&'a String>) -> Result<&'a str, QueryError> {
-    value.map(String::as_str).filter(|text| !text.is_empty()).ok_or(QueryError::Missing(name))
+    value
+        .map(String::as_str)
+        .filter(|text| !text.is_empty())
+        .ok_or(QueryError::Missing(name))
 }
 
 /// Consul's handlers get `Session` also when it is empty.
@@ -165,7 +202,10 @@ fn keys(body: &[u8]) -> serde_json::Result<Vec<Value>> {
         shown["Session"] = json!(key.session);
         shown
     };
-    Ok(serde_json::from_slice::<Vec<KvShown>>(body)?.iter().map(with_session).collect())
+    Ok(serde_json::from_slice::<Vec<KvShown>>(body)?
+        .iter()
+        .map(with_session)
+        .collect())
 }
 
 /// A leading slash is no part of the key, so that the prefix `/` stands for all keys.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use callboard_proto::Index;
-use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow, PolicyRow, RoleRow, SecretHash, TokenRow};
+use callboard_proto::acl::rows::{
+    AuthMethodRow, BindingRuleRow, PolicyRow, RoleRow, SecretHash, TokenRow,
+};
 
 use crate::command::Hidden;
 use crate::state::Registry;
@@ -43,7 +45,8 @@ impl Registry {
     /// A policy, by name.
     #[must_use]
     pub fn acl_policy_named(&self, name: &str) -> Option<&Arc<PolicyRow>> {
-        self.acl_policies().find(|policy| policy.name.eq_ignore_ascii_case(name))
+        self.acl_policies()
+            .find(|policy| policy.name.eq_ignore_ascii_case(name))
     }
 
     /// All policies, by id.
@@ -60,7 +63,8 @@ impl Registry {
     /// A role, by name.
     #[must_use]
     pub fn acl_role_named(&self, name: &str) -> Option<&Arc<RoleRow>> {
-        self.acl_roles().find(|role| role.name.eq_ignore_ascii_case(name))
+        self.acl_roles()
+            .find(|role| role.name.eq_ignore_ascii_case(name))
     }
 
     /// All roles, by id.

@@ -19,7 +19,11 @@ impl Registry {
     /// Applies a write to access control. A refused one has changed nothing.
     pub(crate) fn write_acl(&mut self, command: AclCommand, change: &mut Change<'_>) -> Outcome {
         let done = match command {
-            AclCommand::Seed { policies, anonymous, management } => {
+            AclCommand::Seed {
+                policies,
+                anonymous,
+                management,
+            } => {
                 self.acl_seed(policies, *anonymous, management, change);
                 Ok(())
             }
@@ -30,15 +34,24 @@ impl Registry {
             AclCommand::PolicyDelete { id } => self.acl_delete_policy(&id, change),
             AclCommand::RolePut { role, write } => self.acl_put_role(*role, write, change),
             AclCommand::RoleDelete { id } => self.acl_delete_role(&id, change),
-            AclCommand::AuthMethodPut { method, write } => self.acl_put_method(*method, write, change),
+            AclCommand::AuthMethodPut { method, write } => {
+                self.acl_put_method(*method, write, change)
+            }
             AclCommand::AuthMethodDelete { name } => self.acl_delete_method(&name, change),
             AclCommand::BindingRulePut { rule, write } => self.acl_put_rule(*rule, write, change),
             AclCommand::BindingRuleDelete { id } => self.acl_delete_rule(&id, change),
             AclCommand::WithSecrets { write, secrets } => {
                 let outcome = self.write_acl(write.into(), change);
-                let is_new =
-                    |accessor: &Text| self.acl.tokens.get(accessor).is_some_and(|row| row.created == change.at);
-                let secrets: Vec<_> = secrets.into_iter().filter(|(accessor, _)| is_new(accessor)).collect();
+                let is_new = |accessor: &Text| {
+                    self.acl
+                        .tokens
+                        .get(accessor)
+                        .is_some_and(|row| row.created == change.at)
+                };
+                let secrets: Vec<_> = secrets
+                    .into_iter()
+                    .filter(|(accessor, _)| is_new(accessor))
+                    .collect();
                 self.acl.secrets.extend(secrets);
                 return outcome;
             }
@@ -64,8 +77,11 @@ impl Registry {
     ) {
         for policy in policies {
             let known = self.acl.policies.get(&policy.id);
-            let same = known.is_some_and(|known| known.rules == policy.rules && known.name == policy.name);
-            let taken = self.acl_policy_named(&policy.name).is_some_and(|other| other.id != policy.id);
+            let same =
+                known.is_some_and(|known| known.rules == policy.rules && known.name == policy.name);
+            let taken = self
+                .acl_policy_named(&policy.name)
+                .is_some_and(|other| other.id != policy.id);
             if !same && !taken {
                 self.acl_store_policy(policy, change);
             }
@@ -83,7 +99,12 @@ impl Registry {
         }
     }
 
-    fn acl_bootstrap(&mut self, token: TokenRow, reset: Option<Index>, change: &mut Change<'_>) -> Done {
+    fn acl_bootstrap(
+        &mut self,
+        token: TokenRow,
+        reset: Option<Index>,
+        change: &mut Change<'_>,
+    ) -> Done {
         let before = self.acl.changed.bootstrapped;
         if before != Index::ZERO && reset != Some(before) {
             return Err(AclRefusal::Bootstrapped(before));
@@ -96,7 +117,10 @@ impl Registry {
 
     /// Checks that every referenced row exists.
     fn acl_linked(&self, sources: &Sources, roles: &[Text]) -> Done {
-        let policy = sources.policies.iter().find(|id| !self.acl.policies.contains_key(*id));
+        let policy = sources
+            .policies
+            .iter()
+            .find(|id| !self.acl.policies.contains_key(*id));
         let role = roles.iter().find(|id| !self.acl.roles.contains_key(*id));
         match (policy, role) {
             (Some(id), _) => Err(AclRefusal::NoPolicy(id.clone())),
@@ -120,9 +144,17 @@ impl Registry {
 
     fn acl_insert(&mut self, token: TokenRow, change: &mut Change<'_>) {
         let at = self.acl_touch(AclTopic::Tokens, change);
-        let token = TokenRow { created: at, modified: at, ..token };
-        self.acl.by_secret.insert(token.secret, token.accessor.clone());
-        self.acl.tokens.insert(token.accessor.clone(), Arc::new(token));
+        let token = TokenRow {
+            created: at,
+            modified: at,
+            ..token
+        };
+        self.acl
+            .by_secret
+            .insert(token.secret, token.accessor.clone());
+        self.acl
+            .tokens
+            .insert(token.accessor.clone(), Arc::new(token));
     }
 
     fn acl_put_token(&mut self, token: TokenRow, write: Write, change: &mut Change<'_>) -> Done {
@@ -131,7 +163,11 @@ impl Registry {
             self.acl_insert(token, change);
             return Ok(());
         }
-        let known = self.acl.tokens.get(&token.accessor).ok_or(AclRefusal::NoToken)?;
+        let known = self
+            .acl
+            .tokens
+            .get(&token.accessor)
+            .ok_or(AclRefusal::NoToken)?;
         self.acl_linked(&token.sources, &token.roles)?;
         let token = TokenRow {
             secret: known.secret,
@@ -145,12 +181,19 @@ impl Registry {
         };
         if **known != token {
             let modified = self.acl_touch(AclTopic::Tokens, change);
-            self.acl.tokens.insert(token.accessor.clone(), Arc::new(TokenRow { modified, ..token }));
+            self.acl.tokens.insert(
+                token.accessor.clone(),
+                Arc::new(TokenRow { modified, ..token }),
+            );
         }
         Ok(())
     }
 
-    pub(crate) fn acl_delete_tokens(&mut self, accessors: &[Text], change: &mut Change<'_>) -> Done {
+    pub(crate) fn acl_delete_tokens(
+        &mut self,
+        accessors: &[Text],
+        change: &mut Change<'_>,
+    ) -> Done {
         if accessors.iter().any(|accessor| &**accessor == ANONYMOUS) {
             return Err(AclRefusal::Anonymous);
         }
@@ -165,18 +208,38 @@ impl Registry {
     }
 
     fn acl_put_policy(&mut self, policy: PolicyRow, write: Write, change: &mut Change<'_>) -> Done {
-        let named = self.acl_policy_named(&policy.name).is_some_and(|other| other.id != policy.id);
+        let named = self
+            .acl_policy_named(&policy.name)
+            .is_some_and(|other| other.id != policy.id);
         if named {
-            return Err(AclRefusal::NameInUse { kind: "Policy".into(), name: policy.name });
+            return Err(AclRefusal::NameInUse {
+                kind: "Policy".into(),
+                name: policy.name,
+            });
         }
         let known = self.acl.policies.get(&policy.id).cloned();
         let policy = match (&known, write) {
-            (Some(_), Write::Create) => return Err(AclRefusal::IdInUse { kind: "Policy".into(), id: policy.id }),
-            (None, Write::Update) => return Err(AclRefusal::NoPolicy(policy.id)),
-            (Some(known), _) if is_builtin(&known.id) && (known.rules != policy.rules || known.name != policy.name) => {
-                return Err(AclRefusal::Builtin { what: "Changing the Rules of".into(), name: known.name.clone() });
+            (Some(_), Write::Create) => {
+                return Err(AclRefusal::IdInUse {
+                    kind: "Policy".into(),
+                    id: policy.id,
+                });
             }
-            (Some(known), _) => PolicyRow { created: known.created, modified: known.modified, ..policy },
+            (None, Write::Update) => return Err(AclRefusal::NoPolicy(policy.id)),
+            (Some(known), _)
+                if is_builtin(&known.id)
+                    && (known.rules != policy.rules || known.name != policy.name) =>
+            {
+                return Err(AclRefusal::Builtin {
+                    what: "Changing the Rules of".into(),
+                    name: known.name.clone(),
+                });
+            }
+            (Some(known), _) => PolicyRow {
+                created: known.created,
+                modified: known.modified,
+                ..policy
+            },
             (None, _) => policy,
         };
         if known.as_deref() == Some(&policy) {
@@ -190,17 +253,35 @@ impl Registry {
     pub(crate) fn acl_store_policy(&mut self, policy: PolicyRow, change: &mut Change<'_>) {
         let modified = self.acl_touch(AclTopic::Policies, change);
         let known = self.acl.policies.get(&policy.id).cloned();
-        if known.as_ref().is_some_and(|known| known.name != policy.name) {
+        if known
+            .as_ref()
+            .is_some_and(|known| known.name != policy.name)
+        {
             self.acl_renamed(|sources, _| sources.policies.contains(&policy.id), change);
         }
         let created = known.map_or(modified, |known| known.created);
-        self.acl.policies.insert(policy.id.clone(), Arc::new(PolicyRow { created, modified, ..policy }));
+        self.acl.policies.insert(
+            policy.id.clone(),
+            Arc::new(PolicyRow {
+                created,
+                modified,
+                ..policy
+            }),
+        );
     }
 
     /// Rows that show the name change with it.
     fn acl_renamed(&mut self, shows: impl Fn(&Sources, &[Text]) -> bool, change: &mut Change<'_>) {
-        let tokens = self.acl.tokens.values().any(|token| shows(&token.sources, &token.roles));
-        let roles = self.acl.roles.values().any(|role| shows(&role.sources, &[]));
+        let tokens = self
+            .acl
+            .tokens
+            .values()
+            .any(|token| shows(&token.sources, &token.roles));
+        let roles = self
+            .acl
+            .roles
+            .values()
+            .any(|role| shows(&role.sources, &[]));
         if tokens {
             self.acl_touch(AclTopic::Tokens, change);
         }
@@ -210,19 +291,34 @@ impl Registry {
     }
 
     pub(crate) fn acl_delete_policy(&mut self, id: &Text, change: &mut Change<'_>) -> Done {
-        let Some(known) = self.acl.policies.get(id) else { return Ok(()) };
+        let Some(known) = self.acl.policies.get(id) else {
+            return Ok(());
+        };
         if is_builtin(id) {
-            return Err(AclRefusal::Builtin { what: "Delete operation on".into(), name: known.name.clone() });
+            return Err(AclRefusal::Builtin {
+                what: "Delete operation on".into(),
+                name: known.name.clone(),
+            });
         }
         self.acl.policies.remove(id);
         self.acl_touch(AclTopic::Policies, change);
-        let roles: Vec<_> = self.acl_roles().filter(|role| role.sources.policies.contains(id)).cloned().collect();
+        let roles: Vec<_> = self
+            .acl_roles()
+            .filter(|role| role.sources.policies.contains(id))
+            .cloned()
+            .collect();
         for role in roles {
-            let mut role = RoleRow { modified: self.acl_touch(AclTopic::Roles, change), ..(*role).clone() };
+            let mut role = RoleRow {
+                modified: self.acl_touch(AclTopic::Roles, change),
+                ..(*role).clone()
+            };
             role.sources.policies.retain(|linked| linked != id);
             self.acl.roles.insert(role.id.clone(), Arc::new(role));
         }
-        self.acl_unlink(|token| token.sources.policies.retain(|linked| linked != id), change);
+        self.acl_unlink(
+            |token| token.sources.policies.retain(|linked| linked != id),
+            change,
+        );
         Ok(())
     }
 
@@ -234,21 +330,38 @@ impl Registry {
             unlink(&mut token);
             if token != *known {
                 token.modified = self.acl_touch(AclTopic::Tokens, change);
-                self.acl.tokens.insert(token.accessor.clone(), Arc::new(token));
+                self.acl
+                    .tokens
+                    .insert(token.accessor.clone(), Arc::new(token));
             }
         }
     }
 
     fn acl_put_role(&mut self, role: RoleRow, write: Write, change: &mut Change<'_>) -> Done {
-        if self.acl_role_named(&role.name).is_some_and(|other| other.id != role.id) {
-            return Err(AclRefusal::NameInUse { kind: "Role".into(), name: role.name });
+        if self
+            .acl_role_named(&role.name)
+            .is_some_and(|other| other.id != role.id)
+        {
+            return Err(AclRefusal::NameInUse {
+                kind: "Role".into(),
+                name: role.name,
+            });
         }
         self.acl_linked(&role.sources, &[])?;
         let known = self.acl.roles.get(&role.id).cloned();
         let role = match (&known, write) {
-            (Some(_), Write::Create) => return Err(AclRefusal::IdInUse { kind: "Role".into(), id: role.id }),
+            (Some(_), Write::Create) => {
+                return Err(AclRefusal::IdInUse {
+                    kind: "Role".into(),
+                    id: role.id,
+                });
+            }
             (None, Write::Update) => return Err(AclRefusal::NoRole(role.id)),
-            (Some(known), _) => RoleRow { created: known.created, modified: known.modified, ..role },
+            (Some(known), _) => RoleRow {
+                created: known.created,
+                modified: known.modified,
+                ..role
+            },
             (None, _) => role,
         };
         if known.as_deref() == Some(&role) {
@@ -257,10 +370,23 @@ impl Registry {
         let modified = self.acl_touch(AclTopic::Roles, change);
         let renamed = known.as_ref().is_some_and(|known| known.name != role.name);
         let created = known.map_or(modified, |known| known.created);
-        if renamed && self.acl.tokens.values().any(|token| token.roles.contains(&role.id)) {
+        if renamed
+            && self
+                .acl
+                .tokens
+                .values()
+                .any(|token| token.roles.contains(&role.id))
+        {
             self.acl_touch(AclTopic::Tokens, change);
         }
-        self.acl.roles.insert(role.id.clone(), Arc::new(RoleRow { created, modified, ..role }));
+        self.acl.roles.insert(
+            role.id.clone(),
+            Arc::new(RoleRow {
+                created,
+                modified,
+                ..role
+            }),
+        );
         Ok(())
     }
 
@@ -272,57 +398,104 @@ impl Registry {
         Ok(())
     }
 
-    fn acl_put_method(&mut self, method: AuthMethodRow, write: Write, change: &mut Change<'_>) -> Done {
+    fn acl_put_method(
+        &mut self,
+        method: AuthMethodRow,
+        write: Write,
+        change: &mut Change<'_>,
+    ) -> Done {
         let place = folded(&method.name);
         let known = self.acl.methods.get(&place).cloned();
         let method = match (&known, write) {
             (Some(_), Write::Create) => {
-                return Err(AclRefusal::NameInUse { kind: "AuthMethod".into(), name: method.name });
+                return Err(AclRefusal::NameInUse {
+                    kind: "AuthMethod".into(),
+                    name: method.name,
+                });
             }
             (None, Write::Update) => return Err(AclRefusal::NoAuthMethod(method.name)),
             (Some(known), _) if known.kind != method.kind => {
                 return Err(AclRefusal::AuthMethodType(known.kind.clone(), method.kind));
             }
-            (Some(known), _) => AuthMethodRow { created: known.created, modified: known.modified, ..method },
+            (Some(known), _) => AuthMethodRow {
+                created: known.created,
+                modified: known.modified,
+                ..method
+            },
             (None, _) => method,
         };
         if known.as_deref() != Some(&method) {
             let modified = self.acl_touch(AclTopic::AuthMethods, change);
             let created = known.map_or(modified, |known| known.created);
-            self.acl.methods.insert(place, Arc::new(AuthMethodRow { created, modified, ..method }));
+            self.acl.methods.insert(
+                place,
+                Arc::new(AuthMethodRow {
+                    created,
+                    modified,
+                    ..method
+                }),
+            );
         }
         Ok(())
     }
 
     fn acl_delete_method(&mut self, name: &Text, change: &mut Change<'_>) -> Done {
-        let Some(method) = self.acl.methods.remove(&folded(name)) else { return Ok(()) };
+        let Some(method) = self.acl.methods.remove(&folded(name)) else {
+            return Ok(());
+        };
         self.acl_touch(AclTopic::AuthMethods, change);
         let of_method = |other: &Text| other.eq_ignore_ascii_case(&method.name);
-        let rules: Vec<Text> =
-            self.acl_binding_rules().filter(|rule| of_method(&rule.auth_method)).map(|rule| rule.id.clone()).collect();
+        let rules: Vec<Text> = self
+            .acl_binding_rules()
+            .filter(|rule| of_method(&rule.auth_method))
+            .map(|rule| rule.id.clone())
+            .collect();
         for id in rules {
             self.acl_delete_rule(&id, change)?;
         }
-        let tokens = self.acl_tokens().filter(|token| of_method(&token.auth_method));
+        let tokens = self
+            .acl_tokens()
+            .filter(|token| of_method(&token.auth_method));
         let tokens: Vec<Text> = tokens.map(|token| token.accessor.clone()).collect();
         self.acl_delete_tokens(&tokens, change)
     }
 
-    fn acl_put_rule(&mut self, rule: BindingRuleRow, write: Write, change: &mut Change<'_>) -> Done {
+    fn acl_put_rule(
+        &mut self,
+        rule: BindingRuleRow,
+        write: Write,
+        change: &mut Change<'_>,
+    ) -> Done {
         if self.acl_auth_method(&rule.auth_method).is_none() {
             return Err(AclRefusal::NoAuthMethod(rule.auth_method));
         }
         let known = self.acl.rules.get(&rule.id).cloned();
         let rule = match (&known, write) {
-            (Some(_), Write::Create) => return Err(AclRefusal::IdInUse { kind: "BindingRule".into(), id: rule.id }),
+            (Some(_), Write::Create) => {
+                return Err(AclRefusal::IdInUse {
+                    kind: "BindingRule".into(),
+                    id: rule.id,
+                });
+            }
             (None, Write::Update) => return Err(AclRefusal::NoBindingRule(rule.id)),
-            (Some(known), _) => BindingRuleRow { created: known.created, modified: known.modified, ..rule },
+            (Some(known), _) => BindingRuleRow {
+                created: known.created,
+                modified: known.modified,
+                ..rule
+            },
             (None, _) => rule,
         };
         if known.as_deref() != Some(&rule) {
             let modified = self.acl_touch(AclTopic::BindingRules, change);
             let created = known.map_or(modified, |known| known.created);
-            self.acl.rules.insert(rule.id.clone(), Arc::new(BindingRuleRow { created, modified, ..rule }));
+            self.acl.rules.insert(
+                rule.id.clone(),
+                Arc::new(BindingRuleRow {
+                    created,
+                    modified,
+                    ..rule
+                }),
+            );
         }
         Ok(())
     }

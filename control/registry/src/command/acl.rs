@@ -1,10 +1,12 @@
 //! Writes to access control, and their refusals.
 //!
-//! A command contains complete rows, with ids, digests and times chosen by the proposer. Only references, names and
-//! immutable fields are checked against the present state.
+//! A command contains complete rows, with ids, digests and times chosen by the proposer. Only
+//! references, names and immutable fields are checked against the present state.
 
 use callboard_proto::Index;
-use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow, PolicyRow, RoleRow, SecretHash, TokenRow};
+use callboard_proto::acl::rows::{
+    AuthMethodRow, BindingRuleRow, PolicyRow, RoleRow, SecretHash, TokenRow,
+};
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
@@ -13,8 +15,8 @@ use super::connect::Hidden;
 /// A write to access control.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum AclCommand {
-    /// Creates missing built-in rows: policies, the anonymous token, and the configured management token, which then
-    /// counts as the bootstrap token.
+    /// Creates missing built-in rows: policies, the anonymous token, and the configured management
+    /// token, which then counts as the bootstrap token.
     Seed {
         /// The built-in policies.
         policies: Vec<PolicyRow>,
@@ -92,7 +94,8 @@ pub enum AclCommand {
     },
     /// Creates tokens whose secrets stay readable.
     WithSecrets {
-        /// The write. It is not an `AclCommand`, because a log entry must not be nested without a limit.
+        /// The write. It is not an `AclCommand`, because a log entry must not be nested without a
+        /// limit.
         write: NewTokens,
         /// Accessors and secrets. They are stored for tokens that this write creates.
         secrets: Vec<(Text, Hidden)>,
@@ -113,21 +116,36 @@ pub enum NewTokens {
 impl From<NewTokens> for AclCommand {
     fn from(write: NewTokens) -> AclCommand {
         match write {
-            NewTokens::Seed(policies, anonymous, management) => AclCommand::Seed { policies, anonymous, management },
+            NewTokens::Seed(policies, anonymous, management) => AclCommand::Seed {
+                policies,
+                anonymous,
+                management,
+            },
             NewTokens::Bootstrap(token, reset) => AclCommand::Bootstrap { token, reset },
-            NewTokens::Create(token) => AclCommand::TokenPut { token, write: Write::Create },
+            NewTokens::Create(token) => AclCommand::TokenPut {
+                token,
+                write: Write::Create,
+            },
         }
     }
 }
 
 impl AclCommand {
-    /// Adds the secrets of the tokens that this write creates, found by their hashes. Other writes stay as they are.
+    /// Adds the secrets of the tokens that this write creates, found by their hashes. Other writes
+    /// stay as they are.
     #[must_use]
     pub fn with_secrets(self, secrets: &[(SecretHash, &str)]) -> AclCommand {
         let write = match self {
-            AclCommand::Seed { policies, anonymous, management } => NewTokens::Seed(policies, anonymous, management),
+            AclCommand::Seed {
+                policies,
+                anonymous,
+                management,
+            } => NewTokens::Seed(policies, anonymous, management),
             AclCommand::Bootstrap { token, reset } => NewTokens::Bootstrap(token, reset),
-            AclCommand::TokenPut { token, write: Write::Create } => NewTokens::Create(token),
+            AclCommand::TokenPut {
+                token,
+                write: Write::Create,
+            } => NewTokens::Create(token),
             other => return other,
         };
         let tokens = match &write {
@@ -138,7 +156,11 @@ impl AclCommand {
             let (_, text) = secrets.iter().find(|(hash, _)| *hash == token.secret)?;
             Some((token.accessor.clone(), Hidden::new(text)))
         };
-        let secrets = tokens.into_iter().flatten().filter_map(|token| secret(token)).collect();
+        let secrets = tokens
+            .into_iter()
+            .flatten()
+            .filter_map(|token| secret(token))
+            .collect();
         AclCommand::WithSecrets { write, secrets }
     }
 }

@@ -6,19 +6,21 @@ use callboard_proto::Index;
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
-/// The settings of automatic server management, shared by all nodes. The first leader writes those of its
-/// configuration; afterwards only this row applies.
+/// The settings of automatic server management, shared by all nodes. The first leader writes those
+/// of its configuration; afterwards only this row applies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutopilotSettings {
     /// Whether failed servers are removed from the voters.
     pub cleanup: bool,
     /// The maximum time since the leader's last contact with a healthy server.
     pub contact_max: Duration,
-    /// The maximum number of log entries that a server may lag behind to be healthy and to become a voter.
+    /// The maximum number of log entries that a server may lag behind to be healthy and to become
+    /// a voter.
     pub trailing_max: u64,
     /// The minimum number of voters.
     pub voters_min: u64,
-    /// How long a server must be healthy before it becomes a voter, or have failed before it is removed.
+    /// How long a server must be healthy before it becomes a voter, or have failed before it is
+    /// removed.
     pub stabilization: Duration,
     /// Settings of Consul Enterprise; stored for clients that read them, without effect.
     pub commercial: CommercialSettings,

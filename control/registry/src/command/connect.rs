@@ -93,7 +93,8 @@ pub enum ConnectCommand {
         /// The settings.
         settings: CaSettings,
     },
-    /// Replaces the settings and optionally the active root, unless the CA has changed since `seen`.
+    /// Replaces the settings and optionally the active root, unless the CA has changed since
+    /// `seen`.
     Configure {
         /// The settings.
         settings: CaSettings,

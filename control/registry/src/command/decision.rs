@@ -16,7 +16,8 @@ pub struct DecisionCommand {
     pub verb: DecisionVerb,
 }
 
-/// A change of the decisions about one instance or node. To make a decision, the instance or node must be registered.
+/// A change of the decisions about one instance or node. To make a decision, the instance or node
+/// must be registered.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum DecisionVerb {
     /// Starts maintenance.

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::connect::{CaRoot, CaSettings, Hidden};
 
-/// Which datacenter is the primary. A datacenter has no such row until it shares its global entries with another.
+/// Which datacenter is the primary. A datacenter has no such row until it shares its global entries
+/// with another.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrimaryRow {
     /// Its name.
@@ -17,15 +18,18 @@ pub struct PrimaryRow {
     pub epoch: u64,
     /// A random secret of the datacenters that share their entries, made by the first primary.
     pub federation: Hidden,
-    /// The primary's [`global_index`](crate::Registry::global_index) up to which its entries have arrived.
+    /// The primary's [`global_index`](crate::Registry::global_index) up to which its entries have
+    /// arrived.
     pub replicated: Index,
 }
 
 impl PrimaryRow {
-    /// Whether this row is of a later promotion. Of two at the same time, the later name wins everywhere.
+    /// Whether this row is of a later promotion. Of two at the same time, the later name wins
+    /// everywhere.
     #[must_use]
     pub fn outranks(&self, other: &PrimaryRow) -> bool {
-        self.federation == other.federation && (self.epoch, &self.datacenter) > (other.epoch, &other.datacenter)
+        self.federation == other.federation
+            && (self.epoch, &self.datacenter) > (other.epoch, &other.datacenter)
     }
 }
 
@@ -51,7 +55,8 @@ pub enum GlobalRow {
     Policy(PolicyRow),
     /// A role.
     Role(RoleRow),
-    /// A token, with its secret if that is readable. It names no auth method, because those are not replicated.
+    /// A token, with its secret if that is readable. It names no auth method, because those are not
+    /// replicated.
     Token(Box<TokenRow>, Option<Hidden>),
     /// A config entry as JSON.
     Config(Text),
@@ -87,7 +92,8 @@ pub enum FactKey {
     Denied(Text, Text),
 }
 
-/// A statement that every datacenter can make, and that outlasts promotions and restores. Of two, the greater one applies.
+/// A statement that every datacenter can make, and that outlasts promotions and restores. Of two,
+/// the greater one applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fact {
     /// Higher than that of every fact that its datacenter knew.

@@ -15,8 +15,9 @@ pub enum KvCondition {
     Acquire {
         /// The session.
         session: Text,
-        /// The index of the state in which the proposer found no lock delay. If the key has changed since then, the
-        /// proposer must check again: the registry has no clock, and the lock may have been lost meanwhile.
+        /// The index of the state in which the proposer found no lock delay. If the key has
+        /// changed since then, the proposer must check again: the registry has no clock,
+        /// and the lock may have been lost meanwhile.
         seen: Index,
     },
     /// Releases the lock of a session.

@@ -6,7 +6,8 @@ use super::decision::DecisionCommand;
 use super::registration::Registration;
 use super::txn::TxnOp;
 
-/// A write that can replace a mesh instance. It is not a boxed command, so that decoding cannot recurse.
+/// A write that can replace a mesh instance. It is not a boxed command, so that decoding cannot
+/// recurse.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum MeshWrite {
     /// Registers a node, an instance and checks.

@@ -1,7 +1,8 @@
 //! Commands: the writes in the replicated log, and their results.
 //!
-//! A command contains everything that its effect depends on; the registry adds neither time nor random numbers. It was
-//! validated before it was proposed; whether it fits the present state is reported by its [`Outcome`].
+//! A command contains everything that its effect depends on; the registry adds neither time nor
+//! random numbers. It was validated before it was proposed; whether it fits the present state is
+//! reported by its [`Outcome`].
 
 mod acl;
 mod autopilot;
@@ -34,8 +35,8 @@ pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
-    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS,
-    entry_beginning, known_entry,
+    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, REPLICATION_COMMANDS,
+    RISING_INDEX_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
 };
 pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};

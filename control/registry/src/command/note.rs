@@ -1,7 +1,7 @@
 //! Notes: what the history needs to know besides a command.
 //!
-//! A note changes the history only: never an outcome, an index or another table. A release that ignores notes therefore
-//! reaches the same state otherwise.
+//! A note changes the history only: never an outcome, an index or another table. A release that
+//! ignores notes therefore reaches the same state otherwise.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,8 @@ pub enum Note {
         /// The leader's settings.
         limits: HistoryLimits,
     },
-    /// Removes all versions but the current one, without a trace. For clusters with servers of release 0.3.1.
+    /// Removes all versions but the current one, without a trace. For clusters with servers of
+    /// release 0.3.1.
     Purge {
         /// The key or config entry.
         subject: Subject,
@@ -67,7 +68,11 @@ pub struct HistoryLimits {
 
 impl Default for HistoryLimits {
     fn default() -> HistoryLimits {
-        HistoryLimits { versions: 20, age: Duration::from_secs(30 * 24 * 3600), bytes: 32 << 20 }
+        HistoryLimits {
+            versions: 20,
+            age: Duration::from_secs(30 * 24 * 3600),
+            bytes: 32 << 20,
+        }
     }
 }
 
@@ -105,18 +110,25 @@ impl Subject {
     /// The kind and the name, if this is a config entry.
     #[must_use]
     pub fn entry(&self) -> Option<(EntryKind, &str)> {
-        let Subject::Config(path) = self else { return None };
+        let Subject::Config(path) = self else {
+            return None;
+        };
         let (kind, name) = path.split_once('/')?;
         Some((kind.parse().ok()?, name))
     }
 
     /// The subject under which the purges of this one are kept. No config entry has its kind.
     pub(crate) fn of_purges(&self) -> Subject {
-        let kind = if matches!(self, Subject::Key(_)) { "purged-key" } else { "purged-entry" };
+        let kind = if matches!(self, Subject::Key(_)) {
+            "purged-key"
+        } else {
+            "purged-entry"
+        };
         Subject::Config(format!("{kind}/{}", self.name()).into())
     }
 
     pub(crate) fn starts_with(&self, prefix: &Subject) -> bool {
-        std::mem::discriminant(self) == std::mem::discriminant(prefix) && self.name().starts_with(&**prefix.name())
+        std::mem::discriminant(self) == std::mem::discriminant(prefix)
+            && self.name().starts_with(&**prefix.name())
     }
 }

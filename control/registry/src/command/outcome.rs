@@ -22,7 +22,8 @@ pub enum Outcome {
         /// The index of its issue.
         index: Index,
     },
-    /// The state has changed since the proposer read it. Nothing was written; the proposer must read it again.
+    /// The state has changed since the proposer read it. Nothing was written; the proposer must
+    /// read it again.
     Conflict,
     /// The command contradicts the present state. Nothing was written.
     Refused(Refusal),
@@ -34,7 +35,9 @@ pub enum Outcome {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The instance does not exist on the node.
-    #[error("Unknown service ID {0:?}. Ensure that the service ID is passed, not the service name.")]
+    #[error(
+        "Unknown service ID {0:?}. Ensure that the service ID is passed, not the service name."
+    )]
     UnknownInstance(InstanceId),
     /// The check does not exist on the node.
     #[error("Unknown check ID {0:?}. Ensure that the check ID is passed, not the check name.")]
@@ -50,7 +53,8 @@ pub enum Refusal {
     MissingNode,
     /// Another node has this name.
     #[error(
-        "failed inserting node: Error while renaming Node ID: {id:?}: Node name {name} is reserved by node {holder} with name {name} ({address})"
+        "failed inserting node: Error while renaming Node ID: {id:?}: Node name {name} is \
+         reserved by node {holder} with name {name} ({address})"
     )]
     NameReserved {
         /// The id of the registration.
@@ -76,7 +80,8 @@ pub enum Refusal {
     ConfigEntry(String),
     /// The limit of mesh roots is reached.
     #[error(
-        "the mesh already has {ROOTS_MAX} roots, the maximum; a root is removed when its certificates have expired"
+        "the mesh already has {ROOTS_MAX} roots, the maximum; a root is removed when its \
+         certificates have expired"
     )]
     TooManyRoots,
     /// The session does not exist.
@@ -97,8 +102,8 @@ pub enum Refusal {
     /// Applying the command failed because of an error in this program.
     #[error("the command cannot be applied; the log of the leader has the reason")]
     Inapplicable,
-    /// The leader did not propose the command, because the registry has reached its quota. Between nodes it is sent as
-    /// text, which every release reads.
+    /// The leader did not propose the command, because the registry has reached its quota. Between
+    /// nodes it is sent as text, which every release reads.
     #[error("{0}")]
     Quota(String),
 }

@@ -31,10 +31,15 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Records that an application keeps the instance and the checks registered, not the agent of the node.
+    /// Records that an application keeps the instance and the checks registered, not the agent of
+    /// the node.
     pub fn set_of_application(&mut self) {
-        self.instance.iter_mut().for_each(Instance::set_of_application);
-        self.checks.iter_mut().for_each(|new| new.check.set_of_application());
+        self.instance
+            .iter_mut()
+            .for_each(Instance::set_of_application);
+        self.checks
+            .iter_mut()
+            .for_each(|new| new.check.set_of_application());
     }
 }
 

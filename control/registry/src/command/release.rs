@@ -1,9 +1,10 @@
 //! Which release first reads a command.
 //!
-//! Members state the number of the newest commands that they read, and no command is written that another member does not
-//! know. In case one gets it nevertheless, for example a server that joins later, a log entry with a command that release
-//! 0.3.0 does not know begins with a mark and the name of the release that added the command: the member stops there. The
-//! mark belongs to the log; the numbers and names are here, beside the commands.
+//! Members state the number of the newest commands that they read, and no command is written that
+//! another member does not know. In case one gets it nevertheless, for example a server that joins
+//! later, a log entry with a command that release 0.3.0 does not know begins with a mark and the
+//! name of the release that added the command: the member stops there. The mark belongs to the log;
+//! the numbers and names are here, beside the commands.
 
 use super::restore::{RESTORE_RELEASED_MAX, RestoreCommand};
 use super::{AclCommand, Command};
@@ -20,13 +21,20 @@ pub const REPLICATION_COMMANDS: u32 = 4;
 pub const RISING_INDEX_COMMANDS: u32 = 5;
 /// The number of the newest commands that this release reads.
 pub const NEWEST_COMMANDS: u32 = RISING_INDEX_COMMANDS;
-/// The releases that added the commands, in the order of their numbers. Each number needs a name of its own: a member skips
-/// an entry that it cannot read if it knows the name. A new name is the version of the workspace, raised in the same
-/// change. Stored logs fix the first four names, although release 0.3.1 reads all of them.
-const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] =
-    [b"\x050.4.0", b"\x050.5.0", b"\x050.3.1", b"\x090.3.1+wan", b"\x050.6.0"];
+/// The releases that added the commands, in the order of their numbers. Each number needs a name of
+/// its own: a member skips an entry that it cannot read if it knows the name. A new name is the
+/// version of the workspace, raised in the same change. Stored logs fix the first four names,
+/// although release 0.3.1 reads all of them.
+const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [
+    b"\x050.4.0",
+    b"\x050.5.0",
+    b"\x050.3.1",
+    b"\x090.3.1+wan",
+    b"\x050.6.0",
+];
 
-/// The first bytes of an entry: its format, after the mark and the release's name if not every release can read it.
+/// The first bytes of an entry: its format, after the mark and the release's name if not every
+/// release can read it.
 #[must_use]
 pub fn entry_beginning(batch: &[Command], mark: &[u8], format: u8) -> Vec<u8> {
     match batch.iter().filter_map(number).max() {
@@ -35,10 +43,15 @@ pub fn entry_beginning(batch: &[Command], mark: &[u8], format: u8) -> Vec<u8> {
     }
 }
 
-/// An entry from its format on, if its mark names a release whose commands this one reads; otherwise the whole entry.
+/// An entry from its format on, if its mark names a release whose commands this one reads;
+/// otherwise the whole entry.
 #[must_use]
 pub fn known_entry<'e>(entry: &'e [u8], mark: &[u8]) -> &'e [u8] {
-    let known = |rest: &'e [u8]| RELEASES.iter().find_map(|release| rest.strip_prefix(*release));
+    let known = |rest: &'e [u8]| {
+        RELEASES
+            .iter()
+            .find_map(|release| rest.strip_prefix(*release))
+    };
     entry.strip_prefix(mark).and_then(known).unwrap_or(entry)
 }
 
@@ -50,9 +63,9 @@ fn number(command: &Command) -> Option<u32> {
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
         Command::Replicate(_) => Some(REPLICATION_COMMANDS),
         Command::Federate(_)
-        | Command::Restore(RestoreCommand::FinishAbove { .. } | RestoreCommand::FinishReviving { .. }) => {
-            Some(RISING_INDEX_COMMANDS)
-        }
+        | Command::Restore(
+            RestoreCommand::FinishAbove { .. } | RestoreCommand::FinishReviving { .. },
+        ) => Some(RISING_INDEX_COMMANDS),
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }
@@ -92,16 +105,31 @@ mod tests {
         let (mark, format) = (b"mark\0".as_slice(), 3);
         let plain = || seed(Some("s"));
         let readable = || Command::Acl(plain().with_secrets(&[(hash("s"), "s")]));
-        assert_eq!(entry_beginning(&[Command::Acl(plain())], mark, format), [format]);
+        assert_eq!(
+            entry_beginning(&[Command::Acl(plain())], mark, format),
+            [format]
+        );
         let beginning = entry_beginning(&[Command::Acl(plain()), readable()], mark, format);
         assert_eq!(beginning, b"mark\0\x050.4.0\x03");
         assert_eq!(known_entry(&beginning, mark), [format]);
-        let (node, instance, verb) = (NodeName::none(), InstanceId::none(), DecisionVerb::EndMaintenance);
-        let decision = Command::Decide(DecisionCommand { node, instance, verb });
+        let (node, instance, verb) = (
+            NodeName::none(),
+            InstanceId::none(),
+            DecisionVerb::EndMaintenance,
+        );
+        let decision = Command::Decide(DecisionCommand {
+            node,
+            instance,
+            verb,
+        });
         let beginning = entry_beginning(&[decision, readable()], mark, format);
         assert_eq!(beginning, b"mark\0\x050.5.0\x03");
         assert_eq!(known_entry(&beginning, mark), [format]);
-        let beginning = entry_beginning(&[Command::KeepAddresses(MeshWrite::Txn(Vec::new()))], mark, format);
+        let beginning = entry_beginning(
+            &[Command::KeepAddresses(MeshWrite::Txn(Vec::new()))],
+            mark,
+            format,
+        );
         assert_eq!(beginning, b"mark\0\x050.3.1\x03");
         assert_eq!(known_entry(&beginning, mark), [format]);
         let later = b"mark\0\x059.1.0\x03";
@@ -112,11 +140,18 @@ mod tests {
     #[test]
     fn no_entry_names_a_release_after_this_one() {
         let numbers = |version: &str| -> Vec<u32> {
-            version.split(['.', '+', '-']).take(3).map(|n| n.parse().unwrap()).collect()
+            version
+                .split(['.', '+', '-'])
+                .take(3)
+                .map(|n| n.parse().unwrap())
+                .collect()
         };
         for release in RELEASES {
             let name = str::from_utf8(&release[1..]).unwrap();
-            assert!(numbers(name) <= numbers(env!("CARGO_PKG_VERSION")), "raise the version to {name}");
+            assert!(
+                numbers(name) <= numbers(env!("CARGO_PKG_VERSION")),
+                "raise the version to {name}"
+            );
         }
     }
 }

@@ -41,7 +41,8 @@ pub enum RestoreCommand {
         /// The id of the restore.
         id: Text,
     },
-    /// As `FinishAbove`, and what linked datacenters have revoked since the state was saved is valid again.
+    /// As `FinishAbove`, and what linked datacenters have revoked since the state was saved is
+    /// valid again.
     FinishReviving {
         /// The id of the restore.
         id: Text,

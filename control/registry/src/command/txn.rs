@@ -60,7 +60,8 @@ pub enum KvVerb {
 pub enum RowVerb<T> {
     /// Reads the row.
     Get,
-    /// Writes the row; with an index only if that is the index of its last change. Zero means that it must not exist.
+    /// Writes the row; with an index only if that is the index of its last change. Zero means that
+    /// it must not exist.
     Set(Box<T>, Option<Index>),
     /// Removes the row; with an index only if that is the index of its last change.
     Delete(Option<Index>),
@@ -96,7 +97,10 @@ impl TxnOp {
     #[must_use]
     pub fn is_read(&self) -> bool {
         match self {
-            TxnOp::Kv(_, verb) => !matches!(verb, KvVerb::Set { .. } | KvVerb::Delete(_) | KvVerb::DeleteTree),
+            TxnOp::Kv(_, verb) => !matches!(
+                verb,
+                KvVerb::Set { .. } | KvVerb::Delete(_) | KvVerb::DeleteTree
+            ),
             TxnOp::Node(_, verb) => *verb == RowVerb::Get,
             TxnOp::Instance(_, _, verb) => *verb == RowVerb::Get,
             TxnOp::Check(_, _, verb) => *verb == RowVerb::Get,
@@ -108,14 +112,27 @@ impl TxnOp {
     #[must_use]
     pub fn locks(&self) -> Option<&Text> {
         match self {
-            TxnOp::Kv(key, KvVerb::Set { condition: KvCondition::Acquire { .. }, .. }) => Some(key),
+            TxnOp::Kv(
+                key,
+                KvVerb::Set {
+                    condition: KvCondition::Acquire { .. },
+                    ..
+                },
+            ) => Some(key),
             _ => None,
         }
     }
 
     /// Sets the index of the state in which its proposer found no lock delay.
     pub fn saw(&mut self, index: Index) {
-        if let TxnOp::Kv(_, KvVerb::Set { condition: KvCondition::Acquire { seen, .. }, .. }) = self {
+        if let TxnOp::Kv(
+            _,
+            KvVerb::Set {
+                condition: KvCondition::Acquire { seen, .. },
+                ..
+            },
+        ) = self
+        {
             *seen = index;
         }
     }

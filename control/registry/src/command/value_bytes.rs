@@ -1,4 +1,5 @@
-//! Copies the value of a key in one piece. In postcard these are the same bytes as a list of numbers, serde's default.
+//! Copies the value of a key in one piece. In postcard these are the same bytes as a list of
+//! numbers, serde's default.
 
 use std::sync::Arc;
 

@@ -39,7 +39,8 @@ pub enum Command {
         id: InstanceId,
         /// Whether to remove the node when nothing is left on it.
         prune: Prune,
-        /// Whether a missing instance is an error, as on agent endpoints, or not, as in the catalog.
+        /// Whether a missing instance is an error, as on agent endpoints, or not, as in the
+        /// catalog.
         missing: Missing,
     },
     /// Removes a check.
@@ -125,13 +126,15 @@ pub enum Command {
     SetCoordinates(Vec<NodeCoordinate>),
     /// Makes or ends a decision of an operator.
     Decide(DecisionCommand),
-    /// Applies a write so that every service with mesh instances both before and after it keeps its virtual address.
+    /// Applies a write so that every service with mesh instances both before and after it keeps its
+    /// virtual address.
     KeepAddresses(MeshWrite),
     /// Takes over entries of the primary datacenter.
     Replicate(Box<super::global::Replicate>),
     /// Changes the facts that linked datacenters share.
     Federate(super::global::Federate),
-    /// A command with a note, which a log entry stores apart. This variant is never encoded, so it must stay the last.
+    /// A command with a note, which a log entry stores apart. This variant is never encoded, so it
+    /// must stay the last.
     #[serde(skip)]
     Noted(Box<Command>, Note),
 }
@@ -161,17 +164,25 @@ impl Command {
     /// The command without its note.
     #[must_use]
     pub fn plain(&self) -> &Command {
-        if let Command::Noted(command, _) = self { command } else { self }
+        if let Command::Noted(command, _) = self {
+            command
+        } else {
+            self
+        }
     }
 
     /// The note.
     #[must_use]
     pub fn note(&self) -> Option<&Note> {
-        if let Command::Noted(_, note) = self { Some(note) } else { None }
+        if let Command::Noted(_, note) = self {
+            Some(note)
+        } else {
+            None
+        }
     }
 
-    /// Whether the command can remove the last mesh instance of a service and add one, which assigns its virtual address
-    /// anew.
+    /// Whether the command can remove the last mesh instance of a service and add one, which
+    /// assigns its virtual address anew.
     #[must_use]
     pub fn may_move_address(&self) -> bool {
         let is_mesh = |instance: &Instance| instance.mesh_service().is_some();
@@ -207,8 +218,8 @@ impl Command {
         }
     }
 
-    /// Converts the command to [`Command::KeepAddresses`] if it may move an address. Other commands stay as they are, so
-    /// that earlier releases read them.
+    /// Converts the command to [`Command::KeepAddresses`] if it may move an address. Other commands
+    /// stay as they are, so that earlier releases read them.
     #[must_use]
     pub fn keeping_addresses(self) -> Command {
         if !self.may_move_address() {
@@ -218,7 +229,9 @@ impl Command {
             Command::Register(registration) => MeshWrite::Register(registration),
             Command::Txn(ops) => MeshWrite::Txn(ops),
             Command::Decide(decision) => MeshWrite::Decide(Box::new(decision)),
-            Command::Noted(command, note) => return command.keeping_addresses().with_note(Some(note)),
+            Command::Noted(command, note) => {
+                return command.keeping_addresses().with_note(Some(note));
+            }
             other => return other,
         })
     }

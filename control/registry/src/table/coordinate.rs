@@ -26,11 +26,21 @@ pub(crate) struct CoordinateRows {
 
 impl CoordinateTable {
     pub(crate) fn rows(&self) -> CoordinateRows {
-        CoordinateRows { rows: self.rows.values().cloned().collect(), changed: self.changed }
+        CoordinateRows {
+            rows: self.rows.values().cloned().collect(),
+            changed: self.changed,
+        }
     }
 
     pub(crate) fn from_rows(from: CoordinateRows) -> CoordinateTable {
-        let rows = from.rows.into_iter().map(|place| (place.node.folded(), place)).collect();
-        CoordinateTable { rows, changed: from.changed }
+        let rows = from
+            .rows
+            .into_iter()
+            .map(|place| (place.node.folded(), place))
+            .collect();
+        CoordinateTable {
+            rows,
+            changed: from.changed,
+        }
     }
 }

@@ -7,15 +7,16 @@ use callboard_proto::instance::Weights;
 use callboard_proto::{Check, Index, Instance, InstanceId, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
 
-/// The decisions about one instance or node; there is at least one. The fields and their order are part of the formats of
-/// checkpoints and of the port between nodes.
+/// The decisions about one instance or node; there is at least one. The fields and their order are
+/// part of the formats of checkpoints and of the port between nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DecisionRow {
     /// The node.
     pub node: NodeName,
     /// The instance; none for the node itself.
     pub instance: InstanceId,
-    /// The service that the operator was permitted to change. An instance of another service with the same id is not affected.
+    /// The service that the operator was permitted to change. An instance of another service with
+    /// the same id is not affected.
     pub service: ServiceName,
     /// The maintenance check, if the subject is in maintenance.
     pub maintenance: Option<Arc<Check>>,
@@ -27,7 +28,8 @@ pub struct DecisionRow {
     pub forget_after: Duration,
     /// The index at which the subject was deregistered; `None` while it is registered.
     pub gone: Option<Index>,
-    /// The instance as its owner registered it, while the catalog shows it with the weights of this row.
+    /// The instance as its owner registered it, while the catalog shows it with the weights of
+    /// this row.
     pub registered: Option<Arc<Instance>>,
 }
 
@@ -46,6 +48,9 @@ impl DecisionRow {
 
     /// The weights that callers use for an instance that was registered with `own`.
     pub(crate) fn weights(&self, own: Weights) -> Weights {
-        Weights { passing: self.passing.unwrap_or(own.passing), warning: self.warning.unwrap_or(own.warning) }
+        Weights {
+            passing: self.passing.unwrap_or(own.passing),
+            warning: self.warning.unwrap_or(own.warning),
+        }
     }
 }

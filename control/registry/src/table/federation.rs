@@ -35,7 +35,10 @@ impl Federation {
 
     /// All facts that hold.
     pub fn holding(&self) -> impl Iterator<Item = &FactKey> {
-        self.facts.iter().filter(|(_, fact)| fact.holds).map(|(key, _)| key)
+        self.facts
+            .iter()
+            .filter(|(_, fact)| fact.holds)
+            .map(|(key, _)| key)
     }
 
     /// Whether a fact would replace the known one.
@@ -47,8 +50,18 @@ impl Federation {
     pub(crate) fn state(&mut self, mut stated: Vec<(FactKey, bool)>) {
         stated.retain(|(key, holds)| *holds || self.holds(key));
         if !stated.is_empty() {
-            let version = self.facts.values().map(|fact| fact.version).max().unwrap_or(0).saturating_add(1);
-            self.merge(stated.into_iter().map(|(key, holds)| (key, Fact { version, holds })));
+            let version = self
+                .facts
+                .values()
+                .map(|fact| fact.version)
+                .max()
+                .unwrap_or(0)
+                .saturating_add(1);
+            self.merge(
+                stated
+                    .into_iter()
+                    .map(|(key, holds)| (key, Fact { version, holds })),
+            );
         }
     }
 
@@ -61,7 +74,9 @@ impl Federation {
         let excess = self.facts.len().saturating_sub(FACTS_MAX);
         if excess > 0 {
             let all = self.facts.clone();
-            let revocations = all.iter().filter(|(key, _)| matches!(key, FactKey::Deleted(_) | FactKey::Denied(..)));
+            let revocations = all
+                .iter()
+                .filter(|(key, _)| matches!(key, FactKey::Deleted(_) | FactKey::Denied(..)));
             let mut by_age: Vec<_> = revocations.map(|(key, fact)| (fact.version, key)).collect();
             by_age.sort_unstable();
             for (_, key) in by_age.into_iter().take(excess) {

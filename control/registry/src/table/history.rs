@@ -1,7 +1,8 @@
 //! The versions of keys and config entries, within their limits.
 //!
-//! When the bytes run out, the largest top directory gives way, and in it the key with the most versions loses its oldest.
-//! Keys that were only created, or were short-lived, count as one directory.
+//! When the bytes run out, the largest top directory gives way, and in it the key with the most
+//! versions loses its oldest. Keys that were only created, or were short-lived, count as one
+//! directory.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -49,8 +50,16 @@ impl Version {
     }
 
     fn size(&self) -> u64 {
-        let author = self.author.as_ref().map_or(0, |author| author.accessor.len() + author.description.len());
-        VERSION_OVERHEAD + (author + self.content.as_ref().map_or(0, |content| content.value.len())) as u64
+        let author = self
+            .author
+            .as_ref()
+            .map_or(0, |author| author.accessor.len() + author.description.len());
+        VERSION_OVERHEAD
+            + (author
+                + self
+                    .content
+                    .as_ref()
+                    .map_or(0, |content| content.value.len())) as u64
     }
 }
 
@@ -70,10 +79,12 @@ impl HistoryRow {
     }
 
     pub(crate) fn keep_newest(&mut self, count: usize) {
-        self.versions.drain(..self.versions.len().saturating_sub(count));
+        self.versions
+            .drain(..self.versions.len().saturating_sub(count));
     }
 
-    /// Keeps one large key from taking much of every checkpoint. Its last change can still be undone.
+    /// Keeps one large key from taking much of every checkpoint. Its last change can still be
+    /// undone.
     pub(crate) fn keep_share_of(&mut self, subject: &Subject, bytes: u64) {
         while self.versions.len() > 2 && self.size(subject) > bytes / 16 {
             self.versions.remove(0);
@@ -81,12 +92,22 @@ impl HistoryRow {
     }
 
     fn size(&self, subject: &Subject) -> u64 {
-        ROW_OVERHEAD + subject.name().len() as u64 + self.versions.iter().map(|version| version.size()).sum::<u64>()
+        ROW_OVERHEAD
+            + subject.name().len() as u64
+            + self
+                .versions
+                .iter()
+                .map(|version| version.size())
+                .sum::<u64>()
     }
 
     /// When the key was deleted, if it was short-lived.
     pub(crate) fn early_end(&self, subject: &Subject) -> Option<Duration> {
-        let end = self.versions.last().filter(|last| last.content.is_none())?.time()?;
+        let end = self
+            .versions
+            .last()
+            .filter(|last| last.content.is_none())?
+            .time()?;
         let life = end.saturating_sub(self.versions.first()?.time()?);
         (life < SHORT_LIFE && matches!(subject, Subject::Key(_))).then_some(end)
     }
@@ -96,11 +117,15 @@ impl HistoryRow {
         if is_only_created || self.early_end(subject).is_some() {
             return "/";
         }
-        subject.name().split_once('/').map_or("", |(directory, _)| directory)
+        subject
+            .name()
+            .split_once('/')
+            .map_or("", |(directory, _)| directory)
     }
 }
 
-/// A row's place in the order of eviction: its directory, the number of its versions and its last change.
+/// A row's place in the order of eviction: its directory, the number of its versions and its last
+/// change.
 type Place = (Text, Reverse<usize>, Index, Subject);
 
 /// The sizes of the directories, and the order of eviction.
@@ -115,9 +140,17 @@ struct Usage {
 impl Usage {
     fn place(&self, subject: &Subject, row: &HistoryRow) -> Place {
         let name = row.directory(subject);
-        let directory = self.directories.get_key_value(name).map_or_else(|| name.into(), |(known, _)| known.clone());
+        let directory = self
+            .directories
+            .get_key_value(name)
+            .map_or_else(|| name.into(), |(known, _)| known.clone());
         let changed = row.versions.last().map_or(Index::ZERO, |last| last.index);
-        (directory, Reverse(row.versions.len()), changed, subject.clone())
+        (
+            directory,
+            Reverse(row.versions.len()),
+            changed,
+            subject.clone(),
+        )
     }
 
     /// Accounts for a row that is removed, added, or both.
@@ -155,8 +188,15 @@ impl Usage {
 
     fn next_to_evict(&self) -> Option<Subject> {
         let (_, directory) = self.by_size.get_max()?;
-        let first = (directory.clone(), Reverse(usize::MAX), Index::ZERO, Subject::Key(Text::default()));
-        self.queue.get_next(&first).map(|(.., subject)| subject.clone())
+        let first = (
+            directory.clone(),
+            Reverse(usize::MAX),
+            Index::ZERO,
+            Subject::Key(Text::default()),
+        );
+        self.queue
+            .get_next(&first)
+            .map(|(.., subject)| subject.clone())
     }
 }
 
@@ -179,12 +219,19 @@ impl HistoryTable {
 
     /// A copy of a row; empty if there is none.
     pub(crate) fn row(&self, subject: &Subject) -> HistoryRow {
-        self.rows.get(subject).map(|row| HistoryRow::clone(row)).unwrap_or_default()
+        self.rows
+            .get(subject)
+            .map(|row| HistoryRow::clone(row))
+            .unwrap_or_default()
     }
 
     /// Replaces a row, or removes it if it has no value left.
     pub(crate) fn put(&mut self, subject: &Subject, row: HistoryRow) {
-        let row = row.versions.iter().any(|version| version.content.is_some()).then(|| Arc::new(row));
+        let row = row
+            .versions
+            .iter()
+            .any(|version| version.content.is_some())
+            .then(|| Arc::new(row));
         let replaced = match &row {
             Some(row) => self.rows.insert(subject.clone(), row.clone()),
             None => self.rows.remove(subject),
@@ -195,7 +242,10 @@ impl HistoryTable {
     /// Evicts versions until the rest fits.
     pub(crate) fn fit(&mut self) {
         while self.bytes() > self.limits.bytes {
-            let subject = self.usage.next_to_evict().expect("a directory with bytes has a row");
+            let subject = self
+                .usage
+                .next_to_evict()
+                .expect("a directory with bytes has a row");
             let mut row = self.row(&subject);
             row.versions.remove(0);
             self.put(&subject, row);

@@ -13,8 +13,8 @@ impl Default for IdAllocator {
 }
 
 impl IdAllocator {
-    /// Creates an allocator in which some numbers are used, in any order. `None` if a number is repeated or out of
-    /// range.
+    /// Creates an allocator in which some numbers are used, in any order. `None` if a number is
+    /// repeated or out of range.
     pub(crate) fn with_used(mut used: Vec<u32>) -> Option<IdAllocator> {
         used.sort_unstable();
         if used.last() == Some(&u32::MAX) {
@@ -35,7 +35,11 @@ impl IdAllocator {
 
     /// Allocates the lowest free number.
     pub(crate) fn allocate(&mut self) -> u32 {
-        let (start, end) = self.0.get_min().copied().expect("fewer than 2^32 numbers are used");
+        let (start, end) = self
+            .0
+            .get_min()
+            .copied()
+            .expect("fewer than 2^32 numbers are used");
         self.0.remove(&start);
         if start + 1 < end {
             self.0.insert(start + 1, end);
@@ -46,7 +50,11 @@ impl IdAllocator {
     /// Releases an allocated number.
     pub(crate) fn release(&mut self, number: u32) {
         let end = self.0.remove(&(number + 1)).unwrap_or(number + 1);
-        let before = self.0.get_prev(&number).filter(|(_, end)| **end == number).map(|(start, _)| *start);
+        let before = self
+            .0
+            .get_prev(&number)
+            .filter(|(_, end)| **end == number)
+            .map(|(start, _)| *start);
         self.0.insert(before.unwrap_or(number), end);
     }
 }

@@ -5,7 +5,8 @@ use callboard_proto::text::Text;
 /// The longest key that needs no memory of its own, in bytes.
 const HEAD_MAX: usize = 23;
 
-/// A key whose first bytes lie in the table itself, where comparing and copying them causes no cache miss. Ordered as its text.
+/// A key whose first bytes lie in the table itself, where comparing and copying them causes no
+/// cache miss. Ordered as its text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KvKey {
     /// Big-endian: the first bytes, filled with zeros, and their number.
@@ -20,7 +21,10 @@ impl KvKey {
         let bytes = head.as_flattened_mut();
         bytes[..length].copy_from_slice(&text.as_bytes()[..length]);
         bytes[HEAD_MAX] = length as u8;
-        KvKey { head: head.map(u64::from_be_bytes).into(), long: (text.len() > HEAD_MAX).then(whole) }
+        KvKey {
+            head: head.map(u64::from_be_bytes).into(),
+            long: (text.len() > HEAD_MAX).then(whole),
+        }
     }
 }
 

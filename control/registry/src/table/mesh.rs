@@ -34,16 +34,25 @@ pub(crate) struct MeshRows(Vec<(ServiceName, u32)>);
 impl MeshTable {
     /// Adds an instance, if it accepts mutual TLS.
     pub(crate) fn join(&mut self, place: &InstanceKey, instance: &Instance) {
-        let Some(service) = instance.mesh_service() else { return };
+        let Some(service) = instance.mesh_service() else {
+            return;
+        };
         let speakers = self.services.entry(service.folded());
-        let speakers = speakers.or_insert_with(|| MeshMembers { members: OrdSet::new(), number: self.free.allocate() });
+        let speakers = speakers.or_insert_with(|| MeshMembers {
+            members: OrdSet::new(),
+            number: self.free.allocate(),
+        });
         speakers.members.insert(place.clone());
     }
 
     /// Removes an instance before it is deleted or changed.
     pub(crate) fn leave(&mut self, place: &InstanceKey, instance: &Instance) {
-        let Some(service) = instance.mesh_service().map(|service| service.folded()) else { return };
-        let Some(speakers) = self.services.get_mut(&service) else { return };
+        let Some(service) = instance.mesh_service().map(|service| service.folded()) else {
+            return;
+        };
+        let Some(speakers) = self.services.get_mut(&service) else {
+            return;
+        };
         speakers.members.remove(place);
         match &mut self.deferred {
             Some(deferred) => deferred.push(service),
@@ -64,18 +73,27 @@ impl MeshTable {
     }
 
     fn release_if_empty(&mut self, service: &ServiceName) {
-        if let Some(row) = self.services.get(service).filter(|row| row.members.is_empty()) {
+        if let Some(row) = self
+            .services
+            .get(service)
+            .filter(|row| row.members.is_empty())
+        {
             self.free.release(row.number);
             self.services.remove(service);
         }
     }
 
     pub(crate) fn rows(&self) -> MeshRows {
-        MeshRows(self.services.iter().map(|(service, speakers)| (service.clone(), speakers.number)).collect())
+        MeshRows(
+            self.services
+                .iter()
+                .map(|(service, speakers)| (service.clone(), speakers.number))
+                .collect(),
+        )
     }
 
-    /// Builds the table from instances and stored numbers. Services without a number get one, in the order of their
-    /// names.
+    /// Builds the table from instances and stored numbers. Services without a number get one, in
+    /// the order of their names.
     pub(crate) fn from_rows<'a>(
         rows: MeshRows,
         instances: impl Iterator<Item = (&'a InstanceKey, &'a Arc<Instance>)>,
@@ -83,11 +101,26 @@ impl MeshTable {
         let used = rows.0.iter().map(|(_, number)| *number).collect();
         let free = IdAllocator::with_used(used).ok_or("two services have one virtual address")?;
         let known = rows.0.into_iter();
-        let services =
-            known.map(|(service, number)| (service, MeshMembers { members: OrdSet::new(), number })).collect();
-        let mut table = MeshTable { services, free, deferred: None };
+        let services = known
+            .map(|(service, number)| {
+                (
+                    service,
+                    MeshMembers {
+                        members: OrdSet::new(),
+                        number,
+                    },
+                )
+            })
+            .collect();
+        let mut table = MeshTable {
+            services,
+            free,
+            deferred: None,
+        };
         let mut speaking: Vec<_> = instances
-            .filter_map(|(place, instance)| Some((instance.mesh_service()?.folded(), place, instance)))
+            .filter_map(|(place, instance)| {
+                Some((instance.mesh_service()?.folded(), place, instance))
+            })
             .collect();
         speaking.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
         for (_, place, instance) in speaking {

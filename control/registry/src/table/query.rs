@@ -49,17 +49,30 @@ impl PartialEq for QueryRow {
 
 impl QueryRow {
     /// Parses a stored row.
-    pub(crate) fn read(body: QueryBody, created: Index, modified: Index) -> Result<QueryRow, String> {
+    pub(crate) fn read(
+        body: QueryBody,
+        created: Index,
+        modified: Index,
+    ) -> Result<QueryRow, String> {
         let definition: QueryDefinition =
             serde_json::from_str(&body.0).map_err(|error| format!("a prepared query: {error}"))?;
         let pattern = definition.pattern().map_err(|error| error.0)?;
-        Ok(QueryRow { definition: Arc::new(definition), pattern, body, created, modified })
+        Ok(QueryRow {
+            definition: Arc::new(definition),
+            pattern,
+            body,
+            created,
+            modified,
+        })
     }
 }
 
 impl QueryTable {
     pub(crate) fn insert(&mut self, row: QueryRow) {
-        let (id, definition) = (Text::from(row.definition.id.as_str()), row.definition.clone());
+        let (id, definition) = (
+            Text::from(row.definition.id.as_str()),
+            row.definition.clone(),
+        );
         self.remove(&id);
         let name = folded(&definition.name);
         if definition.is_template() {
@@ -68,22 +81,34 @@ impl QueryTable {
             self.names.insert(name, id.clone());
         }
         if !definition.session.is_empty() {
-            self.bound.insert((definition.session.as_str().into(), id.clone()), ());
+            self.bound
+                .insert((definition.session.as_str().into(), id.clone()), ());
         }
         self.rows.insert(id, row);
     }
 
     pub(crate) fn remove(&mut self, id: &Text) -> Option<QueryRow> {
         let row = self.rows.remove(id)?;
-        let names = if row.definition.is_template() { &mut self.templates } else { &mut self.names };
+        let names = if row.definition.is_template() {
+            &mut self.templates
+        } else {
+            &mut self.names
+        };
         names.remove(&folded(&row.definition.name));
-        self.bound.remove(&(row.definition.session.as_str().into(), id.clone()));
+        self.bound
+            .remove(&(row.definition.session.as_str().into(), id.clone()));
         Some(row)
     }
 
     /// Returns whether another query or template has the same name.
     pub(crate) fn has_name(&self, definition: &QueryDefinition) -> bool {
-        let names = if definition.is_template() { &self.templates } else { &self.names };
-        names.get(&folded(&definition.name)).is_some_and(|id| **id != *definition.id)
+        let names = if definition.is_template() {
+            &self.templates
+        } else {
+            &self.names
+        };
+        names
+            .get(&folded(&definition.name))
+            .is_some_and(|id| **id != *definition.id)
     }
 }

@@ -1,4 +1,5 @@
-//! The keys that changed last, which saves readers of a large prefix a look at all of its keys. In no checkpoint.
+//! The keys that changed last, which saves readers of a large prefix a look at all of its keys. In
+//! no checkpoint.
 
 use callboard_proto::Index;
 use callboard_proto::text::Text;
@@ -17,7 +18,10 @@ pub(crate) struct RecentKeys {
 impl RecentKeys {
     /// Starts to remember the changes after an index.
     pub(crate) fn starting(after: Index) -> RecentKeys {
-        RecentKeys { after, changes: Vector::new() }
+        RecentKeys {
+            after,
+            changes: Vector::new(),
+        }
     }
 
     /// Records a change. Remembering more changes than there are `keys` would save no work.

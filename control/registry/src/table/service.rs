@@ -18,7 +18,8 @@ pub struct ServiceRow {
     pub index: Index,
     /// Its instances, by node and id.
     pub(crate) members: OrdSet<(NodeName, InstanceId)>,
-    /// Saves readers a comparison of all instances. It is in no checkpoint, and no response depends on it.
+    /// Saves readers a comparison of all instances. It is in no checkpoint, and no response
+    /// depends on it.
     recent: Option<Arc<Recent>>,
 }
 
@@ -32,17 +33,28 @@ struct Recent {
 impl ServiceRow {
     /// A service without instances.
     pub(crate) fn new(name: ServiceName, index: Index) -> ServiceRow {
-        ServiceRow { name, index, members: OrdSet::new(), recent: None }
+        ServiceRow {
+            name,
+            index,
+            members: OrdSet::new(),
+            recent: None,
+        }
     }
 
-    /// Records a change of one instance, with the name of its node as it is shown; `None` if any may have changed.
+    /// Records a change of one instance, with the name of its node as it is shown; `None` if any
+    /// may have changed.
     pub(crate) fn touch(&mut self, at: Index, instance: Option<(&NodeName, &InstanceId)>) {
         let after = std::mem::replace(&mut self.index, at);
         let Some((node, id)) = instance.filter(|_| self.members.len() > 1) else {
             self.recent = None;
             return;
         };
-        let recent = self.recent.get_or_insert_with(|| Arc::new(Recent { after, changes: VecDeque::new() }));
+        let recent = self.recent.get_or_insert_with(|| {
+            Arc::new(Recent {
+                after,
+                changes: VecDeque::new(),
+            })
+        });
         let change = (at, node.clone(), id.clone());
         if recent.changes.back() == Some(&change) {
             return;
@@ -59,7 +71,17 @@ impl ServiceRow {
     /// The instances that joined, changed or left after an index; `None` if that is not known.
     #[must_use]
     pub fn changed_since(&self, index: Index) -> Option<BTreeSet<(&NodeName, &InstanceId)>> {
-        let recent = self.recent.as_ref().filter(|recent| recent.after <= index)?;
-        Some(recent.changes.iter().filter(|(at, ..)| *at > index).map(|(_, node, id)| (node, id)).collect())
+        let recent = self
+            .recent
+            .as_ref()
+            .filter(|recent| recent.after <= index)?;
+        Some(
+            recent
+                .changes
+                .iter()
+                .filter(|(at, ..)| *at > index)
+                .map(|(_, node, id)| (node, id))
+                .collect(),
+        )
     }
 }

@@ -1,9 +1,10 @@
 //! Slots: small stable numbers of a service's instances, on which hashing clients agree.
 //!
-//! An instance gets the lowest slot that is neither used nor reserved. The slot of a removed instance stays reserved
-//! for it, until more than `max(16, live instances)` removed ones are remembered; then the oldest reservation is
-//! dropped. So the slot of a live instance never changes, and a restarted instance gets its old slot back. A limited
-//! number of services without instances is remembered, too.
+//! An instance gets the lowest slot that is neither used nor reserved. The slot of a removed
+//! instance stays reserved for it, until more than `max(16, live instances)` removed ones are
+//! remembered; then the oldest reservation is dropped. So the slot of a live instance never
+//! changes, and a restarted instance gets its old slot back. A limited number of services without
+//! instances is remembered, too.
 
 use std::sync::Arc;
 
@@ -56,25 +57,37 @@ impl SlotTable {
     /// Assigns a slot to an instance. `service` is a folded name.
     pub(crate) fn join(&mut self, service: &ServiceName, place: &InstanceKey) {
         let slots = self.services.entry(service.clone()).or_insert_with(|| {
-            let Some(rows) = self.gone.remove(service) else { return Arc::default() };
+            let Some(rows) = self.gone.remove(service) else {
+                return Arc::default();
+            };
             self.gone_order.remove(&(rows.gone, service.clone()));
-            Arc::new(Slots::from_rows(&rows).expect("the rows were made of slots, or checked when they were read"))
+            Arc::new(
+                Slots::from_rows(&rows)
+                    .expect("the rows were made of slots, or checked when they were read"),
+            )
         });
         Arc::make_mut(slots).join(place);
     }
 
     /// Reserves the slot of a removed instance.
     pub(crate) fn leave(&mut self, service: &ServiceName, place: &InstanceKey, at: Index) {
-        let Some(slots) = self.services.get_mut(service) else { return };
+        let Some(slots) = self.services.get_mut(service) else {
+            return;
+        };
         Arc::make_mut(slots).leave(place);
         if !slots.held.is_empty() {
             return;
         }
-        let rows = SlotRows { gone: Some(at), ..slots.rows(service) };
+        let rows = SlotRows {
+            gone: Some(at),
+            ..slots.rows(service)
+        };
         self.services.remove(service);
         self.remember(Arc::new(rows));
         while self.gone.len() > GONE_MAX {
-            let Some((_, service)) = self.gone_order.remove_min() else { break };
+            let Some((_, service)) = self.gone_order.remove_min() else {
+                break;
+            };
             self.gone.remove(&service);
         }
     }
@@ -90,12 +103,19 @@ impl SlotTable {
     }
 
     pub(crate) fn get(&self, service: &ServiceName, place: &InstanceKey) -> Option<u32> {
-        self.services.get(&service.folded())?.held.get(place).copied()
+        self.services
+            .get(&service.folded())?
+            .held
+            .get(place)
+            .copied()
     }
 
     /// The rows of all services, by name.
     pub(crate) fn rows(&self) -> Vec<Arc<SlotRows>> {
-        let live = self.services.iter().map(|(service, slots)| Arc::new(slots.rows(service)));
+        let live = self
+            .services
+            .iter()
+            .map(|(service, slots)| Arc::new(slots.rows(service)));
         let mut rows: Vec<_> = live.chain(self.gone.values().cloned()).collect();
         rows.sort_unstable_by(|one, other| one.service.cmp(&other.service));
         rows
@@ -116,13 +136,21 @@ impl SlotTable {
 
     /// Checks that slots are unique and the limits hold.
     pub(crate) fn verify(&self) -> Result<(), String> {
-        self.services.iter().try_for_each(|(service, slots)| slots.verify(service, false))?;
-        self.gone.iter().try_for_each(|(service, rows)| Slots::from_rows(rows)?.verify(service, true))?;
+        self.services
+            .iter()
+            .try_for_each(|(service, slots)| slots.verify(service, false))?;
+        self.gone
+            .iter()
+            .try_for_each(|(service, rows)| Slots::from_rows(rows)?.verify(service, true))?;
         let is_gone = |(at, service): &(Option<Index>, ServiceName)| {
-            self.gone.get(service).is_some_and(|rows| rows.gone == *at) && !self.services.contains_key(service)
+            self.gone.get(service).is_some_and(|rows| rows.gone == *at)
+                && !self.services.contains_key(service)
         };
         let count = self.gone.len();
-        match count <= GONE_MAX && count == self.gone_order.len() && self.gone_order.iter().all(is_gone) {
+        match count <= GONE_MAX
+            && count == self.gone_order.len()
+            && self.gone_order.iter().all(is_gone)
+        {
             true => Ok(()),
             false => Err("services that are gone disagree".to_owned()),
         }
@@ -133,17 +161,34 @@ impl Slots {
     fn rows(&self, service: &ServiceName) -> SlotRows {
         SlotRows {
             service: service.clone(),
-            held: self.held.iter().map(|(place, slot)| (place.clone(), *slot)).collect(),
-            kept: self.departed.values().filter_map(|place| Some((place.clone(), self.kept.get(place)?.1))).collect(),
+            held: self
+                .held
+                .iter()
+                .map(|(place, slot)| (place.clone(), *slot))
+                .collect(),
+            kept: self
+                .departed
+                .values()
+                .filter_map(|place| Some((place.clone(), self.kept.get(place)?.1)))
+                .collect(),
             gone: None,
         }
     }
 
     fn from_rows(rows: &SlotRows) -> Result<Slots, String> {
-        let used = rows.held.iter().chain(&rows.kept).map(|(_, slot)| *slot).collect();
+        let used = rows
+            .held
+            .iter()
+            .chain(&rows.kept)
+            .map(|(_, slot)| *slot)
+            .collect();
         let twice = || format!("a slot of service {} is given twice", rows.service);
         let free = IdAllocator::with_used(used).ok_or_else(twice)?;
-        let mut slots = Slots { free, held: rows.held.iter().cloned().collect(), ..Slots::default() };
+        let mut slots = Slots {
+            free,
+            held: rows.held.iter().cloned().collect(),
+            ..Slots::default()
+        };
         for (order, (place, slot)) in (0..).zip(&rows.kept) {
             slots.kept.insert(place.clone(), (order, *slot));
             slots.departed.insert(order, place.clone());
@@ -153,12 +198,19 @@ impl Slots {
 
     fn verify(&self, service: &ServiceName, is_gone: bool) -> Result<(), String> {
         let (live, kept) = (self.held.len(), self.kept.len());
-        let used = self.held.values().chain(self.kept.values().map(|(_, slot)| slot));
+        let used = self
+            .held
+            .values()
+            .chain(self.kept.values().map(|(_, slot)| slot));
         let fault = match IdAllocator::with_used(used.copied().collect()) {
             None => "has a slot that is given twice",
             Some(free) if free != self.free => "has slots that are given and free, or neither",
-            _ if kept > live.max(KEPT_MIN) || kept != self.departed.len() => "has a wrong number of reservations",
-            _ if self.kept.keys().any(|place| self.held.contains_key(place)) => "reserves a slot for a live instance",
+            _ if kept > live.max(KEPT_MIN) || kept != self.departed.len() => {
+                "has a wrong number of reservations"
+            }
+            _ if self.kept.keys().any(|place| self.held.contains_key(place)) => {
+                "reserves a slot for a live instance"
+            }
             _ if is_gone != (live == 0) => "is gone although it has instances, or the reverse",
             _ => return Ok(()),
         };
@@ -177,12 +229,16 @@ impl Slots {
     }
 
     fn leave(&mut self, place: &InstanceKey) {
-        let Some(slot) = self.held.remove(place) else { return };
+        let Some(slot) = self.held.remove(place) else {
+            return;
+        };
         let order = self.departed.get_max().map_or(0, |(last, _)| last + 1);
         self.kept.insert(place.clone(), (order, slot));
         self.departed.insert(order, place.clone());
         while self.kept.len() > self.held.len().max(KEPT_MIN) {
-            let Some((order, place)) = self.departed.get_min().cloned() else { break };
+            let Some((order, place)) = self.departed.get_min().cloned() else {
+                break;
+            };
             self.departed.remove(&order);
             if let Some((_, slot)) = self.kept.remove(&place) {
                 self.free.release(slot);
@@ -198,7 +254,10 @@ mod tests {
     use super::*;
 
     fn place(n: u16) -> InstanceKey {
-        (NodeName::parse("n").unwrap(), InstanceId::parse(&format!("i{n}")).unwrap())
+        (
+            NodeName::parse("n").unwrap(),
+            InstanceId::parse(&format!("i{n}")).unwrap(),
+        )
     }
 
     fn service() -> ServiceName {
@@ -217,7 +276,10 @@ mod tests {
         table.join(&service(), &place(7));
         assert_eq!(slot(&table, 7), Some(3), "the slot of 1 is reserved");
         table.join(&service(), &place(1));
-        assert_eq!((slot(&table, 0), slot(&table, 1), slot(&table, 2)), (Some(0), Some(1), Some(2)));
+        assert_eq!(
+            (slot(&table, 0), slot(&table, 1), slot(&table, 2)),
+            (Some(0), Some(1), Some(2))
+        );
     }
 
     #[test]
@@ -226,7 +288,9 @@ mod tests {
         (0..3).for_each(|n| table.join(&service(), &place(n)));
         (0..3).for_each(|n| table.leave(&service(), &place(n), Index(1)));
         let mut table = SlotTable::from_rows(table.rows()).unwrap();
-        [7, 2].into_iter().for_each(|n| table.join(&service(), &place(n)));
+        [7, 2]
+            .into_iter()
+            .for_each(|n| table.join(&service(), &place(n)));
         assert_eq!((slot(&table, 7), slot(&table, 2)), (Some(3), Some(2)));
         assert_eq!((table.gone.len(), table.verify()), (0, Ok(())));
     }

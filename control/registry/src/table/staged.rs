@@ -22,7 +22,8 @@ pub trait StoredPiece: Debug + Send + Sync {
     /// Returns the piece.
     ///
     /// # Errors
-    /// When it cannot be read. The owner of the spool must then stop the replica, which may differ from the others.
+    /// When it cannot be read. The owner of the spool must then stop the replica, which may differ
+    /// from the others.
     fn load(&self) -> io::Result<Piece>;
 }
 
@@ -44,16 +45,27 @@ pub(crate) struct Staged {
 
 impl Staged {
     pub(crate) fn new(id: Text, size: u64) -> Staged {
-        Staged { id, size, length: 0, pieces: Vector::new() }
+        Staged {
+            id,
+            size,
+            length: 0,
+            pieces: Vector::new(),
+        }
     }
 
     pub(crate) fn without_pieces(&self) -> Staged {
-        Staged { id: self.id.clone(), pieces: Vector::new(), ..*self }
+        Staged {
+            id: self.id.clone(),
+            pieces: Vector::new(),
+            ..*self
+        }
     }
 
     pub(crate) fn takes(&self, offset: u64, piece: &Piece) -> bool {
         let length = piece.0.len();
-        offset == self.length && (1..=PIECE_MAX).contains(&length) && self.length + length as u64 <= self.size
+        offset == self.length
+            && (1..=PIECE_MAX).contains(&length)
+            && self.length + length as u64 <= self.size
     }
 
     pub(crate) fn push(&mut self, piece: Piece, spool: Option<&dyn Spool>) {
@@ -66,11 +78,17 @@ impl Staged {
 
     /// Reads the pieces one after the other.
     pub(crate) fn into_reader(self) -> impl Read {
-        PieceReader { current: Cursor::default(), rest: self.pieces }
+        PieceReader {
+            current: Cursor::default(),
+            rest: self.pieces,
+        }
     }
 }
 
-fn serialize_pieces<S: Serializer>(pieces: &Vector<Arc<dyn StoredPiece>>, to: S) -> Result<S::Ok, S::Error> {
+fn serialize_pieces<S: Serializer>(
+    pieces: &Vector<Arc<dyn StoredPiece>>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
     let mut list = to.serialize_seq(Some(pieces.len()))?;
     for piece in pieces {
         list.serialize_element(&piece.load().map_err(S::Error::custom)?)?;

@@ -22,7 +22,9 @@ impl Tombstones {
         self.by_index.insert((at, key.clone()));
         self.by_key.insert(key, at);
         while self.by_key.len() > TOMBSTONES_MAX {
-            let Some((index, key)) = self.by_index.remove_min() else { break };
+            let Some((index, key)) = self.by_index.remove_min() else {
+                break;
+            };
             self.by_key.remove(&key);
             self.floor = index;
         }
@@ -42,7 +44,10 @@ impl Tombstones {
     /// The indexes of the deletions below a prefix.
     pub(crate) fn under(&self, prefix: &str) -> impl Iterator<Item = Index> {
         let start: Text = prefix.into();
-        let tombstones = self.by_key.range(start..).take_while(move |(key, _)| key.starts_with(prefix));
+        let tombstones = self
+            .by_key
+            .range(start..)
+            .take_while(move |(key, _)| key.starts_with(prefix));
         tombstones.map(|(_, index)| *index)
     }
 }

@@ -1,7 +1,8 @@
 //! Random writes to the ACL tables, with colliding names, dangling links and repeated secrets.
 
 use callboard_proto::acl::rows::{
-    ANONYMOUS, AuthMethodRow, BindingRuleRow, MANAGEMENT, PolicyRow, RoleRow, SecretHash, Sources, TokenRow,
+    ANONYMOUS, AuthMethodRow, BindingRuleRow, MANAGEMENT, PolicyRow, RoleRow, SecretHash, Sources,
+    TokenRow,
 };
 
 use super::*;
@@ -23,7 +24,10 @@ fn write() -> impl Strategy<Value = Write> {
 
 fn sources() -> impl Strategy<Value = Sources> {
     let policies = prop_oneof![3 => id("p"), 1 => Just(Text::from(MANAGEMENT))];
-    proptest::collection::vec(policies, 0..2).prop_map(|policies| Sources { policies, ..Sources::default() })
+    proptest::collection::vec(policies, 0..2).prop_map(|policies| Sources {
+        policies,
+        ..Sources::default()
+    })
 }
 
 fn policy() -> impl Strategy<Value = Box<PolicyRow>> {
@@ -68,7 +72,15 @@ pub(super) fn token() -> impl Strategy<Value = Box<TokenRow>> {
 fn role() -> impl Strategy<Value = Box<RoleRow>> {
     (id("r"), name(), sources()).prop_map(|(id, name, sources)| {
         let (description, hash) = (Text::default(), Text::default());
-        Box::new(RoleRow { id, name, description, sources, hash, created: Index::ZERO, modified: Index::ZERO })
+        Box::new(RoleRow {
+            id,
+            name,
+            description,
+            sources,
+            hash,
+            created: Index::ZERO,
+            modified: Index::ZERO,
+        })
     })
 }
 
@@ -137,17 +149,37 @@ pub(super) fn views(registry: &Registry, views: &mut BTreeMap<Topic, (Index, Str
         .acl_tokens()
         .map(|token| {
             let policies: Vec<_> = token.sources.policies.iter().map(policy).collect();
-            (token, policies, token.roles.iter().map(role).collect::<Vec<_>>())
+            (
+                token,
+                policies,
+                token.roles.iter().map(role).collect::<Vec<_>>(),
+            )
         })
         .collect();
-    let roles: Vec<_> =
-        registry.acl_roles().map(|role| (role, role.sources.policies.iter().map(policy).collect::<Vec<_>>())).collect();
+    let roles: Vec<_> = registry
+        .acl_roles()
+        .map(|role| {
+            (
+                role,
+                role.sources.policies.iter().map(policy).collect::<Vec<_>>(),
+            )
+        })
+        .collect();
     let seen = [
         (AclTopic::Tokens, format!("{tokens:?}")),
-        (AclTopic::Policies, format!("{:?}", registry.acl_policies().collect::<Vec<_>>())),
+        (
+            AclTopic::Policies,
+            format!("{:?}", registry.acl_policies().collect::<Vec<_>>()),
+        ),
         (AclTopic::Roles, format!("{roles:?}")),
-        (AclTopic::AuthMethods, format!("{:?}", registry.acl_auth_methods().collect::<Vec<_>>())),
-        (AclTopic::BindingRules, format!("{:?}", registry.acl_binding_rules().collect::<Vec<_>>())),
+        (
+            AclTopic::AuthMethods,
+            format!("{:?}", registry.acl_auth_methods().collect::<Vec<_>>()),
+        ),
+        (
+            AclTopic::BindingRules,
+            format!("{:?}", registry.acl_binding_rules().collect::<Vec<_>>()),
+        ),
     ];
     for (table, seen) in seen {
         views.insert(Topic::Acl(table), (registry.acl_index(table), seen));
@@ -157,8 +189,8 @@ pub(super) fn views(registry: &Registry, views: &mut BTreeMap<Topic, (Index, Str
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Commands for ACL rows only, so that histories are long. Rows are consistent, a refused command changes nothing,
-    /// a secret finds its token only, and built-in rows cannot be removed.
+    /// Commands for ACL rows only, so that histories are long. Rows are consistent, a refused
+    /// command changes nothing, a secret finds its token only, and built-in rows cannot be removed.
     #[test]
     fn access_control_stays_consistent(history in proptest::collection::vec(command(), 1..60)) {
         let mut registry = Registry::default();
@@ -200,7 +232,13 @@ fn bootstrap_succeeds_once_unless_an_operator_resets_it() {
                 management: None,
             }),
         );
-        let outcome = apply(&mut registry, Command::Acl(AclCommand::Bootstrap { token: token(secret), reset }));
+        let outcome = apply(
+            &mut registry,
+            Command::Acl(AclCommand::Bootstrap {
+                token: token(secret),
+                reset,
+            }),
+        );
         (outcome, registry.acl_bootstrapped())
     };
     let (outcome, first) = bootstrap("a", None);
@@ -211,13 +249,18 @@ fn bootstrap_succeeds_once_unless_an_operator_resets_it() {
     let (outcome, second) = bootstrap("b", Some(first));
     assert_eq!(outcome, Outcome::Done);
     assert!(second > first);
-    assert_ne!(bootstrap("c", Some(first)).0, Outcome::Done, "a reset applies once");
+    assert_ne!(
+        bootstrap("c", Some(first)).0,
+        Outcome::Done,
+        "a reset applies once"
+    );
 }
 
 #[test]
 fn deleting_an_auth_method_deletes_its_rules_and_tokens() {
     let mut registry = Registry::default();
-    let mut write = |command| assert_eq!(apply(&mut registry, Command::Acl(command)), Outcome::Done);
+    let mut write =
+        |command| assert_eq!(apply(&mut registry, Command::Acl(command)), Outcome::Done);
     let text = Text::from;
     let method = AuthMethodRow {
         name: text("m"),
@@ -230,7 +273,10 @@ fn deleting_an_auth_method_deletes_its_rules_and_tokens() {
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    write(AclCommand::AuthMethodPut { method: Box::new(method), write: Write::Create });
+    write(AclCommand::AuthMethodPut {
+        method: Box::new(method),
+        write: Write::Create,
+    });
     let rule = BindingRuleRow {
         id: text("b"),
         description: Text::default(),
@@ -242,11 +288,26 @@ fn deleting_an_auth_method_deletes_its_rules_and_tokens() {
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    write(AclCommand::BindingRulePut { rule: Box::new(rule), write: Write::Create });
+    write(AclCommand::BindingRulePut {
+        rule: Box::new(rule),
+        write: Write::Create,
+    });
     let token = acl_rows::token("s");
-    let token = Box::new(TokenRow { auth_method: text("m"), ..token });
-    write(AclCommand::TokenPut { token, write: Write::Create });
+    let token = Box::new(TokenRow {
+        auth_method: text("m"),
+        ..token
+    });
+    write(AclCommand::TokenPut {
+        token,
+        write: Write::Create,
+    });
     write(AclCommand::AuthMethodDelete { name: text("M") });
     assert!(registry.acl_token_of(&acl_rows::hash("s")).is_none());
-    assert_eq!((registry.acl_binding_rules().count(), registry.acl_auth_methods().count()), (0, 0));
+    assert_eq!(
+        (
+            registry.acl_binding_rules().count(),
+            registry.acl_auth_methods().count()
+        ),
+        (0, 0)
+    );
 }

@@ -22,32 +22,63 @@ pub(super) fn row() -> impl Strategy<Value = NodeCoordinate> {
 fn with_nodes(count: u8) -> Registry {
     let mut registry = Registry::default();
     for n in 0..count {
-        let node = Node { name: node_name(2 * n), address: "10.0.0.1".into(), ..Node::default() };
+        let node = Node {
+            name: node_name(2 * n),
+            address: "10.0.0.1".into(),
+            ..Node::default()
+        };
         let (node_update, instance) = (NodeUpdate::Put, None);
-        let registration = Registration { node, node_update, instance, checks: Vec::new(), checks_replace: false };
+        let registration = Registration {
+            node,
+            node_update,
+            instance,
+            checks: Vec::new(),
+            checks_replace: false,
+        };
         apply(&mut registry, Command::Register(Box::new(registration)));
     }
     registry
 }
 
 fn set_coordinate(registry: &mut Registry, n: u8, x: f64) {
-    let row = NodeCoordinate { node: node_name(n), segment: Text::default(), coordinate: at(x) };
-    assert_eq!(apply(registry, Command::SetCoordinates(vec![row])), Outcome::Done);
+    let row = NodeCoordinate {
+        node: node_name(n),
+        segment: Text::default(),
+        coordinate: at(x),
+    };
+    assert_eq!(
+        apply(registry, Command::SetCoordinates(vec![row])),
+        Outcome::Done
+    );
 }
 
 #[test]
 fn a_coordinate_requires_its_node_and_is_removed_with_it() {
     let mut registry = with_nodes(1);
     set_coordinate(&mut registry, 2, 1.0);
-    assert_eq!(registry.coordinates_index(), Index::ZERO, "the node is not registered");
+    assert_eq!(
+        registry.coordinates_index(),
+        Index::ZERO,
+        "the node is not registered"
+    );
     // Node names are compared without case, and the registered spelling is kept.
     set_coordinate(&mut registry, 1, 1.0);
-    assert_eq!(registry.coordinate_of(&node_name(0)).unwrap().node, node_name(0));
+    assert_eq!(
+        registry.coordinate_of(&node_name(0)).unwrap().node,
+        node_name(0)
+    );
     let index = registry.coordinates_index();
     assert_eq!(index, registry.index());
     set_coordinate(&mut registry, 0, 1.0);
-    assert_eq!(registry.coordinates_index(), index, "an identical write changes nothing");
-    apply(&mut registry, Command::DeregisterNode { node: node_name(0) });
+    assert_eq!(
+        registry.coordinates_index(),
+        index,
+        "an identical write changes nothing"
+    );
+    apply(
+        &mut registry,
+        Command::DeregisterNode { node: node_name(0) },
+    );
     assert_eq!(registry.coordinates().count(), 0);
     assert!(registry.coordinates_index() > index);
 }
@@ -76,6 +107,9 @@ fn checkpoints_contain_coordinates() {
     let mut registry = with_nodes(1);
     set_coordinate(&mut registry, 0, 1.0);
     let read = Registry::read_from(&mut bytes(&registry).as_slice()).unwrap();
-    assert_eq!(read.coordinate_of(&node_name(0)), registry.coordinate_of(&node_name(0)));
+    assert_eq!(
+        read.coordinate_of(&node_name(0)),
+        registry.coordinate_of(&node_name(0))
+    );
     assert_eq!(bytes(&read), bytes(&registry));
 }

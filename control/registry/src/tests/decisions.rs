@@ -8,51 +8,113 @@ use super::*;
 const DAY: Duration = Duration::from_secs(86_400);
 
 fn id(text: &str) -> InstanceId {
-    if text.is_empty() { InstanceId::none() } else { InstanceId::parse(text).unwrap() }
+    if text.is_empty() {
+        InstanceId::none()
+    } else {
+        InstanceId::parse(text).unwrap()
+    }
 }
 
 fn maintenance(node: NodeName, instance: &str, reason: &str) -> Check {
-    let name =
-        if instance.is_empty() { NODE_MAINTENANCE.to_owned() } else { format!("{SERVICE_MAINTENANCE}{instance}") };
-    Check { instance: id(instance), notes: reason.into(), ..check_of(node, &name, CheckStatus::Critical) }
+    let name = if instance.is_empty() {
+        NODE_MAINTENANCE.to_owned()
+    } else {
+        format!("{SERVICE_MAINTENANCE}{instance}")
+    };
+    Check {
+        instance: id(instance),
+        notes: reason.into(),
+        ..check_of(node, &name, CheckStatus::Critical)
+    }
 }
 
 fn decide(node: NodeName, instance: &str, verb: DecisionVerb) -> Command {
-    Command::Decide(DecisionCommand { node, instance: id(instance), verb })
+    Command::Decide(DecisionCommand {
+        node,
+        instance: id(instance),
+        verb,
+    })
 }
 
 fn maintain(node: NodeName, instance: &str) -> Command {
     let check = Box::new(maintenance(node.clone(), instance, "decided"));
-    decide(node, instance, DecisionVerb::Maintain { check, forget_after: DAY })
+    decide(
+        node,
+        instance,
+        DecisionVerb::Maintain {
+            check,
+            forget_after: DAY,
+        },
+    )
 }
 
 fn weigh(node: NodeName, instance: &str, passing: u16, warning: Option<u16>) -> Command {
-    decide(node, instance, DecisionVerb::Weigh { passing, warning, forget_after: DAY })
+    decide(
+        node,
+        instance,
+        DecisionVerb::Weigh {
+            passing,
+            warning,
+            forget_after: DAY,
+        },
+    )
 }
 
 fn register_on(name: NodeName, instance: Option<Instance>, checks: Vec<Check>) -> Command {
-    let checks = checks.into_iter().map(|check| NewCheck { check, status_given: true }).collect();
-    let (node, node_update) = (Node { name, ..Node::default() }, NodeUpdate::Ensure);
-    Command::Register(Box::new(Registration { node, node_update, instance, checks, checks_replace: true }))
+    let checks = checks
+        .into_iter()
+        .map(|check| NewCheck {
+            check,
+            status_given: true,
+        })
+        .collect();
+    let (node, node_update) = (
+        Node {
+            name,
+            ..Node::default()
+        },
+        NodeUpdate::Ensure,
+    );
+    Command::Register(Box::new(Registration {
+        node,
+        node_update,
+        instance,
+        checks,
+        checks_replace: true,
+    }))
 }
 
 /// Decisions, and other writes of maintenance checks.
 pub(super) fn command() -> impl Strategy<Value = Command> {
     let instance = proptest::sample::select(vec!["", "i0", "i1", "i2"]);
-    (0u8..6, instance, 0u8..11, status(), 1u16..3, 0u64..30).prop_map(|(node, instance, kind, status, weight, gone)| {
-        let node = node_name(node);
-        let check = Check { status, ..maintenance(node.clone(), instance, "registered") };
-        match kind {
-            0..3 => maintain(node, instance),
-            3 | 4 => weigh(node, instance, weight, (kind == 4).then_some(weight)),
-            5 => decide(node, instance, DecisionVerb::EndMaintenance),
-            6 => decide(node, instance, DecisionVerb::ResetWeights),
-            7 => decide(node, instance, DecisionVerb::Expire { gone: Index(gone) }),
-            8 => register_on(node, None, vec![check]),
-            9 => Command::UpdateCheck { node, id: check.id, status, output: Text::default() },
-            _ => Command::DeregisterCheck { node, id: check.id, missing: Missing::Ignore },
-        }
-    })
+    (0u8..6, instance, 0u8..11, status(), 1u16..3, 0u64..30).prop_map(
+        |(node, instance, kind, status, weight, gone)| {
+            let node = node_name(node);
+            let check = Check {
+                status,
+                ..maintenance(node.clone(), instance, "registered")
+            };
+            match kind {
+                0..3 => maintain(node, instance),
+                3 | 4 => weigh(node, instance, weight, (kind == 4).then_some(weight)),
+                5 => decide(node, instance, DecisionVerb::EndMaintenance),
+                6 => decide(node, instance, DecisionVerb::ResetWeights),
+                7 => decide(node, instance, DecisionVerb::Expire { gone: Index(gone) }),
+                8 => register_on(node, None, vec![check]),
+                9 => Command::UpdateCheck {
+                    node,
+                    id: check.id,
+                    status,
+                    output: Text::default(),
+                },
+                _ => Command::DeregisterCheck {
+                    node,
+                    id: check.id,
+                    missing: Missing::Ignore,
+                },
+            }
+        },
+    )
 }
 
 fn host() -> NodeName {
@@ -60,23 +122,49 @@ fn host() -> NodeName {
 }
 
 fn register(service: &str, passing: u16) -> Command {
-    let (service, weights) = (ServiceName::parse(service).unwrap(), Weights { passing, warning: passing });
-    register_on(host(), Some(Instance { id: id("a"), service, weights, ..Instance::default() }), Vec::new())
+    let (service, weights) = (
+        ServiceName::parse(service).unwrap(),
+        Weights {
+            passing,
+            warning: passing,
+        },
+    );
+    register_on(
+        host(),
+        Some(Instance {
+            id: id("a"),
+            service,
+            weights,
+            ..Instance::default()
+        }),
+        Vec::new(),
+    )
 }
 
 fn deregister() -> Command {
-    Command::DeregisterInstance { node: host(), id: id("a"), prune: Prune::EmptyNode, missing: Missing::Refuse }
+    Command::DeregisterInstance {
+        node: host(),
+        id: id("a"),
+        prune: Prune::EmptyNode,
+        missing: Missing::Refuse,
+    }
 }
 
 /// Applies each command, after which callers must see these weights and reasons of maintenance.
 fn check_steps<const N: usize>(steps: [(Command, &str); N]) -> Registry {
     let mut registry = Registry::default();
     for (step, (command, expected)) in steps.into_iter().enumerate() {
-        assert!(!matches!(apply(&mut registry, command), Outcome::Refused(_)), "step {step}");
+        assert!(
+            !matches!(apply(&mut registry, command), Outcome::Refused(_)),
+            "step {step}"
+        );
         registry = Registry::read_from(&mut bytes(&registry).as_slice()).unwrap();
-        let weights =
-            registry.instances_on(&host()).map(|row| format!("{}/{}", row.weights.passing, row.weights.warning));
-        let shown: Vec<String> = weights.chain(registry.checks().map(|check| check.notes.to_string())).collect();
+        let weights = registry
+            .instances_on(&host())
+            .map(|row| format!("{}/{}", row.weights.passing, row.weights.warning));
+        let shown: Vec<String> = weights
+            .chain(registry.checks().map(|check| check.notes.to_string()))
+            .collect();
         assert_eq!(shown.join(" "), expected, "step {step}");
     }
     registry
@@ -85,20 +173,37 @@ fn check_steps<const N: usize>(steps: [(Command, &str); N]) -> Registry {
 #[test]
 fn maintenance_lasts_until_its_check_is_deregistered_by_id() {
     let check = maintenance(host(), "a", "registered");
-    let passing = Check { status: CheckStatus::Passing, ..check.clone() };
+    let passing = Check {
+        status: CheckStatus::Passing,
+        ..check.clone()
+    };
     let registry = check_steps([
         (register("web", 1), "1/1"),
         (maintain(host(), "a"), "1/1 decided"),
         (register("web", 2), "2/2 decided"),
         (register_on(host(), None, vec![passing]), "2/2 decided"),
-        (register_on(host(), None, vec![check.clone()]), "2/2 registered"),
+        (
+            register_on(host(), None, vec![check.clone()]),
+            "2/2 registered",
+        ),
         (deregister(), ""),
         (register("web", 1), "1/1 decided"),
-        (Command::DeregisterCheck { node: host(), id: check.id, missing: Missing::Refuse }, "1/1"),
+        (
+            Command::DeregisterCheck {
+                node: host(),
+                id: check.id,
+                missing: Missing::Refuse,
+            },
+            "1/1",
+        ),
         (deregister(), ""),
         (register("web", 1), "1/1"),
     ]);
-    assert_eq!(Registry::commands_in(&bytes(&registry)), 0, "every release reads the state again");
+    assert_eq!(
+        Registry::commands_in(&bytes(&registry)),
+        0,
+        "every release reads the state again"
+    );
 }
 
 #[test]
@@ -158,10 +263,21 @@ fn an_expiry_has_no_effect_after_a_return() {
 #[test]
 fn excerpts_are_exchanged_with_releases_without_decisions() {
     let mut registry = check_steps([(register("web", 1), "1/1")]);
-    let encoded = |registry: &Registry| postcard::to_stdvec(&registry.excerpt(&host(), &[])).unwrap();
+    let encoded =
+        |registry: &Registry| postcard::to_stdvec(&registry.excerpt(&host(), &[])).unwrap();
     let mut earlier = encoded(&registry);
-    assert_eq!(earlier.pop(), Some(0), "the last field is the list of decisions");
-    assert_eq!(Excerpt::decode(earlier.clone()), Ok(registry.excerpt(&host(), &[])));
+    assert_eq!(
+        earlier.pop(),
+        Some(0),
+        "the last field is the list of decisions"
+    );
+    assert_eq!(
+        Excerpt::decode(earlier.clone()),
+        Ok(registry.excerpt(&host(), &[]))
+    );
     apply(&mut registry, weigh(host(), "a", 5, None));
-    assert!(encoded(&registry).starts_with(&earlier), "an earlier agent finds what it registered");
+    assert!(
+        encoded(&registry).starts_with(&earlier),
+        "an earlier agent finds what it registered"
+    );
 }

@@ -7,12 +7,17 @@ use callboard_proto::api::decode::{Unknown, from_slice};
 use super::*;
 use crate::{AclTopic, Excerpt};
 
-const SECRETS: [SecretHash; 3] = [SecretHash([0; 32]), SecretHash([1; 32]), SecretHash([2; 32])];
+const SECRETS: [SecretHash; 3] = [
+    SecretHash([0; 32]),
+    SecretHash([1; 32]),
+    SecretHash([2; 32]),
+];
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// The agent has the rows of its node, and a server that waits for a change of the excerpt is woken by each.
+    /// The agent has the rows of its node, and a server that waits for a change of the excerpt is
+    /// woken by each.
     #[test]
     fn an_excerpt_is_a_registry_with_the_rows_of_the_node(history in history()) {
         let mut registry = Registry::default();
@@ -73,18 +78,41 @@ proptest! {
 fn an_agent_gets_no_probes_of_a_node_that_it_follows() {
     let (mut registry, own, other) = (Registry::default(), node_name(0), node_name(2));
     let alias = format!(r#"{{"Name": "alias", "AliasNode": "{other}"}}"#);
-    let http = r#"{"Name": "web", "HTTP": "http://web", "Interval": "5s", "Header": {"Key": ["hidden"]}}"#;
+    let http =
+        r#"{"Name": "web", "HTTP": "http://web", "Interval": "5s", "Header": {"Key": ["hidden"]}}"#;
     for (name, request) in [(own.clone(), &*alias), (other.clone(), http)] {
         let request: CheckRequest = from_slice(request.as_bytes(), Unknown::Ignore).unwrap();
-        let checks = vec![request.validate(&name, InstanceId::none(), Some("c"), None).unwrap()];
-        let (node, node_update) = (Node { name, ..Node::default() }, NodeUpdate::Ensure);
-        let registration = Registration { node, node_update, instance: None, checks, checks_replace: false };
+        let checks = vec![
+            request
+                .validate(&name, InstanceId::none(), Some("c"), None)
+                .unwrap(),
+        ];
+        let (node, node_update) = (
+            Node {
+                name,
+                ..Node::default()
+            },
+            NodeUpdate::Ensure,
+        );
+        let registration = Registration {
+            node,
+            node_update,
+            instance: None,
+            checks,
+            checks_replace: false,
+        };
         apply(&mut registry, Command::Register(Box::new(registration)));
     }
     let (changes, _) = registry.excerpt_changes(&own, &[], Registry::default().excerpt_version());
-    for part in [registry.excerpt(&own, &[]).into(), Registry::default().with_excerpt_changes(changes).unwrap()] {
-        let has_probe =
-            |node| Registry::checks_on(&part, node).map(|check| check.definition.is_some()).collect::<Vec<_>>();
+    for part in [
+        registry.excerpt(&own, &[]).into(),
+        Registry::default().with_excerpt_changes(changes).unwrap(),
+    ] {
+        let has_probe = |node| {
+            Registry::checks_on(&part, node)
+                .map(|check| check.definition.is_some())
+                .collect::<Vec<_>>()
+        };
         assert_eq!([has_probe(&own), has_probe(&other)], [[true], [false]]);
     }
 }

@@ -24,44 +24,71 @@ use callboard_proto::check::CheckOwner;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use callboard_proto::session::{SessionBehavior, SessionRow};
 use callboard_proto::text::{Meta, Tags, Text};
-use callboard_proto::{Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{
+    Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
+};
 use proptest::prelude::*;
 
 use crate::*;
 
 fn node_name(n: u8) -> NodeName {
     // Node names are compared without case.
-    NodeName::parse(&format!("{}ode{}", if n.is_multiple_of(2) { 'n' } else { 'N' }, n / 2)).unwrap()
+    NodeName::parse(&format!(
+        "{}ode{}",
+        if n.is_multiple_of(2) { 'n' } else { 'N' },
+        n / 2
+    ))
+    .unwrap()
 }
 
 fn node() -> impl Strategy<Value = Node> {
     // Some have an id, which may belong to a node with another name: the node was renamed.
     (0u8..6, 0u8..2, 0u8..8).prop_map(|(n, address, id)| Node {
         name: node_name(n),
-        id: if id < 2 { format!("id{id}").into() } else { Text::default() },
+        id: if id < 2 {
+            format!("id{id}").into()
+        } else {
+            Text::default()
+        },
         address: format!("10.0.0.{address}").into(),
         ..Node::default()
     })
 }
 
 fn instance() -> impl Strategy<Value = Instance> {
-    (0u8..4, 0u8..3, 0u16..2, proptest::collection::vec(0u8..2, 0..2), 0u8..6).prop_map(
-        |(id, service, port, tags, mesh)| Instance {
+    (
+        0u8..4,
+        0u8..3,
+        0u16..2,
+        proptest::collection::vec(0u8..2, 0..2),
+        0u8..6,
+    )
+        .prop_map(|(id, service, port, tags, mesh)| Instance {
             id: InstanceId::parse(&format!("i{id}")).unwrap(),
             service: ServiceName::parse(&format!("svc{service}")).unwrap(),
             port,
-            tags: tags.into_iter().map(|tag| format!("t{tag}")).collect::<Tags>(),
+            tags: tags
+                .into_iter()
+                .map(|tag| format!("t{tag}"))
+                .collect::<Tags>(),
             // Some are proxies of another service, and some are mesh instances of their own.
-            kind: if mesh < 2 { "connect-proxy".into() } else { Text::default() },
+            kind: if mesh < 2 {
+                "connect-proxy".into()
+            } else {
+                Text::default()
+            },
             proxy: format!("{{\"DestinationServiceName\":\"SVC{mesh}\"}}").into(),
             connect_native: mesh == 2,
             ..Instance::default()
-        },
-    )
+        })
 }
 
 fn status() -> impl Strategy<Value = CheckStatus> {
-    prop_oneof![Just(CheckStatus::Passing), Just(CheckStatus::Warning), Just(CheckStatus::Critical)]
+    prop_oneof![
+        Just(CheckStatus::Passing),
+        Just(CheckStatus::Warning),
+        Just(CheckStatus::Critical)
+    ]
 }
 
 /// A check of the node, not of an instance.
@@ -105,7 +132,11 @@ fn check() -> impl Strategy<Value = NewCheck> {
             kind: "ttl".into(),
             definition: None,
             shown_definition: Text::default(),
-            owner: if agent { CheckOwner::Agent } else { CheckOwner::Catalog },
+            owner: if agent {
+                CheckOwner::Agent
+            } else {
+                CheckOwner::Catalog
+            },
             created: Index::ZERO,
             modified: Index::ZERO,
         },
@@ -114,13 +145,27 @@ fn check() -> impl Strategy<Value = NewCheck> {
 
 fn registration() -> impl Strategy<Value = Registration> {
     let update = prop_oneof![3 => Just(NodeUpdate::Put), 1 => Just(NodeUpdate::Ensure), 1 => Just(NodeUpdate::Skip)];
-    (node(), update, proptest::option::of(instance()), proptest::collection::vec(check(), 0..3), any::<bool>())
-        .prop_map(|(node, node_update, instance, mut checks, checks_replace)| {
-            for new in &mut checks {
-                new.check.node = node.name.clone();
-            }
-            Registration { node, node_update, instance, checks, checks_replace }
-        })
+    (
+        node(),
+        update,
+        proptest::option::of(instance()),
+        proptest::collection::vec(check(), 0..3),
+        any::<bool>(),
+    )
+        .prop_map(
+            |(node, node_update, instance, mut checks, checks_replace)| {
+                for new in &mut checks {
+                    new.check.node = node.name.clone();
+                }
+                Registration {
+                    node,
+                    node_update,
+                    instance,
+                    checks,
+                    checks_replace,
+                }
+            },
+        )
 }
 
 fn key() -> impl Strategy<Value = Text> {
@@ -133,20 +178,34 @@ fn session_id() -> impl Strategy<Value = Text> {
 
 /// Entries of two services, which may refer to each other.
 fn config_entry() -> impl Strategy<Value = Text> {
-    let defaults = proptest::sample::select(vec!["http", "tcp", "grpc"])
-        .prop_map(|protocol| (EntryKind::ServiceDefaults, serde_json::json!({"Protocol": protocol})));
+    let defaults = proptest::sample::select(vec!["http", "tcp", "grpc"]).prop_map(|protocol| {
+        (
+            EntryKind::ServiceDefaults,
+            serde_json::json!({"Protocol": protocol}),
+        )
+    });
     let split = (0u8..2, 0u8..2).prop_map(|(other, subset)| {
         let subset = if subset == 0 { "" } else { "v1" };
         let splits = serde_json::json!([{"Weight": 60, "ServiceSubset": subset}, {"Weight": 40, "Service": format!("svc{other}"), "ServiceSubset": "v2"}]);
         (EntryKind::ServiceSplitter, serde_json::json!({"Splits": splits}))
     });
     let subsets = any::<bool>().prop_map(|more| {
-        let subsets = if more { serde_json::json!({"v1": {}, "v2": {}}) } else { serde_json::json!({"v2": {}}) };
-        (EntryKind::ServiceResolver, serde_json::json!({"Subsets": subsets}))
+        let subsets = if more {
+            serde_json::json!({"v1": {}, "v2": {}})
+        } else {
+            serde_json::json!({"v2": {}})
+        };
+        (
+            EntryKind::ServiceResolver,
+            serde_json::json!({"Subsets": subsets}),
+        )
     });
     let route = (0u8..2).prop_map(|other| {
         let routes = serde_json::json!([{"Destination": {"Service": format!("svc{other}")}}]);
-        (EntryKind::ServiceRouter, serde_json::json!({"Routes": routes}))
+        (
+            EntryKind::ServiceRouter,
+            serde_json::json!({"Routes": routes}),
+        )
     });
     let entry = prop_oneof![2 => defaults, 2 => subsets, 1 => split, 1 => route];
     (0u8..2, entry).prop_map(|(name, (kind, mut entry))| {
@@ -158,21 +217,38 @@ fn config_entry() -> impl Strategy<Value = Text> {
 }
 
 fn session() -> impl Strategy<Value = SessionRow> {
-    let checks = || proptest::collection::vec((0u8..4).prop_map(|id| CheckId::parse(&format!("c{id}")).unwrap()), 0..2);
-    (session_id(), 0u8..6, checks(), checks(), any::<bool>(), 0u64..2).prop_map(
-        |(id, node, node_checks, service_checks, delete, delay)| SessionRow {
-            id,
-            name: Text::default(),
-            node: node_name(node),
-            lock_delay: Duration::from_secs(delay),
-            behavior: if delete { SessionBehavior::Delete } else { SessionBehavior::Release },
-            ttl: Text::default(),
-            node_checks,
-            service_checks,
-            created: Index::ZERO,
-            modified: Index::ZERO,
-        },
+    let checks = || {
+        proptest::collection::vec(
+            (0u8..4).prop_map(|id| CheckId::parse(&format!("c{id}")).unwrap()),
+            0..2,
+        )
+    };
+    (
+        session_id(),
+        0u8..6,
+        checks(),
+        checks(),
+        any::<bool>(),
+        0u64..2,
     )
+        .prop_map(
+            |(id, node, node_checks, service_checks, delete, delay)| SessionRow {
+                id,
+                name: Text::default(),
+                node: node_name(node),
+                lock_delay: Duration::from_secs(delay),
+                behavior: if delete {
+                    SessionBehavior::Delete
+                } else {
+                    SessionBehavior::Release
+                },
+                ttl: Text::default(),
+                node_checks,
+                service_checks,
+                created: Index::ZERO,
+                modified: Index::ZERO,
+            },
+        )
 }
 
 fn connect_command() -> impl Strategy<Value = ConnectCommand> {
@@ -194,8 +270,10 @@ fn connect_command() -> impl Strategy<Value = ConnectCommand> {
         modified: Index::ZERO,
     });
     let root = root.prop_map(Box::new);
-    let settings =
-        (0u8..2).prop_map(|body| CaSettings { body: format!("{{\"A\":{body}}}").into(), ..CaSettings::default() });
+    let settings = (0u8..2).prop_map(|body| CaSettings {
+        body: format!("{{\"A\":{body}}}").into(),
+        ..CaSettings::default()
+    });
     prop_oneof![
         1 => (root.clone(), settings.clone()).prop_map(|(root, settings)| ConnectCommand::Begin {
             trust_domain: "t".into(), root, settings,
@@ -209,7 +287,10 @@ fn connect_command() -> impl Strategy<Value = ConnectCommand> {
 }
 
 fn autopilot_command() -> impl Strategy<Value = AutopilotCommand> {
-    let settings = (0u64..3).prop_map(|voters_min| AutopilotSettings { voters_min, ..AutopilotSettings::default() });
+    let settings = (0u64..3).prop_map(|voters_min| AutopilotSettings {
+        voters_min,
+        ..AutopilotSettings::default()
+    });
     let cas = proptest::option::weighted(0.3, (0u64..40).prop_map(Index));
     (settings, cas, any::<bool>()).prop_map(|(settings, cas, begin)| match begin {
         true => AutopilotCommand::Begin(settings),
@@ -276,26 +357,59 @@ fn views(registry: &Registry) -> BTreeMap<Topic, (Index, String)> {
     let mut views = BTreeMap::new();
     let nodes: Vec<_> = registry.nodes().collect();
     views.insert(Topic::Nodes, (registry.nodes_index(), format!("{nodes:?}")));
-    let instances: Vec<_> =
-        registry.services().flat_map(|row| registry.members(row)).map(|(_, instance)| instance).collect();
-    views.insert(Topic::Services, (registry.services_index(), format!("{instances:?}")));
+    let instances: Vec<_> = registry
+        .services()
+        .flat_map(|row| registry.members(row))
+        .map(|(_, instance)| instance)
+        .collect();
+    views.insert(
+        Topic::Services,
+        (registry.services_index(), format!("{instances:?}")),
+    );
     let checks: Vec<_> = registry.checks().collect();
-    views.insert(Topic::Checks, (registry.checks_index(), format!("{checks:?}")));
+    views.insert(
+        Topic::Checks,
+        (registry.checks_index(), format!("{checks:?}")),
+    );
     let sessions: Vec<_> = registry.sessions().collect();
     acl::views(registry, &mut views);
-    views.insert(Topic::Sessions, (registry.sessions_index(), format!("{sessions:?}")));
+    views.insert(
+        Topic::Sessions,
+        (registry.sessions_index(), format!("{sessions:?}")),
+    );
     let roots: Vec<_> = registry.ca_roots().collect();
-    views.insert(Topic::CaRoots, (registry.ca_index(), format!("{roots:?}{:?}", registry.ca_settings())));
-    let queries: Vec<_> = registry.queries().map(|row| (&row.definition, row.created, row.modified)).collect();
-    views.insert(Topic::Queries, (registry.queries_index(), format!("{queries:?}")));
+    views.insert(
+        Topic::CaRoots,
+        (
+            registry.ca_index(),
+            format!("{roots:?}{:?}", registry.ca_settings()),
+        ),
+    );
+    let queries: Vec<_> = registry
+        .queries()
+        .map(|row| (&row.definition, row.created, row.modified))
+        .collect();
+    views.insert(
+        Topic::Queries,
+        (registry.queries_index(), format!("{queries:?}")),
+    );
     let autopilot = registry.autopilot();
     let changed = autopilot.map_or(Index::ZERO, |row| row.modified);
     views.insert(Topic::Autopilot, (changed, format!("{autopilot:?}")));
     let places: Vec<_> = registry.coordinates().collect();
-    views.insert(Topic::Coordinates, (registry.coordinates_index(), format!("{places:?}")));
+    views.insert(
+        Topic::Coordinates,
+        (registry.coordinates_index(), format!("{places:?}")),
+    );
     for kind in EntryKind::ALL {
-        let entries: Vec<_> = registry.configs(kind).map(|row| (&row.body, row.created, row.modified)).collect();
-        views.insert(Topic::Config(kind), (registry.config_index(kind), format!("{entries:?}")));
+        let entries: Vec<_> = registry
+            .configs(kind)
+            .map(|row| (&row.body, row.created, row.modified))
+            .collect();
+        views.insert(
+            Topic::Config(kind),
+            (registry.config_index(kind), format!("{entries:?}")),
+        );
     }
     for service in 0..3 {
         let name = ServiceName::parse(&format!("svc{service}")).unwrap();
@@ -306,7 +420,12 @@ fn views(registry: &Registry) -> BTreeMap<Topic, (Index, String)> {
                     .checks_of(&node.name, &instance.id)
                     .chain(registry.checks_of(&node.name, &InstanceId::none()));
                 let slot = registry.slot(&node.name, instance);
-                (node.clone(), instance.clone(), slot, checks.cloned().collect::<Vec<_>>())
+                (
+                    node.clone(),
+                    instance.clone(),
+                    slot,
+                    checks.cloned().collect::<Vec<_>>(),
+                )
             })
             .collect();
         let index = registry.service_index(&name);
@@ -314,7 +433,10 @@ fn views(registry: &Registry) -> BTreeMap<Topic, (Index, String)> {
     }
     for prefix in ["", "a", "a/", "b", "x"] {
         let entries: Vec<_> = registry.kv_under(prefix).collect();
-        views.insert(Topic::KeyPrefix(prefix.into()), (registry.kv_index_under(prefix), format!("{entries:?}")));
+        views.insert(
+            Topic::KeyPrefix(prefix.into()),
+            (registry.kv_index_under(prefix), format!("{entries:?}")),
+        );
     }
     views
 }
@@ -362,8 +484,8 @@ proptest! {
         }
     }
 
-    /// What blocking queries rely on: if the content of a topic changes, its index increases and its readers are woken,
-    /// and an index never decreases.
+    /// What blocking queries rely on: if the content of a topic changes, its index increases and
+    /// its readers are woken, and an index never decreases.
     #[test]
     fn every_change_increases_its_index_and_wakes_readers(history in history()) {
         let mut registry = Registry::default();
@@ -429,7 +551,8 @@ proptest! {
         let mut damaged = bytes(&registry);
         let place = place.index(damaged.len());
         if cut { damaged.truncate(place) } else { damaged[place] ^= 0x55 }
-        // Reading must never panic. Detecting a flipped bit in a value is left to the checksum of the file.
+        // Reading must never panic. Detecting a flipped bit in a value is left to the checksum of
+        // the file.
         if let Ok(read) = Registry::read_from(&mut damaged.as_slice()) {
             prop_assert_eq!(read.verify(), Ok(()));
             prop_assert!(!cut);
@@ -442,21 +565,50 @@ fn apply(registry: &mut Registry, command: Command) -> Outcome {
 }
 
 fn set(key: &str, value: &[u8], condition: KvCondition) -> Command {
-    Command::KvSet { key: key.into(), value: value.into(), flags: 0, condition }
+    Command::KvSet {
+        key: key.into(),
+        value: value.into(),
+        flags: 0,
+        condition,
+    }
 }
 
 #[test]
 fn compare_and_set_with_zero_creates_a_key() {
     let mut registry = Registry::default();
-    assert_eq!(apply(&mut registry, set("k", b"1", KvCondition::Cas(Index(7)))), Outcome::ConditionMet(false));
-    assert_eq!(apply(&mut registry, set("k", b"1", KvCondition::Cas(Index(0)))), Outcome::ConditionMet(true));
+    assert_eq!(
+        apply(&mut registry, set("k", b"1", KvCondition::Cas(Index(7)))),
+        Outcome::ConditionMet(false)
+    );
+    assert_eq!(
+        apply(&mut registry, set("k", b"1", KvCondition::Cas(Index(0)))),
+        Outcome::ConditionMet(true)
+    );
     let at = registry.kv_get("k").unwrap().modified;
-    assert_eq!(apply(&mut registry, set("k", b"2", KvCondition::Cas(Index(0)))), Outcome::ConditionMet(false));
-    assert_eq!(apply(&mut registry, set("k", b"2", KvCondition::Cas(at))), Outcome::ConditionMet(true));
-    let delete = |cas| Command::KvDelete { key: "k".into(), cas };
-    assert_eq!(apply(&mut registry, delete(Some(at))), Outcome::ConditionMet(false));
-    assert_eq!(apply(&mut registry, delete(None)), Outcome::ConditionMet(true));
-    assert_eq!(apply(&mut registry, delete(Some(at))), Outcome::ConditionMet(true));
+    assert_eq!(
+        apply(&mut registry, set("k", b"2", KvCondition::Cas(Index(0)))),
+        Outcome::ConditionMet(false)
+    );
+    assert_eq!(
+        apply(&mut registry, set("k", b"2", KvCondition::Cas(at))),
+        Outcome::ConditionMet(true)
+    );
+    let delete = |cas| Command::KvDelete {
+        key: "k".into(),
+        cas,
+    };
+    assert_eq!(
+        apply(&mut registry, delete(Some(at))),
+        Outcome::ConditionMet(false)
+    );
+    assert_eq!(
+        apply(&mut registry, delete(None)),
+        Outcome::ConditionMet(true)
+    );
+    assert_eq!(
+        apply(&mut registry, delete(Some(at))),
+        Outcome::ConditionMet(true)
+    );
 }
 
 #[test]
@@ -464,11 +616,26 @@ fn tombstones_are_bounded_and_dropping_one_never_decreases_an_index() {
     let mut registry = Registry::default();
     apply(&mut registry, set("keep/x", b"1", KvCondition::Always));
     apply(&mut registry, set("keep/y", b"1", KvCondition::Always));
-    apply(&mut registry, Command::KvDelete { key: "keep/y".into(), cas: None });
+    apply(
+        &mut registry,
+        Command::KvDelete {
+            key: "keep/y".into(),
+            cas: None,
+        },
+    );
     let before = registry.kv_index_under("keep/");
     for n in 0..20_000 {
-        apply(&mut registry, set(&format!("t/{n}"), b"1", KvCondition::Always));
-        apply(&mut registry, Command::KvDelete { key: format!("t/{n}").into(), cas: None });
+        apply(
+            &mut registry,
+            set(&format!("t/{n}"), b"1", KvCondition::Always),
+        );
+        apply(
+            &mut registry,
+            Command::KvDelete {
+                key: format!("t/{n}").into(),
+                cas: None,
+            },
+        );
     }
     assert!(registry.tombstones.by_key.len() <= 16_384);
     assert!(registry.kv_index_under("keep/") >= before);
@@ -478,10 +645,18 @@ fn tombstones_are_bounded_and_dropping_one_never_decreases_an_index() {
 #[test]
 fn registering_again_keeps_the_status_of_an_agent_check() {
     let mut registry = Registry::default();
-    let check = |status, status_given| NewCheck { status_given, check: check_of(node_name(0), "c", status) };
+    let check = |status, status_given| NewCheck {
+        status_given,
+        check: check_of(node_name(0), "c", status),
+    };
     let register = |new| {
         Command::Register(Box::new(Registration {
-            node: Node { name: node_name(0), address: "10.0.0.1".into(), meta: Meta::new(), ..Node::default() },
+            node: Node {
+                name: node_name(0),
+                address: "10.0.0.1".into(),
+                meta: Meta::new(),
+                ..Node::default()
+            },
             node_update: NodeUpdate::Ensure,
             instance: None,
             checks: vec![new],
@@ -494,11 +669,19 @@ fn registering_again_keeps_the_status_of_an_agent_check() {
     let id = CheckId::parse("c").unwrap();
     apply(
         &mut registry,
-        Command::UpdateCheck { node: node_name(0), id, status: CheckStatus::Passing, output: "ok".into() },
+        Command::UpdateCheck {
+            node: node_name(0),
+            id,
+            status: CheckStatus::Passing,
+            output: "ok".into(),
+        },
     );
     let index = registry.index();
     apply(&mut registry, register(check(CheckStatus::Critical, false)));
-    assert_eq!((status(&registry), registry.index()), (CheckStatus::Passing, index));
+    assert_eq!(
+        (status(&registry), registry.index()),
+        (CheckStatus::Passing, index)
+    );
     apply(&mut registry, register(check(CheckStatus::Warning, true)));
     assert_eq!(status(&registry), CheckStatus::Warning);
 }

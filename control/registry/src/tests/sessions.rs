@@ -14,10 +14,17 @@ pub(super) fn with_session(behavior: SessionBehavior) -> Registry {
 fn register_check(status: CheckStatus) -> Command {
     let check = check_of(node_name(0), "c0", status);
     Command::Register(Box::new(Registration {
-        node: Node { name: node_name(0), address: "10.0.0.1".into(), ..Node::default() },
+        node: Node {
+            name: node_name(0),
+            address: "10.0.0.1".into(),
+            ..Node::default()
+        },
         node_update: NodeUpdate::Ensure,
         instance: None,
-        checks: vec![NewCheck { status_given: true, check }],
+        checks: vec![NewCheck {
+            status_given: true,
+            check,
+        }],
         checks_replace: false,
     }))
 }
@@ -39,7 +46,10 @@ fn begin(registry: &mut Registry, id: &str, behavior: SessionBehavior) -> Outcom
 }
 
 fn lock(registry: &mut Registry, key: &str, session: &str) -> Outcome {
-    let condition = KvCondition::Acquire { session: session.into(), seen: registry.index() };
+    let condition = KvCondition::Acquire {
+        session: session.into(),
+        seen: registry.index(),
+    };
     apply(registry, set(key, b"v", condition))
 }
 
@@ -49,24 +59,51 @@ fn a_lock_has_one_holder_and_counts_acquisitions() {
     begin(&mut registry, "t", SessionBehavior::Release);
     let entry = |registry: &Registry| {
         let entry = registry.kv_get("k").unwrap();
-        (entry.session.to_string(), entry.lock_index, entry.value.to_vec())
+        (
+            entry.session.to_string(),
+            entry.lock_index,
+            entry.value.to_vec(),
+        )
     };
-    assert_eq!(lock(&mut registry, "k", "nope"), Outcome::Refused(Refusal::InvalidSession("nope".into())));
+    assert_eq!(
+        lock(&mut registry, "k", "nope"),
+        Outcome::Refused(Refusal::InvalidSession("nope".into()))
+    );
     assert_eq!(lock(&mut registry, "k", "s"), Outcome::ConditionMet(true));
     assert_eq!(entry(&registry), ("s".to_owned(), 1, b"v".to_vec()));
     let index = registry.index();
     assert_eq!(lock(&mut registry, "k", "s"), Outcome::ConditionMet(true));
-    assert_eq!(registry.index(), index, "an identical write changes nothing");
+    assert_eq!(
+        registry.index(),
+        index,
+        "an identical write changes nothing"
+    );
     assert_eq!(lock(&mut registry, "k", "t"), Outcome::ConditionMet(false));
     // Locks are advisory: an unconditional write succeeds and keeps the holder.
-    assert_eq!(apply(&mut registry, set("k", b"w", KvCondition::Always)), Outcome::ConditionMet(true));
+    assert_eq!(
+        apply(&mut registry, set("k", b"w", KvCondition::Always)),
+        Outcome::ConditionMet(true)
+    );
     assert_eq!(entry(&registry), ("s".to_owned(), 1, b"w".to_vec()));
     let release = |session: &str| set("k", b"x", KvCondition::Release(session.into()));
-    assert_eq!(apply(&mut registry, release("t")), Outcome::ConditionMet(false));
-    assert_eq!(apply(&mut registry, release("s")), Outcome::ConditionMet(true));
+    assert_eq!(
+        apply(&mut registry, release("t")),
+        Outcome::ConditionMet(false)
+    );
+    assert_eq!(
+        apply(&mut registry, release("s")),
+        Outcome::ConditionMet(true)
+    );
     assert_eq!(entry(&registry), (String::new(), 1, b"x".to_vec()));
-    assert_eq!(apply(&mut registry, release("s")), Outcome::ConditionMet(false));
-    assert_eq!(apply(&mut registry, release("")), Outcome::ConditionMet(false), "an empty session id is not a holder");
+    assert_eq!(
+        apply(&mut registry, release("s")),
+        Outcome::ConditionMet(false)
+    );
+    assert_eq!(
+        apply(&mut registry, release("")),
+        Outcome::ConditionMet(false),
+        "an empty session id is not a holder"
+    );
     assert_eq!(lock(&mut registry, "k", "t"), Outcome::ConditionMet(true));
     assert_eq!(entry(&registry), ("t".to_owned(), 2, b"v".to_vec()));
 }
@@ -77,8 +114,17 @@ fn the_end_of_a_session_releases_its_locks_at_one_index() {
     let causes = [
         Command::SessionDestroy { id: "s".into() },
         Command::DeregisterNode { node: node_name(0) },
-        Command::DeregisterCheck { node: node_name(0), id: id(), missing: Missing::Ignore },
-        Command::UpdateCheck { node: node_name(0), id: id(), status: CheckStatus::Critical, output: "".into() },
+        Command::DeregisterCheck {
+            node: node_name(0),
+            id: id(),
+            missing: Missing::Ignore,
+        },
+        Command::UpdateCheck {
+            node: node_name(0),
+            id: id(),
+            status: CheckStatus::Critical,
+            output: "".into(),
+        },
         register_check(CheckStatus::Critical),
     ];
     for behavior in [SessionBehavior::Release, SessionBehavior::Delete] {
@@ -97,13 +143,25 @@ fn the_end_of_a_session_releases_its_locks_at_one_index() {
                 match (behavior, registry.kv_get(key)) {
                     (SessionBehavior::Delete, None) => {}
                     (SessionBehavior::Release, Some(entry)) => {
-                        assert_eq!((&*entry.session, entry.modified), ("", registry.index()), "{cause:?}");
+                        assert_eq!(
+                            (&*entry.session, entry.modified),
+                            ("", registry.index()),
+                            "{cause:?}"
+                        );
                     }
                     (_, found) => panic!("{behavior:?} after {cause:?}: {found:?}"),
                 }
             }
-            let lost: Vec<_> = changed.lost().iter().map(|(key, delay)| (key.to_string(), delay.as_secs())).collect();
-            assert_eq!(lost, [("k/1".to_owned(), 15), ("k/2".to_owned(), 15)], "{cause:?}");
+            let lost: Vec<_> = changed
+                .lost()
+                .iter()
+                .map(|(key, delay)| (key.to_string(), delay.as_secs()))
+                .collect();
+            assert_eq!(
+                lost,
+                [("k/1".to_owned(), 15), ("k/2".to_owned(), 15)],
+                "{cause:?}"
+            );
             assert_eq!(registry.verify(), Ok(()));
         }
     }
@@ -117,39 +175,90 @@ fn acquiring_with_an_outdated_index_is_a_conflict() {
         lock(&mut registry, "k", "s");
         let seen = registry.index();
         apply(&mut registry, Command::SessionDestroy { id: "s".into() });
-        let acquire = |seen| set("k", b"v", KvCondition::Acquire { session: "t".into(), seen });
+        let acquire = |seen| {
+            set(
+                "k",
+                b"v",
+                KvCondition::Acquire {
+                    session: "t".into(),
+                    seen,
+                },
+            )
+        };
         // The proposer checked the lock delay before the delay began.
         assert_eq!(apply(&mut registry, acquire(seen)), Outcome::Conflict);
         let seen = registry.index();
-        assert_eq!(apply(&mut registry, acquire(seen)), Outcome::ConditionMet(true));
+        assert_eq!(
+            apply(&mut registry, acquire(seen)),
+            Outcome::ConditionMet(true)
+        );
     }
 }
 
 #[test]
 fn a_session_requires_its_node_and_healthy_checks() {
     let mut registry = Registry::default();
-    assert_eq!(begin(&mut registry, "s", SessionBehavior::Release), Outcome::Refused(Refusal::MissingNode));
+    assert_eq!(
+        begin(&mut registry, "s", SessionBehavior::Release),
+        Outcome::Refused(Refusal::MissingNode)
+    );
     apply(&mut registry, register_check(CheckStatus::Critical));
     let id = CheckId::parse("c0").unwrap();
     let refused = begin(&mut registry, "s", SessionBehavior::Release);
-    assert_eq!(refused, Outcome::Refused(Refusal::CriticalCheck(id.clone())));
-    apply(&mut registry, Command::DeregisterCheck { node: node_name(0), id: id.clone(), missing: Missing::Ignore });
-    assert_eq!(begin(&mut registry, "s", SessionBehavior::Release), Outcome::Refused(Refusal::MissingCheck(id)));
+    assert_eq!(
+        refused,
+        Outcome::Refused(Refusal::CriticalCheck(id.clone()))
+    );
+    apply(
+        &mut registry,
+        Command::DeregisterCheck {
+            node: node_name(0),
+            id: id.clone(),
+            missing: Missing::Ignore,
+        },
+    );
+    assert_eq!(
+        begin(&mut registry, "s", SessionBehavior::Release),
+        Outcome::Refused(Refusal::MissingCheck(id))
+    );
     apply(&mut registry, register_check(CheckStatus::Warning));
-    assert_eq!(begin(&mut registry, "s", SessionBehavior::Release), Outcome::Done);
+    assert_eq!(
+        begin(&mut registry, "s", SessionBehavior::Release),
+        Outcome::Done
+    );
     let again = begin(&mut registry, "s", SessionBehavior::Release);
-    assert_eq!(again, Outcome::Refused(Refusal::DuplicateSession("s".into())));
+    assert_eq!(
+        again,
+        Outcome::Refused(Refusal::DuplicateSession("s".into()))
+    );
 }
 
 #[test]
 fn a_lock_acquired_and_lost_in_one_transaction_is_reported() {
     let mut registry = with_session(SessionBehavior::Release);
-    let condition = KvCondition::Acquire { session: "s".into(), seen: Index(u64::MAX) };
-    let take = TxnOp::Kv("k".into(), KvVerb::Set { value: Arc::from(*b"v"), flags: 0, condition });
+    let condition = KvCondition::Acquire {
+        session: "s".into(),
+        seen: Index(u64::MAX),
+    };
+    let take = TxnOp::Kv(
+        "k".into(),
+        KvVerb::Set {
+            value: Arc::from(*b"v"),
+            flags: 0,
+            condition,
+        },
+    );
     let mut changed = ChangedTopics::default();
-    registry.apply(Command::Txn(vec![take, TxnOp::SessionDelete("s".into())]), &mut changed);
+    registry.apply(
+        Command::Txn(vec![take, TxnOp::SessionDelete("s".into())]),
+        &mut changed,
+    );
     assert_eq!(&*registry.kv_get("k").unwrap().session, "");
-    assert_eq!(changed.lost(), [("k".into(), Duration::from_secs(15))], "the lock delay applies");
+    assert_eq!(
+        changed.lost(),
+        [("k".into(), Duration::from_secs(15))],
+        "the lock delay applies"
+    );
 }
 
 /// Splits a transaction into transactions of one operation; other commands stay.
@@ -167,8 +276,10 @@ fn releases_lock(command: &Command, holder: &str) -> bool {
         Command::KvSet { condition, .. } => releases(condition),
         Command::KvDelete { .. } | Command::KvDeletePrefix { .. } => true,
         Command::Txn(ops) => {
-            matches!(ops.as_slice(), [TxnOp::Kv(_, KvVerb::Delete(_) | KvVerb::DeleteTree)])
-                || matches!(ops.as_slice(), [TxnOp::Kv(_, KvVerb::Set { condition, .. })] if releases(condition))
+            matches!(
+                ops.as_slice(),
+                [TxnOp::Kv(_, KvVerb::Delete(_) | KvVerb::DeleteTree)]
+            ) || matches!(ops.as_slice(), [TxnOp::Kv(_, KvVerb::Set { condition, .. })] if releases(condition))
         }
         _ => false,
     }
@@ -177,9 +288,9 @@ fn releases_lock(command: &Command, holder: &str) -> bool {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Compares the registry with a model of locks: a key loses its holder only when the holder releases it, when it is
-    /// deleted, or when the session ends, and every loss with a lock delay is reported. Transactions are split, because
-    /// one may acquire and lose the same lock.
+    /// Compares the registry with a model of locks: a key loses its holder only when the holder
+    /// releases it, when it is deleted, or when the session ends, and every loss with a lock delay
+    /// is reported. Transactions are split, because one may acquire and lose the same lock.
     #[test]
     fn a_lock_is_lost_only_with_its_session_its_key_or_by_its_holder(history in history()) {
         let mut registry = Registry::default();

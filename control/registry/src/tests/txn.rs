@@ -50,8 +50,8 @@ pub(super) fn op() -> impl Strategy<Value = TxnOp> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// A successful transaction has the same result as its operations one by one, except for indexes; a failed one
-    /// changes nothing.
+    /// A successful transaction has the same result as its operations one by one, except for
+    /// indexes; a failed one changes nothing.
     #[test]
     fn a_transaction_executes_all_operations_in_order_or_none(
         history in history(),
@@ -74,7 +74,8 @@ proptest! {
                         | TxnOp::Instance(_, _, RowVerb::Set(_, Some(_)) | RowVerb::Delete(Some(_)))
                         | TxnOp::Check(_, _, RowVerb::Set(_, Some(_)) | RowVerb::Delete(Some(_)))
                 );
-                // Executed one by one, each operation has its own index, which conditions on indexes would detect.
+                // Executed one by one, each operation has its own index, which conditions on
+                // indexes would detect.
                 if !ops.iter().any(conditional) {
                     let mut model = before;
                     let mut one_by_one = ChangedTopics::default();
@@ -101,20 +102,36 @@ proptest! {
 
 /// The content without indexes.
 fn content(registry: &Registry) -> String {
-    let nodes: Vec<_> = registry.nodes().map(|node| (&node.name, &node.address)).collect();
+    let nodes: Vec<_> = registry
+        .nodes()
+        .map(|node| (&node.name, &node.address))
+        .collect();
     let instances: Vec<_> = registry
         .nodes()
-        .flat_map(|node| registry.instances_on(&node.name).map(|row| (&node.name, &row.id, &row.service, row.port)))
+        .flat_map(|node| {
+            registry
+                .instances_on(&node.name)
+                .map(|row| (&node.name, &row.id, &row.service, row.port))
+        })
         .collect();
-    let checks: Vec<_> =
-        registry.checks().map(|check| (&check.node, &check.id, check.status, &check.service)).collect();
-    let keys: Vec<_> = registry.kv_under("").map(|entry| (&entry.key, &entry.value, &entry.session)).collect();
+    let checks: Vec<_> = registry
+        .checks()
+        .map(|check| (&check.node, &check.id, check.status, &check.service))
+        .collect();
+    let keys: Vec<_> = registry
+        .kv_under("")
+        .map(|entry| (&entry.key, &entry.value, &entry.session))
+        .collect();
     let sessions: Vec<_> = registry.sessions().map(|session| &session.id).collect();
     format!("{nodes:?}{instances:?}{checks:?}{keys:?}{sessions:?}")
 }
 
 fn value(text: &str) -> KvVerb {
-    KvVerb::Set { value: text.as_bytes().into(), flags: 0, condition: KvCondition::Always }
+    KvVerb::Set {
+        value: text.as_bytes().into(),
+        flags: 0,
+        condition: KvCondition::Always,
+    }
 }
 
 fn kv(key: &str, verb: KvVerb) -> TxnOp {
@@ -123,7 +140,10 @@ fn kv(key: &str, verb: KvVerb) -> TxnOp {
 
 fn faults(registry: &mut Registry, ops: Vec<TxnOp>) -> Vec<(usize, String)> {
     match apply(registry, Command::Txn(ops)) {
-        Outcome::Txn(Err(faults)) => faults.into_iter().map(|fault| (fault.op, fault.what)).collect(),
+        Outcome::Txn(Err(faults)) => faults
+            .into_iter()
+            .map(|fault| (fault.op, fault.what))
+            .collect(),
         outcome => panic!("{outcome:?}"),
     }
 }
@@ -131,20 +151,35 @@ fn faults(registry: &mut Registry, ops: Vec<TxnOp>) -> Vec<(usize, String)> {
 #[test]
 fn operations_see_earlier_ones_and_share_one_index() {
     let mut registry = Registry::default();
-    let ops = vec![kv("t/1", value("x")), kv("t/2", value("y")), kv("t/1", KvVerb::Get), kv("t/", KvVerb::GetTree)];
-    let Outcome::Txn(Ok(rows)) = apply(&mut registry, Command::Txn(ops)) else { panic!("the transaction succeeds") };
+    let ops = vec![
+        kv("t/1", value("x")),
+        kv("t/2", value("y")),
+        kv("t/1", KvVerb::Get),
+        kv("t/", KvVerb::GetTree),
+    ];
+    let Outcome::Txn(Ok(rows)) = apply(&mut registry, Command::Txn(ops)) else {
+        panic!("the transaction succeeds")
+    };
     let rows: Vec<(String, String, Index)> = rows
         .iter()
         .map(|row| match row {
-            TxnRow::Kv(entry) => {
-                (entry.key.to_string(), String::from_utf8_lossy(&entry.value).into_owned(), entry.modified)
-            }
+            TxnRow::Kv(entry) => (
+                entry.key.to_string(),
+                String::from_utf8_lossy(&entry.value).into_owned(),
+                entry.modified,
+            ),
             row => panic!("{row:?}"),
         })
         .collect();
     let row = |key: &str, value: &str| (key.to_owned(), value.to_owned(), Index(1));
     // Written rows are returned without their values.
-    let expect = [row("t/1", ""), row("t/2", ""), row("t/1", "x"), row("t/1", "x"), row("t/2", "y")];
+    let expect = [
+        row("t/1", ""),
+        row("t/2", ""),
+        row("t/1", "x"),
+        row("t/1", "x"),
+        row("t/2", "y"),
+    ];
     assert_eq!(rows, expect);
     assert_eq!(registry.index(), Index(1));
 }
@@ -167,11 +202,20 @@ fn every_failure_is_reported_and_nothing_changes() {
         (1, "key \"k\" exists"),
         (2, "failed to delete key \"k\", index is stale"),
         (3, "key \"none\" doesn't exist"),
-        (4, "failed index check for key \"k\", current modify index 1 != 7"),
-        (5, "failed session check for key \"k\", current session \"\" != \"s\""),
+        (
+            4,
+            "failed index check for key \"k\", current modify index 1 != 7",
+        ),
+        (
+            5,
+            "failed session check for key \"k\", current session \"\" != \"s\"",
+        ),
         (6, "node \"node0\" doesn't exist"),
     ];
-    let expect: Vec<(usize, String)> = expect.iter().map(|(op, what)| (*op, (*what).to_owned())).collect();
+    let expect: Vec<(usize, String)> = expect
+        .iter()
+        .map(|(op, what)| (*op, (*what).to_owned()))
+        .collect();
     assert_eq!(faults(&mut registry, ops), expect);
     assert_eq!(bytes(&registry), before);
     assert_eq!(
@@ -185,10 +229,23 @@ fn acquiring_a_lock_with_an_outdated_index_is_a_conflict() {
     let mut registry = Registry::default();
     apply(&mut registry, set("k", b"1", KvCondition::Always));
     let lock = |seen| {
-        let condition = KvCondition::Acquire { session: "s".into(), seen: Index(seen) };
-        kv("k", KvVerb::Set { value: Arc::from([]), flags: 0, condition })
+        let condition = KvCondition::Acquire {
+            session: "s".into(),
+            seen: Index(seen),
+        };
+        kv(
+            "k",
+            KvVerb::Set {
+                value: Arc::from([]),
+                flags: 0,
+                condition,
+            },
+        )
     };
-    assert_eq!(apply(&mut registry, Command::Txn(vec![lock(0)])), Outcome::Conflict);
+    assert_eq!(
+        apply(&mut registry, Command::Txn(vec![lock(0)])),
+        Outcome::Conflict
+    );
     // An earlier operation of the same transaction that writes the key is no conflict.
     let refused = faults(&mut registry, vec![kv("k", value("2")), lock(1)]);
     assert_eq!(refused, [(1, "invalid session \"s\"".to_owned())]);
@@ -197,7 +254,10 @@ fn acquiring_a_lock_with_an_outdated_index_is_a_conflict() {
 #[test]
 fn the_size_of_results_is_bounded() {
     let mut registry = Registry::default();
-    apply(&mut registry, set("k", &vec![0; 1 << 20], KvCondition::Always));
+    apply(
+        &mut registry,
+        set("k", &vec![0; 1 << 20], KvCondition::Always),
+    );
     let ops = vec![kv("k", KvVerb::Get); 65];
     // The size of the value and of its key.
     let size = 64 * ((1 << 20) + 1);

@@ -6,19 +6,39 @@ use super::*;
 const DAY: u64 = 24 * 3600;
 
 fn at(second: u64, command: Command) -> Command {
-    command.by(Some(Arc::new(Author { time: Duration::from_secs(second), ..Author::default() })))
+    command.by(Some(Arc::new(Author {
+        time: Duration::from_secs(second),
+        ..Author::default()
+    })))
 }
 
 fn put(registry: &mut Registry, second: u64, key: &str, value: &str) {
-    apply(registry, at(second, set(key, value.as_bytes(), KvCondition::Always)));
+    apply(
+        registry,
+        at(second, set(key, value.as_bytes(), KvCondition::Always)),
+    );
 }
 
 fn delete(registry: &mut Registry, second: u64, prefix: &str) {
-    apply(registry, at(second, Command::KvDeletePrefix { prefix: prefix.into() }));
+    apply(
+        registry,
+        at(
+            second,
+            Command::KvDeletePrefix {
+                prefix: prefix.into(),
+            },
+        ),
+    );
 }
 
 fn trim(registry: &mut Registry, second: u64, limits: HistoryLimits) {
-    apply(registry, Command::of_note(Note::Trim { now: Duration::from_secs(second), limits }));
+    apply(
+        registry,
+        Command::of_note(Note::Trim {
+            now: Duration::from_secs(second),
+            limits,
+        }),
+    );
 }
 
 /// Oldest first, with `-` for a deletion.
@@ -27,19 +47,35 @@ fn values(registry: &Registry, key: &str) -> String {
         Some(content) => String::from_utf8_lossy(&content.value).into_owned(),
         None => "-".to_owned(),
     };
-    registry.versions(&Subject::Key(key.into())).iter().map(text).collect::<Vec<_>>().join(" ")
+    registry
+        .versions(&Subject::Key(key.into()))
+        .iter()
+        .map(text)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Runs a load beside a changed key and a deleted one, whose versions must stay.
 fn beside_quiet_keys(limits: HistoryLimits, load: impl FnOnce(&mut Registry)) -> Registry {
     let mut registry = with_session(SessionBehavior::Release);
     trim(&mut registry, 0, limits);
-    for (key, value) in [("app/limit", "1"), ("app/limit", "2"), ("app/limit", "3"), ("app/gone", "1")] {
+    for (key, value) in [
+        ("app/limit", "1"),
+        ("app/limit", "2"),
+        ("app/limit", "3"),
+        ("app/gone", "1"),
+    ] {
         put(&mut registry, 0, key, value);
     }
     delete(&mut registry, DAY, "app/gone");
     load(&mut registry);
-    assert_eq!([values(&registry, "app/limit"), values(&registry, "app/gone")], ["1 2 3", "1 -"]);
+    assert_eq!(
+        [
+            values(&registry, "app/limit"),
+            values(&registry, "app/gone")
+        ],
+        ["1 2 3", "1 -"]
+    );
     assert!(registry.history_bytes() <= limits.bytes);
     registry
 }
@@ -47,27 +83,51 @@ fn beside_quiet_keys(limits: HistoryLimits, load: impl FnOnce(&mut Registry)) ->
 #[test]
 fn a_million_writes_and_a_day_of_lock_renewals_leave_other_versions() {
     let registry = beside_quiet_keys(HistoryLimits::default(), |registry| {
-        (0..1_000_000).for_each(|count| put(registry, DAY + count / 1000, "app/counter", &count.to_string()));
+        (0..1_000_000).for_each(|count| {
+            put(
+                registry,
+                DAY + count / 1000,
+                "app/counter",
+                &count.to_string(),
+            )
+        });
         for second in DAY..2 * DAY {
             let condition = match second % 100 {
                 99 => KvCondition::Release("s".into()),
-                _ => KvCondition::Acquire { session: "s".into(), seen: registry.index() },
+                _ => KvCondition::Acquire {
+                    session: "s".into(),
+                    seen: registry.index(),
+                },
             };
             let renewal = at(second, set("app/leader", &second.to_be_bytes(), condition));
             assert_eq!(apply(registry, renewal), Outcome::ConditionMet(true));
         }
         delete(registry, 2 * DAY, "app/leader");
     });
-    assert_eq!(registry.versions(&Subject::Key("app/counter".into())).len(), 20);
+    assert_eq!(
+        registry.versions(&Subject::Key("app/counter".into())).len(),
+        20
+    );
     assert_eq!(values(&registry, "app/leader"), "");
-    assert!(registry.history_bytes() < 8192, "{}", registry.history_bytes());
+    assert!(
+        registry.history_bytes() < 8192,
+        "{}",
+        registry.history_bytes()
+    );
 }
 
 #[test]
 fn loads_that_fill_the_history_evict_their_own_versions() {
     let loads: [fn(&mut Registry, u64); 5] = [
         |registry, n| put(registry, DAY, &format!("app/new/{n}"), "v"),
-        |registry, n| put(registry, DAY, &format!("app/hot/{}", n % 40), &n.to_string()),
+        |registry, n| {
+            put(
+                registry,
+                DAY,
+                &format!("app/hot/{}", n % 40),
+                &n.to_string(),
+            )
+        },
         |registry, n| put(registry, DAY, &format!("beats/{}", n % 500), &n.to_string()),
         |registry, n| {
             put(registry, DAY, &format!("app/jobs/{n}/state"), "v");
@@ -78,10 +138,17 @@ fn loads_that_fill_the_history_evict_their_own_versions() {
             delete(registry, DAY + 1, &format!("{n}/"));
         },
     ];
-    let limits = HistoryLimits { bytes: 100_000, ..HistoryLimits::default() };
+    let limits = HistoryLimits {
+        bytes: 100_000,
+        ..HistoryLimits::default()
+    };
     for load in loads {
-        let registry = beside_quiet_keys(limits, |registry| (0..3000).for_each(|n| load(registry, n)));
-        assert!(registry.history_bytes() > 90_000, "the load fills the history");
+        let registry =
+            beside_quiet_keys(limits, |registry| (0..3000).for_each(|n| load(registry, n)));
+        assert!(
+            registry.history_bytes() > 90_000,
+            "the load fills the history"
+        );
     }
 }
 
@@ -90,29 +157,55 @@ fn a_large_key_keeps_fewer_versions() {
     let registry = beside_quiet_keys(HistoryLimits::default(), |registry| {
         (10..40).for_each(|n: u8| put(registry, DAY, "app/large", &n.to_string().repeat(250_000)));
     });
-    assert_eq!(registry.versions(&Subject::Key("app/large".into())).len(), 4);
+    assert_eq!(
+        registry.versions(&Subject::Key("app/large".into())).len(),
+        4
+    );
 }
 
 #[test]
 fn age_counts_from_the_replacement() {
     let mut registry = Registry::default();
-    for (day, key, value) in [(0, "a", "1"), (1, "a", "2"), (100, "a", "3"), (0, "b", "1"), (100, "c", "1")] {
+    for (day, key, value) in [
+        (0, "a", "1"),
+        (1, "a", "2"),
+        (100, "a", "3"),
+        (0, "b", "1"),
+        (100, "c", "1"),
+    ] {
         put(&mut registry, day * DAY, key, value);
     }
     delete(&mut registry, 100 * DAY, "b");
-    apply(&mut registry, Command::KvDelete { key: "c".into(), cas: None });
+    apply(
+        &mut registry,
+        Command::KvDelete {
+            key: "c".into(),
+            cas: None,
+        },
+    );
     for (day, left) in [(129, ["2 3", "1 -", "1 -"]), (131, ["3", "", ""])] {
         trim(&mut registry, day * DAY, HistoryLimits::default());
-        assert_eq!(["a", "b", "c"].map(|key| values(&registry, key)), left, "on day {day}");
+        assert_eq!(
+            ["a", "b", "c"].map(|key| values(&registry, key)),
+            left,
+            "on day {day}"
+        );
     }
-    assert!(registry.versions(&Subject::Key("a".into()))[0].author.is_some());
+    assert!(
+        registry.versions(&Subject::Key("a".into()))[0]
+            .author
+            .is_some()
+    );
 }
 
 #[test]
 fn an_unrecorded_value_that_a_lock_overwrites_is_kept() {
     let mut registry = with_session(SessionBehavior::Delete);
     apply(&mut registry, set("a", b"settings", KvCondition::Always));
-    let condition = KvCondition::Acquire { session: "s".into(), seen: registry.index() };
+    let condition = KvCondition::Acquire {
+        session: "s".into(),
+        seen: registry.index(),
+    };
     apply(&mut registry, at(0, set("a", b"holder", condition)));
     apply(&mut registry, Command::SessionDestroy { id: "s".into() });
     assert_eq!(values(&registry, "a"), "settings holder -");
@@ -121,15 +214,31 @@ fn an_unrecorded_value_that_a_lock_overwrites_is_kept() {
 #[test]
 fn a_purged_secret_is_in_no_later_checkpoint() {
     let mut registry = Registry::default();
-    for (key, value) in [("a/1", "hunter2"), ("a/1", "new"), ("a/2", "hunter2"), ("b", "1"), ("b", "2")] {
+    for (key, value) in [
+        ("a/1", "hunter2"),
+        ("a/1", "new"),
+        ("a/2", "hunter2"),
+        ("b", "1"),
+        ("b", "2"),
+    ] {
         put(&mut registry, 0, key, value);
     }
     delete(&mut registry, 0, "a/2");
-    let has_secret = |registry: &Registry| String::from_utf8_lossy(&bytes(registry)).contains("hunter2");
+    let has_secret =
+        |registry: &Registry| String::from_utf8_lossy(&bytes(registry)).contains("hunter2");
     assert!(has_secret(&registry));
-    apply(&mut registry, Command::of_note(Note::Purge { subject: Subject::Key("a/".into()), is_prefix: true }));
+    apply(
+        &mut registry,
+        Command::of_note(Note::Purge {
+            subject: Subject::Key("a/".into()),
+            is_prefix: true,
+        }),
+    );
     assert!(!has_secret(&registry));
-    assert_eq!(["a/1", "a/2", "b"].map(|key| values(&registry, key)), ["new", "", "1 2"]);
+    assert_eq!(
+        ["a/1", "a/2", "b"].map(|key| values(&registry, key)),
+        ["new", "", "1 2"]
+    );
 }
 
 #[test]
@@ -140,14 +249,30 @@ fn a_purge_removes_the_named_versions_and_leaves_a_trace_for_the_maximum_age() {
     }
     let subject = Subject::Key("a".into());
     let secret = registry.versions(&subject)[2].index;
-    let author = Arc::new(Author { accessor: "ops".into(), ..Author::default() });
-    let note =
-        Note::PurgeBy { subject: subject.clone(), is_prefix: false, versions: vec![secret], author: author.clone() };
+    let author = Arc::new(Author {
+        accessor: "ops".into(),
+        ..Author::default()
+    });
+    let note = Note::PurgeBy {
+        subject: subject.clone(),
+        is_prefix: false,
+        versions: vec![secret],
+        author: author.clone(),
+    };
     apply(&mut registry, Command::of_note(note));
     trim(&mut registry, 29 * DAY, HistoryLimits::default());
     assert_eq!(values(&registry, "a"), "1 2 2");
-    assert_eq!(registry.purges(&subject).map(|purge| purge.author.clone()).collect::<Vec<_>>(), [Some(author)]);
-    assert_eq!(registry.history_under(&Subject::Config("".into())).count(), 0);
+    assert_eq!(
+        registry
+            .purges(&subject)
+            .map(|purge| purge.author.clone())
+            .collect::<Vec<_>>(),
+        [Some(author)]
+    );
+    assert_eq!(
+        registry.history_under(&Subject::Config("".into())).count(),
+        0
+    );
     trim(&mut registry, 31 * DAY, HistoryLimits::default());
     assert_eq!(registry.purges(&subject).count(), 0);
 }
@@ -161,7 +286,11 @@ fn short_lived_keys_are_forgotten_after_an_hour() {
         assert_eq!(values(registry, "jobs/7"), "v -");
         trim(registry, DAY + 3700, HistoryLimits::default());
     });
-    assert!(registry.history_bytes() < 2048, "{}", registry.history_bytes());
+    assert!(
+        registry.history_bytes() < 2048,
+        "{}",
+        registry.history_bytes()
+    );
 }
 
 proptest! {

@@ -8,24 +8,27 @@ use callboard_proto::duration::GoDuration;
 
 use super::input::{ClientKind, End, Input};
 use crate::message::{
-    CircuitBreakers, Cluster, CommonLbConfig, ConfigSource, EdsClusterConfig, ExplicitHttpConfig, HttpProtocolOptions,
-    LeastRequest, LoadBalancingPolicy, OutlierDetection, Percent, RingHashLbConfig, RoundRobin, Thresholds, Typed as _,
-    TypedExtension, WrrLocality,
+    CircuitBreakers, Cluster, CommonLbConfig, ConfigSource, EdsClusterConfig, ExplicitHttpConfig,
+    HttpProtocolOptions, LeastRequest, LoadBalancingPolicy, OutlierDetection, Percent,
+    RingHashLbConfig, RoundRobin, Thresholds, Typed as _, TypedExtension, WrrLocality,
 };
 
 /// The default number of consecutive failures after which Envoy ejects an instance.
 const FAILURES: u32 = 5;
-/// The default maximum share of instances that are ejected, in percent. The clients' own 10 % would eject none of nine.
+/// The default maximum share of instances that are ejected, in percent. The clients' own 10 % would
+/// eject none of nine.
 const EJECTED_SHARE: u32 = 50;
 /// The same with a failover: Envoy calls a failing instance until it is ejected.
 const EJECTED_SHARE_WITH_FAILOVER: u32 = 99;
 /// gRPC clients eject by the share of failures in an interval, in percent.
 const FAILURE_SHARE: u32 = 50;
-/// Stands for no limit of concurrent calls. Without a value, gRPC fails calls above 1,024; Java's integers are signed.
+/// Stands for no limit of concurrent calls. Without a value, gRPC fails calls above 1,024; Java's
+/// integers are signed.
 const UNLIMITED: u32 = i32::MAX.cast_unsigned();
 /// The clients' default for the minimum size of a ring. They reject a maximum below the minimum.
 const RING_SIZE: u64 = 1024;
-/// The maximum number of instances that least request compares. Envoy draws that many for each request.
+/// The maximum number of instances that least request compares. Envoy draws that many for each
+/// request.
 const CHOICES_MAX: u32 = 100;
 /// The longest duration that is sent, ten years. Clients reject or miscalculate much longer ones.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
@@ -37,21 +40,41 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
         0 => time(end.resolver.connect_timeout),
         milliseconds => Some(Duration::from_millis(milliseconds).min(FOREVER)),
     };
-    let source = EdsClusterConfig { eds_config: Some(ConfigSource::same_stream()), service_name: name.clone() };
-    let stats = input.chain.targets.get(target).map(|target| target.name.clone()).unwrap_or_default();
+    let source = EdsClusterConfig {
+        eds_config: Some(ConfigSource::same_stream()),
+        service_name: name.clone(),
+    };
+    let stats = input
+        .chain
+        .targets
+        .get(target)
+        .map(|target| target.name.clone())
+        .unwrap_or_default();
     // gRPC clients avoid an instance that refuses connections by themselves; Envoy has to eject it.
-    let check = settings.passive_health_check.clone().or_else(|| (!input.client.is_grpc()).then(Default::default));
+    let check = settings
+        .passive_health_check
+        .clone()
+        .or_else(|| (!input.client.is_grpc()).then(Default::default));
     let has_failover = end.resolver.failover.is_some();
-    let ejected_share = if has_failover { EJECTED_SHARE_WITH_FAILOVER } else { EJECTED_SHARE };
+    let ejected_share = if has_failover {
+        EJECTED_SHARE_WITH_FAILOVER
+    } else {
+        EJECTED_SHARE
+    };
     let cluster = Cluster {
         name,
         // The name under which Consul's users find a cluster in Envoy's metrics.
-        alt_stat_name: if input.client.is_grpc() { String::new() } else { stats },
+        alt_stat_name: if input.client.is_grpc() {
+            String::new()
+        } else {
+            stats
+        },
         discovery_type: Some(Cluster::EDS),
         eds_cluster_config: Some(source),
         connect_timeout: connect_timeout.map(Into::into),
         circuit_breakers: circuit_breakers(settings.limits.as_ref(), input.client, has_failover),
-        outlier_detection: check.map(|check| outlier_detection(&check, ejected_share, input.client)),
+        outlier_detection: check
+            .map(|check| outlier_detection(&check, ejected_share, input.client)),
         common_lb_config: Some(CommonLbConfig {
             // Critical instances are never called, however many there are.
             healthy_panic_threshold: Some(Percent { value: 0.0 }),
@@ -64,7 +87,8 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
     with_policy(cluster, end.policy, input.client)
 }
 
-/// A length of time, if the entry has one. Clients round down to milliseconds, and 0 has another meaning.
+/// A length of time, if the entry has one. Clients round down to milliseconds, and 0 has another
+/// meaning.
 pub(super) fn time(given: GoDuration) -> Option<Duration> {
     let nanos = u64::try_from(given.0).ok().filter(|nanos| *nanos > 0)?;
     Some(Duration::from_nanos(nanos).clamp(Duration::from_millis(1), FOREVER))
@@ -75,9 +99,17 @@ pub(super) fn http_version(protocol: &str) -> BTreeMap<String, crate::message::A
     if !matches!(protocol, "http2" | "grpc") {
         return BTreeMap::new();
     }
-    let version = ExplicitHttpConfig { http2_protocol_options: Some(()), ..ExplicitHttpConfig::default() };
-    let options = HttpProtocolOptions { explicit_http_config: Some(version) };
-    BTreeMap::from([("envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(), options.to_any())])
+    let version = ExplicitHttpConfig {
+        http2_protocol_options: Some(()),
+        ..ExplicitHttpConfig::default()
+    };
+    let options = HttpProtocolOptions {
+        explicit_http_config: Some(version),
+    };
+    BTreeMap::from([(
+        "envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(),
+        options.to_any(),
+    )])
 }
 
 fn circuit_breakers(
@@ -85,20 +117,33 @@ fn circuit_breakers(
     client: ClientKind,
     has_failover: bool,
 ) -> Option<CircuitBreakers> {
-    let limits = limits.cloned().or_else(|| (client.is_grpc() || has_failover).then(Default::default))?;
+    let limits = limits
+        .cloned()
+        .or_else(|| (client.is_grpc() || has_failover).then(Default::default))?;
     // In an entry, 0 stands for the default. A client would refuse every call.
-    let given = |limit: Option<u32>| limit.filter(|limit| *limit > 0).map(|limit| limit.min(UNLIMITED));
+    let given = |limit: Option<u32>| {
+        limit
+            .filter(|limit| *limit > 0)
+            .map(|limit| limit.min(UNLIMITED))
+    };
     let thresholds = Thresholds {
         max_connections: given(limits.max_connections),
         max_pending_requests: given(limits.max_pending_requests),
-        max_requests: given(limits.max_concurrent_requests).or(client.is_grpc().then_some(UNLIMITED)),
+        max_requests: given(limits.max_concurrent_requests)
+            .or(client.is_grpc().then_some(UNLIMITED)),
         // When a target dies, every call needs a retry. Envoy allows three at a time.
         max_retries: has_failover.then_some(UNLIMITED),
     };
-    Some(CircuitBreakers { thresholds: vec![thresholds] })
+    Some(CircuitBreakers {
+        thresholds: vec![thresholds],
+    })
 }
 
-fn outlier_detection(check: &PassiveHealthCheck, ejected_share: u32, client: ClientKind) -> OutlierDetection {
+fn outlier_detection(
+    check: &PassiveHealthCheck,
+    ejected_share: u32,
+    client: ClientKind,
+) -> OutlierDetection {
     let common = OutlierDetection {
         interval: time(check.interval).map(Into::into),
         base_ejection_time: check.base_ejection_time.and_then(time).map(Into::into),
@@ -125,35 +170,63 @@ fn outlier_detection(check: &PassiveHealthCheck, ejected_share: u32, client: Cli
 }
 
 fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: ClientKind) -> Cluster {
-    let Some(settings) = settings else { return cluster };
+    let Some(settings) = settings else {
+        return cluster;
+    };
     let given = |size: u64| Some(size).filter(|size| *size > 0);
-    let ring = settings.ring_hash_config.as_ref().map(|ring| RingHashLbConfig {
-        minimum_ring_size: given(ring.minimum_ring_size)
-            .or(given(ring.maximum_ring_size).filter(|size| *size < RING_SIZE)),
-        maximum_ring_size: given(ring.maximum_ring_size),
-    });
-    let least = settings.least_request_config.as_ref().map(|least| LeastRequest {
-        // gRPC and Envoy refuse fewer than two choices.
-        choice_count: Some(least.choice_count.clamp(2, CHOICES_MAX)).filter(|_| least.choice_count > 0),
-    });
+    let ring = settings
+        .ring_hash_config
+        .as_ref()
+        .map(|ring| RingHashLbConfig {
+            minimum_ring_size: given(ring.minimum_ring_size)
+                .or(given(ring.maximum_ring_size).filter(|size| *size < RING_SIZE)),
+            maximum_ring_size: given(ring.maximum_ring_size),
+        });
+    let least = settings
+        .least_request_config
+        .as_ref()
+        .map(|least| LeastRequest {
+            // gRPC and Envoy refuse fewer than two choices.
+            choice_count: Some(least.choice_count.clamp(2, CHOICES_MAX))
+                .filter(|_| least.choice_count > 0),
+        });
     match (settings.policy.as_str(), client) {
-        ("ring_hash", _) | ("maglev", ClientKind::Grpc | ClientKind::GrpcCore) => {
-            Cluster { lb_policy: Cluster::RING_HASH, ring_hash_lb_config: ring, ..cluster }
-        }
-        ("maglev", ClientKind::Envoy) => Cluster { lb_policy: Cluster::MAGLEV, ..cluster },
-        ("random", ClientKind::Envoy) => Cluster { lb_policy: Cluster::RANDOM, ..cluster },
-        ("least_request", ClientKind::Envoy) => {
-            Cluster { lb_policy: Cluster::LEAST_REQUEST, least_request_lb_config: least, ..cluster }
-        }
+        ("ring_hash", _) | ("maglev", ClientKind::Grpc | ClientKind::GrpcCore) => Cluster {
+            lb_policy: Cluster::RING_HASH,
+            ring_hash_lb_config: ring,
+            ..cluster
+        },
+        ("maglev", ClientKind::Envoy) => Cluster {
+            lb_policy: Cluster::MAGLEV,
+            ..cluster
+        },
+        ("random", ClientKind::Envoy) => Cluster {
+            lb_policy: Cluster::RANDOM,
+            ..cluster
+        },
+        ("least_request", ClientKind::Envoy) => Cluster {
+            lb_policy: Cluster::LEAST_REQUEST,
+            least_request_lb_config: least,
+            ..cluster
+        },
         // Libraries without the policy take the next one of the list.
         ("least_request", ClientKind::Grpc | ClientKind::GrpcCore) => {
-            let round_robin = TypedExtension::new("envoy.load_balancing_policies.round_robin", &RoundRobin {});
-            let by_weight = WrrLocality { endpoint_picking_policy: Some(LoadBalancingPolicy::of([round_robin])) };
+            let round_robin =
+                TypedExtension::new("envoy.load_balancing_policies.round_robin", &RoundRobin {});
+            let by_weight = WrrLocality {
+                endpoint_picking_policy: Some(LoadBalancingPolicy::of([round_robin])),
+            };
             let policies = LoadBalancingPolicy::of([
-                TypedExtension::new("envoy.load_balancing_policies.least_request", &least.unwrap_or_default()),
+                TypedExtension::new(
+                    "envoy.load_balancing_policies.least_request",
+                    &least.unwrap_or_default(),
+                ),
                 TypedExtension::new("envoy.load_balancing_policies.wrr_locality", &by_weight),
             ]);
-            Cluster { load_balancing_policy: Some(policies), ..cluster }
+            Cluster {
+                load_balancing_policy: Some(policies),
+                ..cluster
+            }
         }
         _ => cluster,
     }

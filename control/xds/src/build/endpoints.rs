@@ -1,14 +1,17 @@
 //! Endpoints: the instances of a target and of its failover targets, in priorities by zone.
 //!
-//! The caller's zone comes first. gRPC clients leave a priority only when all of its instances fail, so a small local
-//! zone would get all calls: below 1/1.4 of the mean zone's size, the other zones share its priority and take over a
-//! part in proportion. For the same reason, targets that divide the calls share the first priority. Instances at which
-//! several callers fail have the last priority of their target.
+//! The caller's zone comes first. gRPC clients leave a priority only when all of its instances
+//! fail, so a small local zone would get all calls: below 1/1.4 of the mean zone's size, the other
+//! zones share its priority and take over a part in proportion. For the same reason, targets that
+//! divide the calls share the first priority. Instances at which several callers fail have the last
+//! priority of their target.
 
 use std::collections::{BTreeMap, HashSet};
 
 use super::input::{Backend, ClientKind, End, Input};
-use crate::message::{Address, ClusterLoadAssignment, Endpoint, LbEndpoint, Locality, LocalityLbEndpoints};
+use crate::message::{
+    Address, ClusterLoadAssignment, Endpoint, LbEndpoint, Locality, LocalityLbEndpoints,
+};
 
 /// How much more than its share of the calls a zone can take.
 const SPARE: f64 = 1.4;
@@ -18,14 +21,17 @@ const WEIGHTS: f64 = 1_000_000.0;
 /// How instances are grouped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Grouping {
-    /// A locality for each weight, because round robin of gRPC clients knows the weights of localities only.
+    /// A locality for each weight, because round robin of gRPC clients knows the weights of
+    /// localities only.
     ByWeight,
     /// One locality. A ring multiplies the weights of localities and instances.
     Together,
 }
 
 pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignment {
-    let is_ring = end.policy.is_some_and(|policy| matches!(policy.policy.as_str(), "ring_hash" | "maglev"));
+    let is_ring = end
+        .policy
+        .is_some_and(|policy| matches!(policy.policy.as_str(), "ring_hash" | "maglev"));
     let grouping = match input.client {
         ClientKind::Grpc | ClientKind::GrpcCore if !is_ring => Grouping::ByWeight,
         _ => Grouping::Together,
@@ -33,83 +39,160 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
     let targets = input.shares.get(&end.resolver.target).into_iter().flatten();
     let (called, standby): (Vec<_>, Vec<_>) = targets.partition(|(_, share)| *share > 0.0);
     let targets = called.iter().chain(&standby);
-    let found = distinct(targets.clone().map(|(id, _)| input.backends.get(id).map_or(&[][..], Vec::as_slice)));
+    let found = distinct(
+        targets
+            .clone()
+            .map(|(id, _)| input.backends.get(id).map_or(&[][..], Vec::as_slice)),
+    );
     let (mut first, mut later) = (Vec::new(), Vec::new());
     for ((target, share), backends) in targets.zip(&found) {
-        let region = if *target == end.resolver.target { "" } else { target.as_str() };
-        let (suspects, others): (Vec<_>, Vec<_>) = backends.iter().cloned().partition(|backend| backend.is_suspect);
+        let region = if *target == end.resolver.target {
+            ""
+        } else {
+            target.as_str()
+        };
+        let (suspects, others): (Vec<_>, Vec<_>) = backends
+            .iter()
+            .cloned()
+            .partition(|backend| backend.is_suspect);
         let suspects = levels(&suspects, &format!("avoided/{region}"), "", grouping);
-        let mut levels = levels(&others, region, input.zone, grouping).into_iter().chain(suspects);
+        let mut levels = levels(&others, region, input.zone, grouping)
+            .into_iter()
+            .chain(suspects);
         if called.len() > 1
             && *share > 0.0
             && let Some(level) = levels.next()
         {
             match grouping {
                 Grouping::ByWeight => first.extend(scaled(level, *share)),
-                Grouping::Together => first.extend(level.into_iter().map(|all| with_scaled_instances(all, *share))),
+                Grouping::Together => first.extend(
+                    level
+                        .into_iter()
+                        .map(|all| with_scaled_instances(all, *share)),
+                ),
             }
         }
         later.extend(levels);
     }
-    let levels = std::iter::once(first).filter(|level| !level.is_empty()).chain(later);
+    let levels = std::iter::once(first)
+        .filter(|level| !level.is_empty())
+        .chain(later);
     let localities = levels.zip(0..).flat_map(|(level, priority)| {
-        level.into_iter().map(move |locality| LocalityLbEndpoints { priority, ..locality })
+        level.into_iter().map(move |locality| LocalityLbEndpoints {
+            priority,
+            ..locality
+        })
     });
-    ClusterLoadAssignment { cluster_name: input.cluster_name(&end.resolver.target), endpoints: localities.collect() }
+    ClusterLoadAssignment {
+        cluster_name: input.cluster_name(&end.resolver.target),
+        endpoints: localities.collect(),
+    }
 }
 
-/// The instances of targets, without duplicate addresses: gRPC clients refuse an assignment that has an address twice.
-/// Subsets overlap, and an address can be registered under two IDs.
+/// The instances of targets, without duplicate addresses: gRPC clients refuse an assignment that
+/// has an address twice. Subsets overlap, and an address can be registered under two IDs.
 fn distinct<'a>(targets: impl Iterator<Item = &'a [Backend]>) -> Vec<Vec<Backend>> {
     let mut seen = HashSet::new();
     let mut is_new = |backend: &&Backend| seen.insert((backend.address, backend.port));
-    targets.map(|backends| backends.iter().filter(&mut is_new).cloned().collect()).collect()
+    targets
+        .map(|backends| backends.iter().filter(&mut is_new).cloned().collect())
+        .collect()
 }
 
-/// The localities of one target, by priority. None is empty. No two have the same name, also in different priorities,
-/// because gRPC in Java keeps only one of them; failover targets therefore get distinct regions.
-fn levels(backends: &[Backend], region: &str, zone: &str, grouping: Grouping) -> Vec<Vec<LocalityLbEndpoints>> {
+/// The localities of one target, by priority. None is empty. No two have the same name, also in
+/// different priorities, because gRPC in Java keeps only one of them; failover targets therefore
+/// get distinct regions.
+fn levels(
+    backends: &[Backend],
+    region: &str,
+    zone: &str,
+    grouping: Grouping,
+) -> Vec<Vec<LocalityLbEndpoints>> {
     let is_own = |backend: &&Backend| !zone.is_empty() && &*backend.zone == zone;
     let (own, others): (Vec<&Backend>, Vec<&Backend>) = backends.iter().partition(is_own);
     let share = own_share(&own, &others);
     if grouping == Grouping::ByWeight && share > 0.0 && share < 1.0 {
         let own = localities(&own, region, zone, grouping);
         let others = localities(&others, region, "", grouping);
-        return vec![scaled(own, share).chain(scaled(others, 1.0 - share)).collect()];
+        return vec![
+            scaled(own, share)
+                .chain(scaled(others, 1.0 - share))
+                .collect(),
+        ];
     }
-    let levels = [localities(&own, region, zone, grouping), localities(&others, region, "", grouping)];
-    levels.into_iter().filter(|level| !level.is_empty()).collect()
+    let levels = [
+        localities(&own, region, zone, grouping),
+        localities(&others, region, "", grouping),
+    ];
+    levels
+        .into_iter()
+        .filter(|level| !level.is_empty())
+        .collect()
 }
 
 /// The share of the calls that the caller's zone can take.
 fn own_share(own: &[&Backend], others: &[&Backend]) -> f64 {
-    let weight = |backends: &[&Backend]| backends.iter().map(|backend| f64::from(backend.weight)).sum::<f64>();
-    let zones = others.iter().map(|backend| &*backend.zone).collect::<std::collections::BTreeSet<_>>().len() + 1;
+    let weight = |backends: &[&Backend]| {
+        backends
+            .iter()
+            .map(|backend| f64::from(backend.weight))
+            .sum::<f64>()
+    };
+    let zones = others
+        .iter()
+        .map(|backend| &*backend.zone)
+        .collect::<std::collections::BTreeSet<_>>()
+        .len()
+        + 1;
     let mean = (weight(own) + weight(others)) / zones as f64;
-    if mean > 0.0 { (SPARE * weight(own) / mean).min(1.0) } else { 0.0 }
+    if mean > 0.0 {
+        (SPARE * weight(own) / mean).min(1.0)
+    } else {
+        0.0
+    }
 }
 
 /// The localities with weights that add up to a share.
-fn scaled(localities: Vec<LocalityLbEndpoints>, share: f64) -> impl Iterator<Item = LocalityLbEndpoints> {
-    let weight = |locality: &LocalityLbEndpoints| f64::from(locality.load_balancing_weight.unwrap_or(1));
+fn scaled(
+    localities: Vec<LocalityLbEndpoints>,
+    share: f64,
+) -> impl Iterator<Item = LocalityLbEndpoints> {
+    let weight =
+        |locality: &LocalityLbEndpoints| f64::from(locality.load_balancing_weight.unwrap_or(1));
     let total: f64 = localities.iter().map(weight).sum();
     localities.into_iter().map(move |locality| {
-        let scaled = (WEIGHTS * share * weight(&locality) / total).round().max(1.0);
-        LocalityLbEndpoints { load_balancing_weight: Some(scaled as u32), ..locality }
+        let scaled = (WEIGHTS * share * weight(&locality) / total)
+            .round()
+            .max(1.0);
+        LocalityLbEndpoints {
+            load_balancing_weight: Some(scaled as u32),
+            ..locality
+        }
     })
 }
 
 /// A locality whose instances have weights that add up to a share.
 fn with_scaled_instances(mut locality: LocalityLbEndpoints, share: f64) -> LocalityLbEndpoints {
     let total = f64::from(locality.load_balancing_weight.replace(1).unwrap_or(1));
-    for weight in locality.lb_endpoints.iter_mut().filter_map(|instance| instance.load_balancing_weight.as_mut()) {
-        *weight = (WEIGHTS * share * f64::from(*weight) / total).round().max(1.0) as u32;
+    for weight in locality
+        .lb_endpoints
+        .iter_mut()
+        .filter_map(|instance| instance.load_balancing_weight.as_mut())
+    {
+        *weight = (WEIGHTS * share * f64::from(*weight) / total)
+            .round()
+            .max(1.0) as u32;
     }
     locality
 }
 
 /// `zone` is the name of a locality that has all instances.
-fn localities(backends: &[&Backend], region: &str, zone: &str, grouping: Grouping) -> Vec<LocalityLbEndpoints> {
+fn localities(
+    backends: &[&Backend],
+    region: &str,
+    zone: &str,
+    grouping: Grouping,
+) -> Vec<LocalityLbEndpoints> {
     let mut groups: BTreeMap<(&str, u32), Vec<&Backend>> = BTreeMap::new();
     for backend in backends {
         let group = match grouping {
@@ -119,10 +202,21 @@ fn localities(backends: &[&Backend], region: &str, zone: &str, grouping: Groupin
         groups.entry(group).or_default().push(backend);
     }
     let locality = |((zone, class), members): ((&str, u32), Vec<&Backend>)| {
-        let weight = members.iter().map(|backend| backend.weight).fold(0, u32::saturating_add);
-        let class = if class == 0 { String::new() } else { format!("weight-{class}") };
+        let weight = members
+            .iter()
+            .map(|backend| backend.weight)
+            .fold(0, u32::saturating_add);
+        let class = if class == 0 {
+            String::new()
+        } else {
+            format!("weight-{class}")
+        };
         LocalityLbEndpoints {
-            locality: Some(Locality { region: region.to_owned(), zone: zone.to_owned(), sub_zone: class }),
+            locality: Some(Locality {
+                region: region.to_owned(),
+                zone: zone.to_owned(),
+                sub_zone: class,
+            }),
             lb_endpoints: members.into_iter().map(endpoint).collect(),
             load_balancing_weight: Some(weight.max(1)),
             priority: 0,
@@ -132,8 +226,13 @@ fn localities(backends: &[&Backend], region: &str, zone: &str, grouping: Groupin
 }
 
 fn endpoint(backend: &Backend) -> LbEndpoint {
-    let endpoint = Endpoint { address: Some(Address::of(backend.address, backend.port)) };
-    LbEndpoint { endpoint: Some(endpoint), load_balancing_weight: Some(backend.weight) }
+    let endpoint = Endpoint {
+        address: Some(Address::of(backend.address, backend.port)),
+    };
+    LbEndpoint {
+        endpoint: Some(endpoint),
+        load_balancing_weight: Some(backend.weight),
+    }
 }
 
 #[cfg(test)]
@@ -154,13 +253,26 @@ mod tests {
     }
 
     /// By priority: zone, weight of the locality, number of instances.
-    fn shown(zones: &[(&str, u32)], own: &str, grouping: Grouping) -> Vec<Vec<(String, u32, usize)>> {
+    fn shown(
+        zones: &[(&str, u32)],
+        own: &str,
+        grouping: Grouping,
+    ) -> Vec<Vec<(String, u32, usize)>> {
         let shown = |locality: LocalityLbEndpoints| {
             let zone = locality.locality.expect("every group has a locality").zone;
-            (zone, locality.load_balancing_weight.expect("every locality has a weight"), locality.lb_endpoints.len())
+            (
+                zone,
+                locality
+                    .load_balancing_weight
+                    .expect("every locality has a weight"),
+                locality.lb_endpoints.len(),
+            )
         };
         let levels = levels(&backends(zones), "", own, grouping);
-        levels.into_iter().map(|level| level.into_iter().map(shown).collect()).collect()
+        levels
+            .into_iter()
+            .map(|level| level.into_iter().map(shown).collect())
+            .collect()
     }
 
     #[test]
@@ -168,7 +280,10 @@ mod tests {
         let zones = [("a", 1), ("b", 1), ("a", 1), ("b", 1)];
         let expected = vec![vec![("a".to_owned(), 2, 2)], vec![("b".to_owned(), 2, 2)]];
         assert_eq!(shown(&zones, "a", Grouping::ByWeight), expected);
-        assert_eq!(shown(&zones, "c", Grouping::Together), [[(String::new(), 4, 4)]]);
+        assert_eq!(
+            shown(&zones, "c", Grouping::Together),
+            [[(String::new(), 4, 4)]]
+        );
         let expected = [[("a".to_owned(), 2, 2)], [(String::new(), 2, 2)]];
         assert_eq!(shown(&zones, "a", Grouping::Together), expected);
         assert!(shown(&[], "a", Grouping::ByWeight).is_empty());
@@ -185,13 +300,23 @@ mod tests {
     #[test]
     fn an_address_comes_once() {
         let all = backends(&[("a", 1), ("a", 1), ("b", 1)]);
-        let twice = [all[..1].to_vec(), all.clone(), [&all[2..], &all[2..]].concat()];
-        assert_eq!(distinct(twice.iter().map(Vec::as_slice)), [all[..1].to_vec(), all[1..].to_vec(), Vec::new()]);
+        let twice = [
+            all[..1].to_vec(),
+            all.clone(),
+            [&all[2..], &all[2..]].concat(),
+        ];
+        assert_eq!(
+            distinct(twice.iter().map(Vec::as_slice)),
+            [all[..1].to_vec(), all[1..].to_vec(), Vec::new()]
+        );
     }
 
     #[test]
     fn instances_of_one_weight_share_a_locality() {
         let expected = [[(String::new(), 2, 2), (String::new(), 3, 1)]];
-        assert_eq!(shown(&[("", 1), ("", 3), ("", 1)], "", Grouping::ByWeight), expected);
+        assert_eq!(
+            shown(&[("", 1), ("", 3), ("", 1)], "", Grouping::ByWeight),
+            expected
+        );
     }
 }

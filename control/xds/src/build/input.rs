@@ -27,7 +27,8 @@ pub(crate) struct Backend {
 pub(crate) enum ClientKind {
     /// A gRPC library.
     Grpc,
-    /// A gRPC library that ends calls too early when routes have timeouts (grpc/grpc#40633): C++, Python, Ruby, PHP.
+    /// A gRPC library that ends calls too early when routes have timeouts (grpc/grpc#40633): C++,
+    /// Python, Ruby, PHP.
     GrpcCore,
     /// Envoy.
     Envoy,
@@ -53,7 +54,11 @@ impl Resource {
         let body = message.to_any();
         let mut hasher = XxHash3_64::with_seed(0);
         hasher.write(&body.value);
-        Resource { name: name.into(), version: hasher.finish(), body }
+        Resource {
+            name: name.into(),
+            version: hasher.finish(),
+            body,
+        }
     }
 }
 
@@ -68,7 +73,8 @@ pub(crate) struct Input<'a> {
     pub(crate) zone: &'a str,
     /// The callable instances by target.
     pub(crate) backends: &'a BTreeMap<String, Vec<Backend>>,
-    /// By target: itself and its failover targets in the order of preference, with their shares of its calls.
+    /// By target: itself and its failover targets in the order of preference, with their shares of
+    /// its calls.
     pub(crate) shares: &'a BTreeMap<String, Vec<(String, f64)>>,
 }
 
@@ -80,7 +86,10 @@ pub(crate) struct End<'a> {
 
 impl<'a> Input<'a> {
     fn end(node: &'a Node) -> Option<End<'a>> {
-        Some(End { resolver: node.resolver.as_ref()?, policy: node.load_balancer.as_ref() })
+        Some(End {
+            resolver: node.resolver.as_ref()?,
+            policy: node.load_balancer.as_ref(),
+        })
     }
 
     /// The resolvers that calls can reach.
@@ -93,7 +102,8 @@ impl<'a> Input<'a> {
         if self.client != ClientKind::GrpcCore {
             return name;
         }
-        // This library puts names into JSON without escaping them, and ignores the update or crashes if that is invalid.
+        // This library puts names into JSON without escaping them, and ignores the update or
+        // crashes if that is invalid.
         let escaped = |letter: char| match letter {
             '"' | '\\' | '\0'..='\x1f' => format!("%{:02X}", u32::from(letter)),
             _ => letter.to_string(),

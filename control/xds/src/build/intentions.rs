@@ -1,8 +1,8 @@
 //! The callers that a proxy accepts: intentions as the rules of Envoy's RBAC filters.
 //!
-//! A filter has one action. It lists the calls for which intentions differ from the default: those to allow where the
-//! default is to deny, and the reverse. An intention decides only where no earlier one does, so its policy excludes the
-//! callers and the requests of those before it.
+//! A filter has one action. It lists the calls for which intentions differ from the default: those
+//! to allow where the default is to deny, and the reverse. An intention decides only where no
+//! earlier one does, so its policy excludes the callers and the requests of those before it.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,21 @@ use callboard_proto::intention::ANY;
 
 use super::tls::id_matcher;
 use crate::message::{
-    Authenticated, HeaderMatcher, PathMatcher, PermissionSet, PrincipalSet, RbacPermission, RbacPolicy, RbacPrincipal,
-    RbacRules, StringMatcher,
+    Authenticated, HeaderMatcher, PathMatcher, PermissionSet, PrincipalSet, RbacPermission,
+    RbacPolicy, RbacPrincipal, RbacRules, StringMatcher,
 };
 
 /// The rules for the callers of one destination. `id` returns the SPIFFE id of a service.
-pub(super) fn rules(callers: &[(&str, Decision)], default: Action, id: &dyn Fn(&str) -> String) -> RbacRules {
-    let action = if default == Action::Deny { RbacRules::ALLOW } else { RbacRules::DENY };
+pub(super) fn rules(
+    callers: &[(&str, Decision)],
+    default: Action,
+    id: &dyn Fn(&str) -> String,
+) -> RbacRules {
+    let action = if default == Action::Deny {
+        RbacRules::ALLOW
+    } else {
+        RbacRules::DENY
+    };
     let names: Vec<&str> = callers.iter().map(|(name, _)| *name).collect();
     let mut policies = BTreeMap::new();
     for (place, (name, decision)) in callers.iter().enumerate() {
@@ -41,43 +49,83 @@ pub(super) fn rules(callers: &[(&str, Decision)], default: Action, id: &dyn Fn(&
 fn caller(source: &str, decided: &[&str], id: &dyn Fn(&str) -> String) -> RbacPrincipal {
     let named = |name: Option<&str>| {
         let name = name.map(|name| id_matcher(id(name)));
-        RbacPrincipal { authenticated: Some(Authenticated { principal_name: name }), ..RbacPrincipal::default() }
+        RbacPrincipal {
+            authenticated: Some(Authenticated {
+                principal_name: name,
+            }),
+            ..RbacPrincipal::default()
+        }
     };
     if source != ANY {
         return named(Some(source));
     }
-    let others =
-        decided.iter().map(|name| RbacPrincipal { not_id: Some(Box::new(named(Some(name)))), ..Default::default() });
+    let others = decided.iter().map(|name| RbacPrincipal {
+        not_id: Some(Box::new(named(Some(name)))),
+        ..Default::default()
+    });
     let ids = std::iter::once(named(None)).chain(others).collect();
-    RbacPrincipal { and_ids: Some(PrincipalSet { ids }), ..RbacPrincipal::default() }
+    RbacPrincipal {
+        and_ids: Some(PrincipalSet { ids }),
+        ..RbacPrincipal::default()
+    }
 }
 
-/// The requests whose first matching permission differs from the default. Halving the list keeps the result small and
-/// shallow.
+/// The requests whose first matching permission differs from the default. Halving the list keeps
+/// the result small and shallow.
 fn by_request(permissions: &[(Action, Condition)], default: Action) -> Option<Condition> {
     if permissions.len() < 2 {
-        return permissions.first().filter(|(action, _)| *action != default).map(|(_, condition)| condition.clone());
+        return permissions
+            .first()
+            .filter(|(action, _)| *action != default)
+            .map(|(_, condition)| condition.clone());
     }
     let (earlier, later) = permissions.split_at(permissions.len() / 2);
     let later = by_request(later, default).map(|later| {
         let same = earlier.iter().filter(|(action, _)| *action == default);
-        Condition::All(same.map(|(_, condition)| Condition::Not(Box::new(condition.clone()))).chain([later]).collect())
+        Condition::All(
+            same.map(|(_, condition)| Condition::Not(Box::new(condition.clone())))
+                .chain([later])
+                .collect(),
+        )
     });
-    by_request(earlier, default).into_iter().chain(later).reduce(|earlier, later| Condition::Any(vec![earlier, later]))
+    by_request(earlier, default)
+        .into_iter()
+        .chain(later)
+        .reduce(|earlier, later| Condition::Any(vec![earlier, later]))
 }
 
 fn translate(condition: &Condition) -> RbacPermission {
-    let set = |conditions: &[Condition]| Some(PermissionSet { rules: conditions.iter().map(translate).collect() });
-    let header = |name: &str| HeaderMatcher { name: name.to_owned(), ..HeaderMatcher::default() };
+    let set = |conditions: &[Condition]| {
+        Some(PermissionSet {
+            rules: conditions.iter().map(translate).collect(),
+        })
+    };
+    let header = |name: &str| HeaderMatcher {
+        name: name.to_owned(),
+        ..HeaderMatcher::default()
+    };
     let mut rule = RbacPermission::default();
     match condition {
         Condition::All(all) if all.is_empty() => rule.any = Some(true),
         Condition::All(all) => rule.and_rules = set(all),
         Condition::Any(any) => rule.or_rules = set(any),
         Condition::Not(one) => rule.not_rule = Some(Box::new(translate(one))),
-        Condition::Present(name) => rule.header = Some(HeaderMatcher { present_match: Some(true), ..header(name) }),
-        Condition::Text { part, comparison, text, ignore_case } => {
-            let mut matcher = StringMatcher { ignore_case: *ignore_case, ..StringMatcher::default() };
+        Condition::Present(name) => {
+            rule.header = Some(HeaderMatcher {
+                present_match: Some(true),
+                ..header(name)
+            })
+        }
+        Condition::Text {
+            part,
+            comparison,
+            text,
+            ignore_case,
+        } => {
+            let mut matcher = StringMatcher {
+                ignore_case: *ignore_case,
+                ..StringMatcher::default()
+            };
             match comparison {
                 Comparison::Exact => matcher.exact = Some(text.clone()),
                 Comparison::Prefix => matcher.prefix = Some(text.clone()),
@@ -86,8 +134,17 @@ fn translate(condition: &Condition) -> RbacPermission {
                 Comparison::Regex => matcher.safe_regex = Some(text.as_str().into()),
             }
             match part {
-                Part::Path => rule.url_path = Some(PathMatcher { path: Some(matcher) }),
-                Part::Header(name) => rule.header = Some(HeaderMatcher { string_match: Some(matcher), ..header(name) }),
+                Part::Path => {
+                    rule.url_path = Some(PathMatcher {
+                        path: Some(matcher),
+                    })
+                }
+                Part::Header(name) => {
+                    rule.header = Some(HeaderMatcher {
+                        string_match: Some(matcher),
+                        ..header(name)
+                    })
+                }
             }
         }
     }
@@ -107,15 +164,26 @@ mod tests {
     fn accepts(rules: &RbacRules, source: &str) -> bool {
         fn is_caller(principal: &RbacPrincipal, source: &str) -> bool {
             match principal {
-                RbacPrincipal { and_ids: Some(all), .. } => all.ids.iter().all(|one| is_caller(one, source)),
-                RbacPrincipal { not_id: Some(one), .. } => !is_caller(one, source),
-                RbacPrincipal { authenticated: Some(one), .. } => {
-                    one.principal_name.as_ref().is_none_or(|name| name.exact.as_deref() == Some(source))
-                }
+                RbacPrincipal {
+                    and_ids: Some(all), ..
+                } => all.ids.iter().all(|one| is_caller(one, source)),
+                RbacPrincipal {
+                    not_id: Some(one), ..
+                } => !is_caller(one, source),
+                RbacPrincipal {
+                    authenticated: Some(one),
+                    ..
+                } => one
+                    .principal_name
+                    .as_ref()
+                    .is_none_or(|name| name.exact.as_deref() == Some(source)),
                 _ => false,
             }
         }
-        let matches = rules.policies.values().any(|policy| policy.principals.iter().any(|one| is_caller(one, source)));
+        let matches = rules
+            .policies
+            .values()
+            .any(|policy| policy.principals.iter().any(|one| is_caller(one, source)));
         matches == (rules.action == RbacRules::ALLOW)
     }
 
@@ -135,7 +203,12 @@ mod tests {
             ..ServiceIntentions::default()
         };
         proptest::collection::btree_map(proptest::sample::select(vec!["web", "*"]), sources, 0..3)
-            .prop_map(move |entries| entries.into_iter().map(|(name, sources)| entry(name, sources)).collect())
+            .prop_map(move |entries| {
+                entries
+                    .into_iter()
+                    .map(|(name, sources)| entry(name, sources))
+                    .collect()
+            })
     }
 
     proptest! {

@@ -1,5 +1,5 @@
-//! Builds the resources of one called service from its compiled discovery chain and its instances. Pure: the same input
-//! gives the same bytes.
+//! Builds the resources of one called service from its compiled discovery chain and its instances.
+//! Pure: the same input gives the same bytes.
 //!
 //! | Resource | Name | Contents |
 //! | --- | --- | --- |
@@ -22,8 +22,8 @@ pub(crate) use self::input::{Backend, ClientKind, Input, Resource};
 pub(crate) use self::proxy::{Inbound, inbound, intention_filters, listener as upstream_listener};
 pub(crate) use self::tls::{ANY_DATACENTER, secrets, tcp_callers, with_tls};
 use crate::message::{
-    ApiListener, Cluster, ConfigSource, EdsClusterConfig, Filter, HttpConnectionManager, Listener, Rds,
-    RouteConfiguration, Router, Typed, VirtualHost,
+    ApiListener, Cluster, ConfigSource, EdsClusterConfig, Filter, HttpConnectionManager, Listener,
+    Rds, RouteConfiguration, Router, Typed, VirtualHost,
 };
 
 /// The resources of one called service.
@@ -37,7 +37,10 @@ pub(crate) struct Resources {
 
 /// Builds all resources.
 pub(crate) fn build(input: &Input<'_>) -> Resources {
-    let clusters = input.ends().map(|end| cluster::cluster(input, &end)).collect();
+    let clusters = input
+        .ends()
+        .map(|end| cluster::cluster(input, &end))
+        .collect();
     let endpoints = input.ends().map(|end| {
         let assignment = endpoints::assignment(input, &end);
         Resource::new(assignment.cluster_name.clone(), &assignment)
@@ -56,7 +59,10 @@ pub(crate) fn build(input: &Input<'_>) -> Resources {
         Resource::new(input.service, &routes)
     });
     Resources {
-        listener: input.client.is_grpc().then(|| api_listener(input.service, input.service)),
+        listener: input
+            .client
+            .is_grpc()
+            .then(|| api_listener(input.service, input.service)),
         routes,
         clusters,
         endpoints: endpoints.collect(),
@@ -65,7 +71,10 @@ pub(crate) fn build(input: &Input<'_>) -> Resources {
 
 /// A cluster without rules, so that a client keeps the one that it has under this name.
 pub(crate) fn plain_cluster(name: &str) -> Cluster {
-    let source = EdsClusterConfig { eds_config: Some(ConfigSource::same_stream()), service_name: name.to_owned() };
+    let source = EdsClusterConfig {
+        eds_config: Some(ConfigSource::same_stream()),
+        service_name: name.to_owned(),
+    };
     Cluster {
         name: name.to_owned(),
         discovery_type: Some(Cluster::EDS),
@@ -76,15 +85,34 @@ pub(crate) fn plain_cluster(name: &str) -> Cluster {
 
 /// The listener that a gRPC client asks for by `name`: the service, perhaps with a port.
 pub(crate) fn api_listener(name: &str, service: &str) -> Resource {
-    let manager = HttpConnectionManager { http_filters: vec![router()], ..by_routes(service) };
-    let api_listener = ApiListener { api_listener: Some(manager.to_any()) };
-    Resource::new(name, &Listener { name: name.to_owned(), api_listener: Some(api_listener), ..Listener::default() })
+    let manager = HttpConnectionManager {
+        http_filters: vec![router()],
+        ..by_routes(service)
+    };
+    let api_listener = ApiListener {
+        api_listener: Some(manager.to_any()),
+    };
+    Resource::new(
+        name,
+        &Listener {
+            name: name.to_owned(),
+            api_listener: Some(api_listener),
+            ..Listener::default()
+        },
+    )
 }
 
 /// A connection manager that takes the routes of a service from the same stream.
 fn by_routes(service: &str) -> HttpConnectionManager {
-    let rds = Rds { config_source: Some(ConfigSource::same_stream()), route_config_name: service.to_owned() };
-    HttpConnectionManager { stat_prefix: service.to_owned(), rds: Some(rds), ..HttpConnectionManager::default() }
+    let rds = Rds {
+        config_source: Some(ConfigSource::same_stream()),
+        route_config_name: service.to_owned(),
+    };
+    HttpConnectionManager {
+        stat_prefix: service.to_owned(),
+        rds: Some(rds),
+        ..HttpConnectionManager::default()
+    }
 }
 
 fn router() -> Filter {

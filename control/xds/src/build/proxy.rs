@@ -1,4 +1,5 @@
-//! The sockets of an Envoy that is the proxy of a service in the mesh: one for each upstream, and one for its callers.
+//! The sockets of an Envoy that is the proxy of a service in the mesh: one for each upstream, and
+//! one for its callers.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,9 +15,10 @@ use super::intentions::rules;
 use super::tls::for_callers;
 use super::{by_routes, router};
 use crate::message::{
-    Address, ClientCertDetails, Cluster, ClusterLoadAssignment, CommonHttpOptions, ConnectionLimit, ConnectionRbac,
-    Endpoint, Filter, FilterChain, HttpConnectionManager, LbEndpoint, Listener, LocalityLbEndpoints, RequestRbac,
-    Route, RouteAction, RouteConfiguration, RouteMatch, TcpProxy, TypedExtension, UpgradeConfig, VirtualHost,
+    Address, ClientCertDetails, Cluster, ClusterLoadAssignment, CommonHttpOptions, ConnectionLimit,
+    ConnectionRbac, Endpoint, Filter, FilterChain, HttpConnectionManager, LbEndpoint, Listener,
+    LocalityLbEndpoints, RequestRbac, Route, RouteAction, RouteConfiguration, RouteMatch, TcpProxy,
+    TypedExtension, UpgradeConfig, VirtualHost,
 };
 
 /// The cluster of the application behind the proxy.
@@ -35,18 +37,37 @@ pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
         let port = socket.port_value.unwrap_or_default();
         format!("{}:{port}", socket.address)
     });
-    let place = socket.or_else(|| address.pipe.as_ref().map(|pipe| pipe.path.clone())).unwrap_or_default();
-    let prefix = format!("upstream.{}.default.default.{}", input.chain.service_name, input.chain.datacenter);
+    let place = socket
+        .or_else(|| address.pipe.as_ref().map(|pipe| pipe.path.clone()))
+        .unwrap_or_default();
+    let prefix = format!(
+        "upstream.{}.default.default.{}",
+        input.chain.service_name, input.chain.datacenter
+    );
     let filter = if input.is_http() {
-        http(HttpConnectionManager { stat_prefix: prefix, http_filters: vec![router()], ..by_routes(input.service) })
+        http(HttpConnectionManager {
+            stat_prefix: prefix,
+            http_filters: vec![router()],
+            ..by_routes(input.service)
+        })
     } else {
-        let target = input.ends().next().map(|end| input.cluster_name(&end.resolver.target));
-        tcp(TcpProxy { stat_prefix: prefix, cluster: target, idle_timeout: None })
+        let target = input
+            .ends()
+            .next()
+            .map(|end| input.cluster_name(&end.resolver.target));
+        tcp(TcpProxy {
+            stat_prefix: prefix,
+            cluster: target,
+            idle_timeout: None,
+        })
     };
     let listener = Listener {
         name: format!("{}:{place}", input.service),
         address: Some(address),
-        filter_chains: vec![FilterChain { filters: vec![filter], transport_socket: None }],
+        filter_chains: vec![FilterChain {
+            filters: vec![filter],
+            transport_socket: None,
+        }],
         traffic_direction: Listener::OUTBOUND,
         api_listener: None,
     };
@@ -55,7 +76,9 @@ pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
 
 fn http(manager: HttpConnectionManager) -> Filter {
     let manager = HttpConnectionManager {
-        upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned() }],
+        upgrade_configs: vec![UpgradeConfig {
+            upgrade_type: "websocket".to_owned(),
+        }],
         ..manager
     };
     Filter::new(HTTP, &manager)
@@ -83,34 +106,57 @@ pub(crate) struct Inbound<'a> {
 }
 
 impl Inbound<'_> {
-    /// The SPIFFE ids of the callers that may connect by TCP; `None` if callers without an intention may, too.
+    /// The SPIFFE ids of the callers that may connect by TCP; `None` if callers without an
+    /// intention may, too.
     pub(crate) fn allowed_callers(&self) -> Option<Vec<String>> {
         if self.settings.denies_callers {
             return Some(Vec::new());
         }
-        let is_allowed = |(_, decision): &&(&str, Decision)| *decision == Decision::Every(Action::Allow);
+        let is_allowed =
+            |(_, decision): &&(&str, Decision)| *decision == Decision::Every(Action::Allow);
         let others = self.intentions.iter().find(|(caller, _)| *caller == ANY);
-        let allows_others = others.as_ref().map_or(self.default == Action::Allow, is_allowed);
-        (!allows_others)
-            .then(|| self.intentions.iter().filter(is_allowed).map(|(caller, _)| (self.id)(caller)).collect())
+        let allows_others = others
+            .as_ref()
+            .map_or(self.default == Action::Allow, is_allowed);
+        (!allows_others).then(|| {
+            self.intentions
+                .iter()
+                .filter(is_allowed)
+                .map(|(caller, _)| (self.id)(caller))
+                .collect()
+        })
     }
 }
 
-/// The filters that enforce intentions. They are apart from the listener, which would close its connections if it changed.
-/// Both are always built, because connections outlive a change of the protocol.
+/// The filters that enforce intentions. They are apart from the listener, which would close its
+/// connections if it changed. Both are always built, because connections outlive a change of the
+/// protocol.
 pub(crate) fn intention_filters(input: &Inbound<'_>) -> [Resource; 2] {
-    let (intentions, default) =
-        if input.settings.denies_callers { (&[][..], Action::Deny) } else { (input.intentions, input.default) };
-    let requests = RequestRbac { rules: Some(rules(intentions, default, input.id)) };
+    let (intentions, default) = if input.settings.denies_callers {
+        (&[][..], Action::Deny)
+    } else {
+        (input.intentions, input.default)
+    };
+    let requests = RequestRbac {
+        rules: Some(rules(intentions, default, input.id)),
+    };
     // TCP has no request to match, so an intention with permissions denies the connection.
     let whole = |decision: &Decision| match decision {
         Decision::Every(action) => Decision::Every(*action),
         Decision::ByRequest(_) => Decision::Every(Action::Deny),
     };
-    let intentions: Vec<_> = intentions.iter().map(|(caller, decision)| (*caller, whole(decision))).collect();
-    let connections =
-        ConnectionRbac { rules: Some(rules(&intentions, default, input.id)), stat_prefix: "connect_authz".to_owned() };
-    let filters = [TypedExtension::new(REQUEST_RBAC, &requests), TypedExtension::new(CONNECTION_RBAC, &connections)];
+    let intentions: Vec<_> = intentions
+        .iter()
+        .map(|(caller, decision)| (*caller, whole(decision)))
+        .collect();
+    let connections = ConnectionRbac {
+        rules: Some(rules(&intentions, default, input.id)),
+        stat_prefix: "connect_authz".to_owned(),
+    };
+    let filters = [
+        TypedExtension::new(REQUEST_RBAC, &requests),
+        TypedExtension::new(CONNECTION_RBAC, &connections),
+    ];
     filters.map(|filter| Resource::new(filter.name.clone(), &filter))
 }
 
@@ -127,13 +173,21 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
         })]
     } else {
         let idle_timeout = settings.idle_timeout.map(Into::into);
-        let proxy =
-            TcpProxy { stat_prefix: "public_listener".to_owned(), cluster: Some(LOCAL.to_owned()), idle_timeout };
-        vec![Filter::discovered::<ConnectionRbac>(CONNECTION_RBAC), tcp(proxy)]
+        let proxy = TcpProxy {
+            stat_prefix: "public_listener".to_owned(),
+            cluster: Some(LOCAL.to_owned()),
+            idle_timeout,
+        };
+        vec![
+            Filter::discovered::<ConnectionRbac>(CONNECTION_RBAC),
+            tcp(proxy),
+        ]
     };
     let limit = settings.connections_max.map(|most| {
-        let limit =
-            ConnectionLimit { stat_prefix: "public_listener".to_owned(), max_connections: Some(most.get().into()) };
+        let limit = ConnectionLimit {
+            stat_prefix: "public_listener".to_owned(),
+            max_connections: Some(most.get().into()),
+        };
         Filter::new("envoy.filters.network.connection_limit", &limit)
     });
     let filters = limit.into_iter().chain(filters).collect();
@@ -141,7 +195,10 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
     let listener = Listener {
         name: format!("public_listener:{}", input.service),
         address: Some(input.public.clone()),
-        filter_chains: vec![FilterChain { filters, transport_socket }],
+        filter_chains: vec![FilterChain {
+            filters,
+            transport_socket,
+        }],
         traffic_direction: Listener::INBOUND,
         api_listener: None,
     };
@@ -164,7 +221,11 @@ fn preparing(incoming: IncomingHttp) -> HttpConnectionManager {
         } else {
             HttpConnectionManager::SANITIZE_SET
         },
-        set_current_client_cert_details: Some(ClientCertDetails { subject: Some(true), dns: true, uri: true }),
+        set_current_client_cert_details: Some(ClientCertDetails {
+            subject: Some(true),
+            dns: true,
+            uri: true,
+        }),
         normalize_path: Some(true),
         merge_slashes: incoming.merges_slashes,
         path_with_escaped_slashes_action: match incoming.escaped_slashes {
@@ -172,7 +233,9 @@ fn preparing(incoming: IncomingHttp) -> HttpConnectionManager {
             EscapedSlashes::Reject => HttpConnectionManager::REJECT_REQUEST,
             EscapedSlashes::Unescape => HttpConnectionManager::UNESCAPE_AND_FORWARD,
         },
-        common_http_protocol_options: Some(CommonHttpOptions { headers_with_underscores_action }),
+        common_http_protocol_options: Some(CommonHttpOptions {
+            headers_with_underscores_action,
+        }),
         ..HttpConnectionManager::default()
     }
 }
@@ -181,7 +244,8 @@ fn preparing(incoming: IncomingHttp) -> HttpConnectionManager {
 pub(super) fn to_application(cluster: &str, settings: &ProxySettings) -> RouteAction {
     RouteAction {
         cluster: Some(cluster.to_owned()),
-        // Zero by default: Envoy's own 15 s would cut streams, and override the longer timeout of a caller.
+        // Zero by default: Envoy's own 15 s would cut streams, and override the longer timeout of a
+        // caller.
         timeout: Some(settings.request_timeout.into()),
         idle_timeout: settings.idle_timeout.map(Into::into),
         ..RouteAction::default()
@@ -189,28 +253,74 @@ pub(super) fn to_application(cluster: &str, settings: &ProxySettings) -> RouteAc
 }
 
 fn all_requests(action: RouteAction) -> RouteConfiguration {
-    let everything = RouteMatch { prefix: Some("/".to_owned()), ..RouteMatch::default() };
+    let everything = RouteMatch {
+        prefix: Some("/".to_owned()),
+        ..RouteMatch::default()
+    };
     // CGI and its descendants read an underscore as a hyphen.
     let sign = |bit: u8| if bit == 0 { '-' } else { '_' };
-    let spelling = |bits: u8| format!("x{}forwarded{}client{}cert", sign(bits & 1), sign(bits & 2), sign(bits & 4));
+    let spelling = |bits: u8| {
+        format!(
+            "x{}forwarded{}client{}cert",
+            sign(bits & 1),
+            sign(bits & 2),
+            sign(bits & 4)
+        )
+    };
     let request_headers_to_remove = (1..8).map(spelling).collect();
-    let route = Route { matches: Some(everything), route: Some(action), request_headers_to_remove, ..Route::default() };
-    let host = VirtualHost { name: LOCAL.to_owned(), domains: vec!["*".to_owned()], routes: vec![route] };
-    RouteConfiguration { name: LOCAL.to_owned(), virtual_hosts: vec![host], validate_clusters: None }
+    let route = Route {
+        matches: Some(everything),
+        route: Some(action),
+        request_headers_to_remove,
+        ..Route::default()
+    };
+    let host = VirtualHost {
+        name: LOCAL.to_owned(),
+        domains: vec!["*".to_owned()],
+        routes: vec![route],
+    };
+    RouteConfiguration {
+        name: LOCAL.to_owned(),
+        virtual_hosts: vec![host],
+        validate_clusters: None,
+    }
 }
 
 /// A cluster with one socket of the application.
-pub(super) fn application(name: &str, address: Address, protocol: &str, settings: &ProxySettings) -> Cluster {
-    let is_name = address.socket_address.as_ref().is_some_and(|socket| socket.address.parse::<IpAddr>().is_err());
-    let endpoint = Endpoint { address: Some(address) };
-    let endpoint = LbEndpoint { endpoint: Some(endpoint), load_balancing_weight: None };
-    let locality = LocalityLbEndpoints { lb_endpoints: vec![endpoint], ..LocalityLbEndpoints::default() };
+pub(super) fn application(
+    name: &str,
+    address: Address,
+    protocol: &str,
+    settings: &ProxySettings,
+) -> Cluster {
+    let is_name = address
+        .socket_address
+        .as_ref()
+        .is_some_and(|socket| socket.address.parse::<IpAddr>().is_err());
+    let endpoint = Endpoint {
+        address: Some(address),
+    };
+    let endpoint = LbEndpoint {
+        endpoint: Some(endpoint),
+        load_balancing_weight: None,
+    };
+    let locality = LocalityLbEndpoints {
+        lb_endpoints: vec![endpoint],
+        ..LocalityLbEndpoints::default()
+    };
     Cluster {
         name: name.to_owned(),
-        discovery_type: Some(if is_name { Cluster::STRICT_DNS } else { Cluster::STATIC }),
+        discovery_type: Some(if is_name {
+            Cluster::STRICT_DNS
+        } else {
+            Cluster::STATIC
+        }),
         dns_lookup_family: Cluster::V4_PREFERRED,
         connect_timeout: Some(settings.connect_timeout.unwrap_or(CONNECT_TIMEOUT).into()),
-        load_assignment: Some(ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: vec![locality] }),
+        load_assignment: Some(ClusterLoadAssignment {
+            cluster_name: name.to_owned(),
+            endpoints: vec![locality],
+        }),
         typed_extension_protocol_options: http_version(protocol),
         ..Cluster::default()
     }

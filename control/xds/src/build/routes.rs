@@ -4,30 +4,48 @@ use callboard_node::catalog::grpc_rules::{GRPC_RETRIES, GRPC_RETRY_COUNT, can_be
 use callboard_node::catalog::header_value::for_envoy;
 use callboard_proto::api::discovery_chain::{ResolverNode, RouteNode, SplitNode};
 use callboard_proto::config_entry::{
-    HashPolicy as HashSource, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, QueryMatch, RouteDestination,
+    HashPolicy as HashSource, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, QueryMatch,
+    RouteDestination,
 };
 
 use super::cluster::time;
 use super::input::{ClientKind, Input};
 use crate::message::{
-    ClusterWeight, HashConnection, HashCookie, HashHeader, HashPolicy, HashQuery, HeaderMatcher, HeaderValue,
-    HeaderValueOption, MaxStreamDuration, PreviousHosts, PreviousPriorities, QueryParameterMatcher, RetryPlugin,
-    RetryPolicy, Route, RouteAction, RouteMatch, Span, StringMatcher, Typed as _, WeightedCluster,
+    ClusterWeight, HashConnection, HashCookie, HashHeader, HashPolicy, HashQuery, HeaderMatcher,
+    HeaderValue, HeaderValueOption, MaxStreamDuration, PreviousHosts, PreviousPriorities,
+    QueryParameterMatcher, RetryPlugin, RetryPolicy, Route, RouteAction, RouteMatch, Span,
+    StringMatcher, Typed as _, WeightedCluster,
 };
 
 /// The routes in order. The last one matches every request.
 pub(super) fn routes(input: &Input<'_>) -> Vec<Route> {
     let start = &input.chain.start_node;
-    let rules = input.chain.nodes.get(start).map(|node| node.routes.as_slice()).unwrap_or_default();
+    let rules = input
+        .chain
+        .nodes
+        .get(start)
+        .map(|node| node.routes.as_slice())
+        .unwrap_or_default();
     if rules.is_empty() {
-        let everything = RouteMatch { prefix: Some(String::new()), ..RouteMatch::default() };
-        return vec![Route { matches: Some(everything), route: Some(action(input, start)), ..Route::default() }];
+        let everything = RouteMatch {
+            prefix: Some(String::new()),
+            ..RouteMatch::default()
+        };
+        return vec![Route {
+            matches: Some(everything),
+            route: Some(action(input, start)),
+            ..Route::default()
+        }];
     }
     rules.iter().filter_map(|rule| route(input, rule)).collect()
 }
 
 fn route(input: &Input<'_>, rule: &RouteNode) -> Option<Route> {
-    let http = rule.definition.matches.as_ref().and_then(|matches| matches.http.as_ref());
+    let http = rule
+        .definition
+        .matches
+        .as_ref()
+        .and_then(|matches| matches.http.as_ref());
     if input.client.is_grpc() && http.is_some_and(|http| !can_be_grpc(http)) {
         return None;
     }
@@ -39,30 +57,54 @@ fn route(input: &Input<'_>, rule: &RouteNode) -> Option<Route> {
     if let (Some(to), Some(action)) = (&rule.definition.destination, &mut route.route) {
         follow(input.client, to, action);
         if let Some(changes) = &to.request_headers {
-            (route.request_headers_to_add, route.request_headers_to_remove) = header_changes(changes);
+            (
+                route.request_headers_to_add,
+                route.request_headers_to_remove,
+            ) = header_changes(changes);
         }
         if let Some(changes) = &to.response_headers {
-            (route.response_headers_to_add, route.response_headers_to_remove) = header_changes(changes);
+            (
+                route.response_headers_to_add,
+                route.response_headers_to_remove,
+            ) = header_changes(changes);
         }
     }
     Some(route)
 }
 
 fn any_request() -> RouteMatch {
-    RouteMatch { prefix: Some("/".to_owned()), ..RouteMatch::default() }
+    RouteMatch {
+        prefix: Some("/".to_owned()),
+        ..RouteMatch::default()
+    }
 }
 
 fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let (path, safe_regex) = (given(&http.path_exact), given(&http.path_regex).map(|regex| regex.as_str().into()));
+    let (path, safe_regex) = (
+        given(&http.path_exact),
+        given(&http.path_regex).map(|regex| regex.as_str().into()),
+    );
     let has_path = path.is_some() || safe_regex.is_some();
     let prefix = given(&http.path_prefix).or_else(|| (!has_path).then(|| "/".to_owned()));
     let mut headers: Vec<HeaderMatcher> = http.header.iter().map(header).collect();
     // Every gRPC request is a POST, and its method cannot be matched.
     if !http.methods.is_empty() && client == ClientKind::Envoy {
-        let methods = http.methods.iter().map(|method| regex::escape(method)).collect::<Vec<_>>().join("|");
-        let methods = StringMatcher { safe_regex: Some(methods.as_str().into()), ..Default::default() };
-        headers.push(HeaderMatcher { name: ":method".to_owned(), string_match: Some(methods), ..Default::default() });
+        let methods = http
+            .methods
+            .iter()
+            .map(|method| regex::escape(method))
+            .collect::<Vec<_>>()
+            .join("|");
+        let methods = StringMatcher {
+            safe_regex: Some(methods.as_str().into()),
+            ..Default::default()
+        };
+        headers.push(HeaderMatcher {
+            name: ":method".to_owned(),
+            string_match: Some(methods),
+            ..Default::default()
+        });
     }
     RouteMatch {
         prefix,
@@ -97,8 +139,14 @@ fn header(given: &HeaderMatch) -> HeaderMatcher {
 
 fn query_parameter(given: &QueryMatch) -> QueryParameterMatcher {
     let text = match given.regex.as_str() {
-        "" => StringMatcher { exact: Some(given.exact.clone()), ..StringMatcher::default() },
-        regex => StringMatcher { safe_regex: Some(regex.into()), ..StringMatcher::default() },
+        "" => StringMatcher {
+            exact: Some(given.exact.clone()),
+            ..StringMatcher::default()
+        },
+        regex => StringMatcher {
+            safe_regex: Some(regex.into()),
+            ..StringMatcher::default()
+        },
     };
     QueryParameterMatcher {
         name: given.name.clone(),
@@ -109,7 +157,9 @@ fn query_parameter(given: &QueryMatch) -> QueryParameterMatcher {
 
 /// The clusters that a node of the chain leads to.
 fn action(input: &Input<'_>, node: &str) -> RouteAction {
-    let Some(node) = input.chain.nodes.get(node) else { return RouteAction::default() };
+    let Some(node) = input.chain.nodes.get(node) else {
+        return RouteAction::default();
+    };
     if let Some(resolver) = &node.resolver {
         return RouteAction {
             cluster: Some(input.cluster_name(&resolver.target)),
@@ -121,37 +171,72 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
         Some((split, end.resolver.as_ref()?, end.load_balancer.as_ref()))
     });
     let ends: Vec<(&SplitNode, &ResolverNode, Option<&LoadBalancer>)> = ends.collect();
-    let clusters = ends.iter().filter_map(|(split, resolver, _)| weighted(input, split, resolver)).collect();
+    let clusters = ends
+        .iter()
+        .filter_map(|(split, resolver, _)| weighted(input, split, resolver))
+        .collect();
     // A route has one hash for all its clusters.
-    let policy = ends.iter().filter_map(|(.., policy)| *policy).find(|policy| !policy.hash_policies.is_empty());
-    let first = ends.first().map(|(_, resolver, _)| common(input, resolver, policy)).unwrap_or_default();
-    RouteAction { weighted_clusters: Some(WeightedCluster { clusters }), ..first }
+    let policy = ends
+        .iter()
+        .filter_map(|(.., policy)| *policy)
+        .find(|policy| !policy.hash_policies.is_empty());
+    let first = ends
+        .first()
+        .map(|(_, resolver, _)| common(input, resolver, policy))
+        .unwrap_or_default();
+    RouteAction {
+        weighted_clusters: Some(WeightedCluster { clusters }),
+        ..first
+    }
 }
 
 /// One weighted share of the calls. Weights are percentages with two decimals.
-fn weighted(input: &Input<'_>, split: &SplitNode, resolver: &ResolverNode) -> Option<ClusterWeight> {
+fn weighted(
+    input: &Input<'_>,
+    split: &SplitNode,
+    resolver: &ResolverNode,
+) -> Option<ClusterWeight> {
     let weight = (split.weight * 100.0).round() as u32;
-    let mut part =
-        ClusterWeight { name: input.cluster_name(&resolver.target), weight: Some(weight), ..ClusterWeight::default() };
+    let mut part = ClusterWeight {
+        name: input.cluster_name(&resolver.target),
+        weight: Some(weight),
+        ..ClusterWeight::default()
+    };
     if let Some(changes) = &split.definition.request_headers {
         (part.request_headers_to_add, part.request_headers_to_remove) = header_changes(changes);
     }
     if let Some(changes) = &split.definition.response_headers {
-        (part.response_headers_to_add, part.response_headers_to_remove) = header_changes(changes);
+        (
+            part.response_headers_to_add,
+            part.response_headers_to_remove,
+        ) = header_changes(changes);
     }
     (weight > 0).then_some(part)
 }
 
 /// Applies a resolver's settings for requests.
-fn common(input: &Input<'_>, resolver: &ResolverNode, policy: Option<&LoadBalancer>) -> RouteAction {
-    let sources = policy.map(|policy| policy.hash_policies.as_slice()).unwrap_or_default();
-    let sources = sources.iter().filter(|source| input.client == ClientKind::Envoy || source.field == "header");
-    let mut action = RouteAction { hash_policy: sources.map(hash_policy).collect(), ..RouteAction::default() };
+fn common(
+    input: &Input<'_>,
+    resolver: &ResolverNode,
+    policy: Option<&LoadBalancer>,
+) -> RouteAction {
+    let sources = policy
+        .map(|policy| policy.hash_policies.as_slice())
+        .unwrap_or_default();
+    let sources = sources
+        .iter()
+        .filter(|source| input.client == ClientKind::Envoy || source.field == "header");
+    let mut action = RouteAction {
+        hash_policy: sources.map(hash_policy).collect(),
+        ..RouteAction::default()
+    };
     let timeout = time(resolver.request_timeout).map(Into::into);
     // Without a timeout, Envoy ends requests after 15 s, which would cut the streams of gRPC.
-    let none = (input.client == ClientKind::Envoy && input.chain.protocol == "grpc").then(Span::default);
+    let none =
+        (input.client == ClientKind::Envoy && input.chain.protocol == "grpc").then(Span::default);
     limit(input.client, timeout.or(none), &mut action);
-    if input.client == ClientKind::Envoy && input.ends().any(|end| end.resolver.failover.is_some()) {
+    if input.client == ClientKind::Envoy && input.ends().any(|end| end.resolver.failover.is_some())
+    {
         action.retry_policy = Some(failover_retries());
     }
     action
@@ -159,13 +244,25 @@ fn common(input: &Input<'_>, resolver: &ResolverNode, policy: Option<&LoadBalanc
 
 /// Repeats a request that was not sent: at two instances of a priority, then at the next priority.
 fn failover_retries() -> RetryPolicy {
-    let plugin = |name: &str, config| RetryPlugin { name: name.to_owned(), typed_config: Some(config) };
-    let priorities = PreviousPriorities { update_frequency: 2 }.to_any();
+    let plugin = |name: &str, config| RetryPlugin {
+        name: name.to_owned(),
+        typed_config: Some(config),
+    };
+    let priorities = PreviousPriorities {
+        update_frequency: 2,
+    }
+    .to_any();
     RetryPolicy {
         retry_on: "connect-failure,refused-stream".to_owned(),
         num_retries: Some(7),
-        retry_priority: Some(plugin("envoy.retry_priorities.previous_priorities", priorities)),
-        retry_host_predicate: vec![plugin("envoy.retry_host_predicates.previous_hosts", PreviousHosts {}.to_any())],
+        retry_priority: Some(plugin(
+            "envoy.retry_priorities.previous_priorities",
+            priorities,
+        )),
+        retry_host_predicate: vec![plugin(
+            "envoy.retry_host_predicates.previous_hosts",
+            PreviousHosts {}.to_any(),
+        )],
         host_selection_retry_max_attempts: 5,
         retriable_status_codes: Vec::new(),
     }
@@ -176,7 +273,9 @@ fn limit(client: ClientKind, timeout: Option<Span>, action: &mut RouteAction) {
     match client {
         ClientKind::Envoy => action.timeout = timeout,
         ClientKind::Grpc => {
-            action.max_stream_duration = timeout.map(|time| MaxStreamDuration { max_stream_duration: Some(time) });
+            action.max_stream_duration = timeout.map(|time| MaxStreamDuration {
+                max_stream_duration: Some(time),
+            });
         }
         ClientKind::GrpcCore => {}
     }
@@ -198,7 +297,9 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
     let given = to.retry_on.iter().map(String::as_str);
     let mut conditions: Vec<&str> = match client {
         ClientKind::Envoy => given.collect(),
-        _ => given.filter(|condition| GRPC_RETRIES.contains(condition)).collect(),
+        _ => given
+            .filter(|condition| GRPC_RETRIES.contains(condition))
+            .collect(),
     };
     let mut codes = Vec::new();
     if client == ClientKind::Envoy {
@@ -207,13 +308,21 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
         }
         if !to.retry_on_status_codes.is_empty() {
             conditions.push("retriable-status-codes");
-            codes = to.retry_on_status_codes.iter().map(|code| u32::from(*code)).collect();
+            codes = to
+                .retry_on_status_codes
+                .iter()
+                .map(|code| u32::from(*code))
+                .collect();
         }
     } else if to.retry_on_connect_failure && !conditions.contains(&"unavailable") {
         // gRPC reports a failed connection with this status.
         conditions.push("unavailable");
     }
-    let count = if client.is_grpc() { to.num_retries.min(GRPC_RETRY_COUNT) } else { to.num_retries };
+    let count = if client.is_grpc() {
+        to.num_retries.min(GRPC_RETRY_COUNT)
+    } else {
+        to.num_retries
+    };
     (!conditions.is_empty()).then(|| RetryPolicy {
         retry_on: conditions.join(","),
         num_retries: Some(count).filter(|retries| *retries > 0),
@@ -224,17 +333,36 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
 
 fn hash_policy(source: &HashSource) -> HashPolicy {
     let name = source.field_value.clone();
-    let mut policy = HashPolicy { terminal: source.terminal, ..HashPolicy::default() };
+    let mut policy = HashPolicy {
+        terminal: source.terminal,
+        ..HashPolicy::default()
+    };
     match source.field.as_str() {
-        "header" => policy.header = Some(HashHeader { header_name: name.to_ascii_lowercase() }),
+        "header" => {
+            policy.header = Some(HashHeader {
+                header_name: name.to_ascii_lowercase(),
+            })
+        }
         "cookie" => {
             let settings = source.cookie_config.clone().unwrap_or_default();
             // A cookie without a lifetime expires with the session.
-            let ttl = if settings.session { Some(Span::default()) } else { time(settings.ttl).map(Into::into) };
-            policy.cookie = Some(HashCookie { name, ttl, path: settings.path });
+            let ttl = if settings.session {
+                Some(Span::default())
+            } else {
+                time(settings.ttl).map(Into::into)
+            };
+            policy.cookie = Some(HashCookie {
+                name,
+                ttl,
+                path: settings.path,
+            });
         }
         "query_parameter" => policy.query_parameter = Some(HashQuery { name }),
-        _ => policy.connection_properties = Some(HashConnection { source_ip: source.source_ip }),
+        _ => {
+            policy.connection_properties = Some(HashConnection {
+                source_ip: source.source_ip,
+            })
+        }
     }
     policy
 }
@@ -242,10 +370,19 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
 /// The headers to add or replace, and those to remove.
 fn header_changes(changes: &HeaderModifiers) -> (Vec<HeaderValueOption>, Vec<String>) {
     let option = |(key, value): (&String, &String), append_action| HeaderValueOption {
-        header: Some(HeaderValue { key: key.clone(), value: for_envoy(value).into_owned() }),
+        header: Some(HeaderValue {
+            key: key.clone(),
+            value: for_envoy(value).into_owned(),
+        }),
         append_action,
     };
-    let added = changes.add.iter().map(|pair| option(pair, HeaderValueOption::APPEND));
-    let set = changes.set.iter().map(|pair| option(pair, HeaderValueOption::OVERWRITE));
+    let added = changes
+        .add
+        .iter()
+        .map(|pair| option(pair, HeaderValueOption::APPEND));
+    let set = changes
+        .set
+        .iter()
+        .map(|pair| option(pair, HeaderValueOption::OVERWRITE));
     (added.chain(set).collect(), changes.remove.clone())
 }

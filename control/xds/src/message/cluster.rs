@@ -140,8 +140,12 @@ pub(crate) struct PolicyChoice {
 
 impl LoadBalancingPolicy {
     pub(crate) fn of(policies: impl IntoIterator<Item = TypedExtension>) -> LoadBalancingPolicy {
-        let choice = |policy| PolicyChoice { typed_extension_config: Some(policy) };
-        LoadBalancingPolicy { policies: policies.into_iter().map(choice).collect() }
+        let choice = |policy| PolicyChoice {
+            typed_extension_config: Some(policy),
+        };
+        LoadBalancingPolicy {
+            policies: policies.into_iter().map(choice).collect(),
+        }
     }
 }
 

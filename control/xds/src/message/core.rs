@@ -18,7 +18,10 @@ pub(crate) struct Span {
 impl From<Duration> for Span {
     fn from(time: Duration) -> Span {
         let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-        Span { seconds, nanos: time.subsec_nanos().cast_signed() }
+        Span {
+            seconds,
+            nanos: time.subsec_nanos().cast_signed(),
+        }
     }
 }
 
@@ -60,13 +63,25 @@ pub(crate) struct Pipe {
 impl Address {
     /// The address of a Unix socket. A listener sets its file mode, unless that is 0.
     pub(crate) fn unix(path: &str, mode: u32) -> Address {
-        Address { socket_address: None, pipe: Some(Pipe { path: path.to_owned(), mode }) }
+        Address {
+            socket_address: None,
+            pipe: Some(Pipe {
+                path: path.to_owned(),
+                mode,
+            }),
+        }
     }
 
     /// The address of a port.
     pub(crate) fn of(address: impl ToString, port: u16) -> Address {
-        let socket = SocketAddress { address: address.to_string(), port_value: Some(port.into()) };
-        Address { socket_address: Some(socket), pipe: None }
+        let socket = SocketAddress {
+            address: address.to_string(),
+            port_value: Some(port.into()),
+        };
+        Address {
+            socket_address: Some(socket),
+            pipe: None,
+        }
     }
 }
 
@@ -82,7 +97,10 @@ impl ConfigSource {
     /// A config source that refers to the current aggregated stream.
     pub(crate) fn same_stream() -> ConfigSource {
         const VERSION_3: i32 = 2;
-        ConfigSource { ads: Some(()), resource_api_version: VERSION_3 }
+        ConfigSource {
+            ads: Some(()),
+            resource_api_version: VERSION_3,
+        }
     }
 }
 
@@ -97,7 +115,10 @@ pub(crate) struct TypedExtension {
 
 impl TypedExtension {
     pub(crate) fn new(name: &str, config: &impl Typed) -> TypedExtension {
-        TypedExtension { name: name.to_owned(), typed_config: Some(config.to_any()) }
+        TypedExtension {
+            name: name.to_owned(),
+            typed_config: Some(config.to_any()),
+        }
     }
 }
 
@@ -117,7 +138,9 @@ pub(crate) struct DataSource {
 
 impl From<&str> for DataSource {
     fn from(text: &str) -> DataSource {
-        DataSource { inline_string: Some(text.to_owned()) }
+        DataSource {
+            inline_string: Some(text.to_owned()),
+        }
     }
 }
 
@@ -174,9 +197,15 @@ pub(crate) struct GoogleRe2 {
 
 impl From<&str> for RegexMatcher {
     fn from(regex: &str) -> RegexMatcher {
-        // Replaces Envoy's limit of 100 instructions, also with a bootstrap file that does not raise it.
-        let engine = GoogleRe2 { max_program_size: Some(1 << 20) };
-        RegexMatcher { google_re2: Some(engine), regex: regex.to_owned() }
+        // Replaces Envoy's limit of 100 instructions, also with a bootstrap file that does not
+        // raise it.
+        let engine = GoogleRe2 {
+            max_program_size: Some(1 << 20),
+        };
+        RegexMatcher {
+            google_re2: Some(engine),
+            regex: regex.to_owned(),
+        }
     }
 }
 

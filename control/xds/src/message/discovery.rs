@@ -1,4 +1,5 @@
-//! `envoy.service.discovery.v3`: requests and responses of a stream, and the client that sends them.
+//! `envoy.service.discovery.v3`: requests and responses of a stream, and the client that sends
+//! them.
 
 use std::collections::HashMap;
 
@@ -6,7 +7,8 @@ use prost::Message;
 
 use super::{Any, Locality};
 
-/// Names the resources of one type that a client wants, and acknowledges or refuses the last response.
+/// Names the resources of one type that a client wants, and acknowledges or refuses the last
+/// response.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct DiscoveryRequest {
     #[prost(string, tag = "1")]

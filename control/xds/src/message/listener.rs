@@ -51,16 +51,25 @@ pub(crate) struct Filter {
 
 impl Filter {
     pub(crate) fn new(name: &str, config: &impl Typed) -> Filter {
-        Filter { name: name.to_owned(), typed_config: Some(config.to_any()), config_discovery: None }
+        Filter {
+            name: name.to_owned(),
+            typed_config: Some(config.to_any()),
+            config_discovery: None,
+        }
     }
 
-    /// A filter whose configuration is a resource of its own (ECDS). Until that has arrived, Envoy lets nothing pass.
+    /// A filter whose configuration is a resource of its own (ECDS). Until that has arrived, Envoy
+    /// lets nothing pass.
     pub(crate) fn discovered<T: Typed>(name: &str) -> Filter {
         let source = ExtensionConfigSource {
             config_source: Some(ConfigSource::same_stream()),
             type_urls: vec![T::URL.to_owned()],
         };
-        Filter { name: name.to_owned(), typed_config: None, config_discovery: Some(source) }
+        Filter {
+            name: name.to_owned(),
+            typed_config: None,
+            config_discovery: Some(source),
+        }
     }
 }
 

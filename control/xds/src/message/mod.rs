@@ -1,10 +1,12 @@
 //! The protobuf messages of xDS that this node sends and reads, with the fields that it uses.
 //!
-//! Names and numbers are those of Envoy's API, version 3; unknown fields are skipped. A field of a `oneof` is declared as an
-//! optional one, which has the same encoding. Wrapper types such as `UInt32Value` are optional numbers.
+//! Names and numbers are those of Envoy's API, version 3; unknown fields are skipped. A field of a
+//! `oneof` is declared as an optional one, which has the same encoding. Wrapper types such as
+//! `UInt32Value` are optional numbers.
 //!
-//! The messages are declared here because generated bindings compile all of Envoy's API, of which this server uses a small
-//! part, and generating only that part would make the build depend on Envoy's `.proto` files and a compiler for them.
+//! The messages are declared here because generated bindings compile all of Envoy's API, of which
+//! this server uses a small part, and generating only that part would make the build depend on
+//! Envoy's `.proto` files and a compiler for them.
 
 mod cluster;
 mod core;
@@ -34,7 +36,10 @@ pub(crate) trait Typed: Message + Sized {
 
     /// The encoded message with its type.
     fn to_any(&self) -> Any {
-        Any { type_url: Self::URL.to_owned(), value: self.encode_to_vec().into() }
+        Any {
+            type_url: Self::URL.to_owned(),
+            value: self.encode_to_vec().into(),
+        }
     }
 }
 

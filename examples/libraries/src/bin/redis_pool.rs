@@ -29,21 +29,35 @@ impl Manager for Primary {
     }
 
     /// Fails when the SDK has ended the connection, so that the pool opens another.
-    async fn recycle(&self, connection: &mut MultiplexedConnection, _: &Metrics) -> RecycleResult<Error> {
-        redis::cmd("PING").exec_async(connection).await.map_err(|error| RecycleError::Backend(error.into()))
+    async fn recycle(
+        &self,
+        connection: &mut MultiplexedConnection,
+        _: &Metrics,
+    ) -> RecycleResult<Error> {
+        redis::cmd("PING")
+            .exec_async(connection)
+            .await
+            .map_err(|error| RecycleError::Backend(error.into()))
     }
 }
 
 async fn visit(pool: &Pool<Primary>) -> Result<u64, Error> {
     let mut connection = pool.get().await.map_err(|error| error.to_string())?;
-    Ok(redis::cmd("INCR").arg("visits").query_async(&mut *connection).await?)
+    Ok(redis::cmd("INCR")
+        .arg("visits")
+        .query_async(&mut *connection)
+        .await?)
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    let primary = Client::from_env()?.balancer("primary.redis.service.consul", Policy::default())?;
+    let primary =
+        Client::from_env()?.balancer("primary.redis.service.consul", Policy::default())?;
     // A replica is of no use for writes, so its connections end without a grace period.
-    let pool = Pool::builder(Primary(Connector::new(primary).removed_grace(Duration::ZERO))).build()?;
+    let pool = Pool::builder(Primary(
+        Connector::new(primary).removed_grace(Duration::ZERO),
+    ))
+    .build()?;
     loop {
         match visit(&pool).await {
             Ok(visits) => println!("visits: {visits}"),

@@ -1,7 +1,8 @@
-//! A pool of sqlx that follows the instance of `postgres` with the tag `primary`. `PGUSER` and the like apply.
+//! A pool of sqlx that follows the instance of `postgres` with the tag `primary`. `PGUSER` and the
+//! like apply.
 //!
-//! sqlx opens its sockets itself, so it gets a private Unix socket that leads to the primary. The same works for any
-//! library that takes no stream.
+//! sqlx opens its sockets itself, so it gets a private Unix socket that leads to the primary. The
+//! same works for any library that takes no stream.
 
 use std::error::Error;
 use std::time::Duration;
@@ -22,13 +23,20 @@ async fn forward(mut local: UnixStream, primary: Connector) -> Result<(), Box<dy
 async fn accept(listener: UnixListener, primary: Connector) -> std::io::Result<()> {
     loop {
         let forwarding = forward(listener.accept().await?.0, primary.clone());
-        tokio::spawn(async move { forwarding.await.unwrap_or_else(|error| eprintln!("a connection ended: {error}")) });
+        tokio::spawn(async move {
+            forwarding
+                .await
+                .unwrap_or_else(|error| eprintln!("a connection ended: {error}"))
+        });
     }
 }
 
 async fn query(pool: PgPool) {
     loop {
-        match sqlx::query_scalar::<_, i32>("SELECT inet_server_port()").fetch_one(&pool).await {
+        match sqlx::query_scalar::<_, i32>("SELECT inet_server_port()")
+            .fetch_one(&pool)
+            .await
+        {
             Ok(port) => println!("primary: {port}"),
             Err(error) => eprintln!("the query failed: {error}"),
         }
@@ -38,13 +46,17 @@ async fn query(pool: PgPool) {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let primary = Client::from_env()?.balancer("primary.postgres.service.consul", Policy::default())?;
+    let primary =
+        Client::from_env()?.balancer("primary.postgres.service.consul", Policy::default())?;
     let primary = Connector::new(primary).removed_grace(Duration::ZERO);
-    let directory =
-        tempfile::Builder::new().permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700)).tempdir()?;
+    let directory = tempfile::Builder::new()
+        .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
+        .tempdir()?;
     let listener = UnixListener::bind(directory.path().join(".s.PGSQL.5432"))?;
-    // The pool tests a connection before it hands it out, and replaces those that the SDK has ended.
-    let pool = PgPool::connect_lazy_with(PgConnectOptions::new().socket(directory.path()).port(5432));
+    // The pool tests a connection before it hands it out, and replaces those that the SDK has
+    // ended.
+    let pool =
+        PgPool::connect_lazy_with(PgConnectOptions::new().socket(directory.path()).port(5432));
     tokio::select! {
         result = accept(listener, primary) => result?,
         () = query(pool) => {}

@@ -12,13 +12,17 @@ pub const HIDDEN: &str = "<hidden>";
 /// Formats a time since 1970 for responses (RFC 3339).
 #[must_use]
 pub fn timestamp(since: Duration) -> String {
-    humantime::format_rfc3339_nanos(UNIX_EPOCH + since.min(Duration::from_secs(253_402_300_799))).to_string()
+    humantime::format_rfc3339_nanos(UNIX_EPOCH + since.min(Duration::from_secs(253_402_300_799)))
+        .to_string()
 }
 
 /// Parses a time from a request as the time since 1970.
 #[must_use]
 pub fn parse_timestamp(text: &str) -> Option<Duration> {
-    humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok()
+    humantime::parse_rfc3339(text)
+        .ok()?
+        .duration_since(UNIX_EPOCH)
+        .ok()
 }
 
 /// A link to a policy or a role.

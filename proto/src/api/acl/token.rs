@@ -63,7 +63,9 @@ pub struct TokenRequest {
 
 impl std::fmt::Debug for TokenRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TokenRequest").field("accessor_id", &self.accessor_id).finish_non_exhaustive()
+        f.debug_struct("TokenRequest")
+            .field("accessor_id", &self.accessor_id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -124,7 +126,9 @@ pub struct Token {
 
 impl std::fmt::Debug for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Token").field("accessor_id", &self.accessor_id).finish_non_exhaustive()
+        f.debug_struct("Token")
+            .field("accessor_id", &self.accessor_id)
+            .finish_non_exhaustive()
     }
 }
 

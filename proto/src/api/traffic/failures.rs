@@ -22,8 +22,8 @@ const KEPT: usize = 63;
 pub struct FailureCount {
     /// A few words, such as `status 503` or `timeout`.
     pub cause: String,
-    /// The method and the first segments of the path, such as `GET /users/*`. Empty for connections, and for the routes
-    /// that found no row.
+    /// The method and the first segments of the path, such as `GET /users/*`. Empty for
+    /// connections, and for the routes that found no row.
     pub route: String,
     /// The number of calls.
     pub calls: u64,
@@ -40,12 +40,19 @@ impl FailureCount {
     pub const OTHER: &str = "other cause";
 
     fn new(cause: String, route: String, calls: u64) -> Self {
-        Self { cause, route, calls }
+        Self {
+            cause,
+            route,
+            calls,
+        }
     }
 
     /// Adds these calls to a table. If that is full, they lose their route, and then their cause.
     pub fn add_to(mut self, rows: &mut Vec<Self>) {
-        let find = |new: &Self| rows.iter().position(|row| row.cause == new.cause && row.route == new.route);
+        let find = |new: &Self| {
+            rows.iter()
+                .position(|row| row.cause == new.cause && row.route == new.route)
+        };
         if rows.len() >= WITH_ROUTE && find(&self).is_none() {
             self.route.clear();
         }
@@ -59,7 +66,8 @@ impl FailureCount {
     }
 }
 
-/// The failures of a service since the last summary. Counting a call does not allocate while there are few causes.
+/// The failures of a service since the last summary. Counting a call does not allocate while there
+/// are few causes.
 #[derive(Debug)]
 pub struct FailureLog<C>(Mutex<Vec<(C, CallRoute, u64)>>);
 
@@ -72,7 +80,10 @@ impl<C> Default for FailureLog<C> {
 impl<C: PartialEq + fmt::Display> FailureLog<C> {
     /// Counts a call.
     pub fn add(&self, cause: C, route: &CallRoute) {
-        let (mut route, mut rows) = (route.shortened(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let (mut route, mut rows) = (
+            route.shortened(),
+            self.0.lock().unwrap_or_else(PoisonError::into_inner),
+        );
         if rows.len() >= WITH_ROUTE && !rows.iter().any(|row| row.0 == cause && row.1 == route) {
             route = CallRoute::default();
         }
@@ -84,7 +95,12 @@ impl<C: PartialEq + fmt::Display> FailureLog<C> {
 
     /// Moves the counted calls into the table of a summary.
     pub fn drain_into(&self, table: &mut Vec<FailureCount>) {
-        for (cause, route, calls) in self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for (cause, route, calls) in self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .drain(..)
+        {
             FailureCount::new(cause.to_string(), route.to_string(), calls).add_to(table);
         }
     }
@@ -103,14 +119,20 @@ impl CallRoute {
     #[must_use]
     pub fn new(method: &str, path: &str) -> Self {
         let mut route = Self::default();
-        [method, " ", path].iter().for_each(|part| route.push(part.as_bytes()));
+        [method, " ", path]
+            .iter()
+            .for_each(|part| route.push(part.as_bytes()));
         route
     }
 
-    /// Keeps two segments of the path. `*` replaces a segment that looks like a value and not like a name.
+    /// Keeps two segments of the path. `*` replaces a segment that looks like a value and not like
+    /// a name.
     #[must_use]
     pub fn shortened(&self) -> Self {
-        let (mut route, mut parts) = (Self::default(), self.bytes[..self.len.into()].split(|byte| *byte == b'/'));
+        let (mut route, mut parts) = (
+            Self::default(),
+            self.bytes[..self.len.into()].split(|byte| *byte == b'/'),
+        );
         route.push(parts.next().unwrap_or_default());
         for segment in parts.take(2) {
             route.push(b"/");
@@ -130,7 +152,10 @@ impl CallRoute {
 
 impl Default for CallRoute {
     fn default() -> Self {
-        Self { bytes: [0; KEPT], len: 0 }
+        Self {
+            bytes: [0; KEPT],
+            len: 0,
+        }
     }
 }
 
@@ -142,7 +167,9 @@ impl fmt::Display for CallRoute {
 
 /// Two digits are allowed for versions, as in `shop.v1beta1.Cart`.
 fn is_name(segment: &[u8]) -> bool {
-    segment.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
+    segment
+        .iter()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
         && segment.iter().filter(|byte| byte.is_ascii_digit()).count() <= 2
         && !segment.first().is_some_and(u8::is_ascii_digit)
 }
@@ -170,9 +197,20 @@ mod tests {
     #[test]
     fn a_full_table_loses_no_call() {
         let (log, mut rows) = (FailureLog::default(), Vec::new());
-        (0..500).for_each(|n| log.add(format!("status {}", n / 20), &CallRoute::new("GET", &format!("/r{n}"))));
+        (0..500).for_each(|n| {
+            log.add(
+                format!("status {}", n / 20),
+                &CallRoute::new("GET", &format!("/r{n}")),
+            )
+        });
         log.drain_into(&mut rows);
-        assert_eq!((rows.len(), rows.iter().map(|row| row.calls).sum::<u64>()), (FAILURES_MAX, 500));
-        assert_eq!(rows[WITH_ROUTE + 1], FailureCount::new("status 1".into(), String::new(), 20));
+        assert_eq!(
+            (rows.len(), rows.iter().map(|row| row.calls).sum::<u64>()),
+            (FAILURES_MAX, 500)
+        );
+        assert_eq!(
+            rows[WITH_ROUTE + 1],
+            FailureCount::new("status 1".into(), String::new(), 20)
+        );
     }
 }

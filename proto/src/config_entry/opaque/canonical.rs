@@ -12,12 +12,19 @@ use crate::duration::GoDuration;
 ///
 /// # Errors
 /// Names the unknown field, or the one with the wrong type.
-pub(in super::super) fn canonical(kind: EntryKind, given: Map<String, Value>) -> Result<Map<String, Value>, String> {
+pub(in super::super) fn canonical(
+    kind: EntryKind,
+    given: Map<String, Value>,
+) -> Result<Map<String, Value>, String> {
     object("", given, &[COMMON, fields(kind)], Unknown::Refuse)
 }
 
 fn join(place: &str, name: &str) -> String {
-    if place.is_empty() { name.to_owned() } else { format!("{place}.{name}") }
+    if place.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{place}.{name}")
+    }
 }
 
 fn object(
@@ -26,7 +33,13 @@ fn object(
     known: &[&'static [Field]],
     unknown: Unknown,
 ) -> Result<Map<String, Value>, String> {
-    check_tenancy(&given).map_err(|error| if place.is_empty() { error } else { format!("{place}: {error}") })?;
+    check_tenancy(&given).map_err(|error| {
+        if place.is_empty() {
+            error
+        } else {
+            format!("{place}: {error}")
+        }
+    })?;
     let mut kept = Map::new();
     for (spelt, value) in given {
         let mut all = known.iter().copied().flatten();
@@ -46,7 +59,8 @@ fn object(
             (Shape::Text, value @ Value::String(_)) => value,
             (Shape::Text, _) => return Err(format!("{place}: expected a string")),
             (Shape::Nanos, value) => {
-                let duration = GoDuration::deserialize(value).map_err(|error| format!("{place}: {error}"))?;
+                let duration =
+                    GoDuration::deserialize(value).map_err(|error| format!("{place}: {error}"))?;
                 duration.0.into()
             }
             (Shape::Object(fields), Value::Object(inner)) => {
@@ -55,20 +69,35 @@ fn object(
             (Shape::Open(fields), Value::Object(inner)) => {
                 Value::Object(object(&place, inner, &[*fields], Unknown::Ignore)?)
             }
-            (Shape::Object(_) | Shape::Open(_), _) => return Err(format!("{place}: expected an object")),
-            (Shape::List(fields), Value::Array(list)) => objects(&place, list, fields, Unknown::Refuse)?,
-            (Shape::OpenList(fields), Value::Array(list)) => objects(&place, list, fields, Unknown::Ignore)?,
-            (Shape::List(_) | Shape::OpenList(_), _) => return Err(format!("{place}: expected a list")),
+            (Shape::Object(_) | Shape::Open(_), _) => {
+                return Err(format!("{place}: expected an object"));
+            }
+            (Shape::List(fields), Value::Array(list)) => {
+                objects(&place, list, fields, Unknown::Refuse)?
+            }
+            (Shape::OpenList(fields), Value::Array(list)) => {
+                objects(&place, list, fields, Unknown::Ignore)?
+            }
+            (Shape::List(_) | Shape::OpenList(_), _) => {
+                return Err(format!("{place}: expected a list"));
+            }
         };
         kept.insert((*name).to_owned(), value);
     }
     Ok(kept)
 }
 
-fn objects(place: &str, list: Vec<Value>, fields: &'static [Field], unknown: Unknown) -> Result<Value, String> {
+fn objects(
+    place: &str,
+    list: Vec<Value>,
+    fields: &'static [Field],
+    unknown: Unknown,
+) -> Result<Value, String> {
     let items = list.into_iter().enumerate().map(|(number, item)| {
         let place = format!("{place}[{number}]");
-        let Value::Object(inner) = item else { return Err(format!("{place}: expected an object")) };
+        let Value::Object(inner) = item else {
+            return Err(format!("{place}: expected an object"));
+        };
         Ok(Value::Object(object(&place, inner, &[fields], unknown)?))
     });
     items.collect()
@@ -82,7 +111,8 @@ mod tests {
     use crate::config_entry::ConfigEntry;
 
     fn parse(entry: Value) -> Result<Value, String> {
-        let entry = ConfigEntry::parse(entry.to_string().as_bytes()).map_err(|error| error.to_string())?;
+        let entry =
+            ConfigEntry::parse(entry.to_string().as_bytes()).map_err(|error| error.to_string())?;
         Ok(serde_json::to_value(&entry).unwrap())
     }
 
@@ -99,11 +129,13 @@ mod tests {
         let shown = json!({"Kind": "http-route", "Name": "r", "Parents": [{"Kind": "api-gateway", "Name": "in"}],
             "Rules": [{"Services": [{"Name": "web"}]}], "Hostnames": ["a.b"]});
         assert_eq!(parse(route), Ok(shown));
-        let limit =
-            json!({"kind": "control-plane-request-limit", "name": "l", "mode": "permissive", "kv": {"read_rate": 5}});
+        let limit = json!({"kind": "control-plane-request-limit", "name": "l", "mode": "permissive", "kv": {"read_rate": 5}});
         assert_eq!(parse(limit).unwrap()["KV"], json!({"ReadRate": 5}));
         let free = json!({"Kind": "proxy-defaults", "Name": "global", "config": {"local_connect_timeout_ms": 1}});
-        assert_eq!(parse(free).unwrap()["Config"], json!({"local_connect_timeout_ms": 1}));
+        assert_eq!(
+            parse(free).unwrap()["Config"],
+            json!({"local_connect_timeout_ms": 1})
+        );
     }
 
     /// The entries as version 1.34.5 of Consul's Go client sends them.
@@ -133,7 +165,11 @@ mod tests {
         assert_eq!(parse(written).unwrap()["Defaults"], shown);
         let keys = json!({"Kind": "jwt-provider", "Name": "j",
             "JSONWebKeySet": {"Remote": {"URI": "a", "CacheDuration": "soon"}}});
-        assert!(parse(keys).unwrap_err().contains("JSONWebKeySet.Remote.CacheDuration: invalid duration \"soon\""));
+        assert!(
+            parse(keys)
+                .unwrap_err()
+                .contains("JSONWebKeySet.Remote.CacheDuration: invalid duration \"soon\"")
+        );
     }
 
     #[test]
@@ -143,26 +179,65 @@ mod tests {
             assert!(error.contains(part), "{error}");
         };
         let ingress = |listener: Value| json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [listener]});
-        check(ingress(json!({"Services": [{"Name": "a"}]})), "Listeners[0]: Port must be");
+        check(
+            ingress(json!({"Services": [{"Name": "a"}]})),
+            "Listeners[0]: Port must be",
+        );
         check(ingress(json!({"Port": 1})), "no service declared");
-        check(ingress(json!({"Port": 1, "Protocol": "udp", "Services": [{"Name": "a"}]})), "Protocol must be");
-        check(ingress(json!({"Port": 1, "Services": [{"Name": "*"}]})), "Wildcard");
-        check(ingress(json!({"Port": 1, "Services": [{"Name": "a", "Nope": 1}]})), "Listeners[0].Services[0].Nope");
-        check(ingress(json!({"Port": 1, "Services": 7})), "Listeners[0].Services[0]: expected an object");
+        check(
+            ingress(json!({"Port": 1, "Protocol": "udp", "Services": [{"Name": "a"}]})),
+            "Protocol must be",
+        );
+        check(
+            ingress(json!({"Port": 1, "Services": [{"Name": "*"}]})),
+            "Wildcard",
+        );
+        check(
+            ingress(json!({"Port": 1, "Services": [{"Name": "a", "Nope": 1}]})),
+            "Listeners[0].Services[0].Nope",
+        );
+        check(
+            ingress(json!({"Port": 1, "Services": 7})),
+            "Listeners[0].Services[0]: expected an object",
+        );
         let terminating = |service: Value| json!({"Kind": "terminating-gateway", "Name": "out", "Services": [service]});
-        check(terminating(json!({"Name": "a", "CertFile": "c"})), "CertFile and KeyFile");
-        check(json!({"Kind": "exported-services", "Services": [{"Name": "a"}]}), "at least one consumer");
+        check(
+            terminating(json!({"Name": "a", "CertFile": "c"})),
+            "CertFile and KeyFile",
+        );
+        check(
+            json!({"Kind": "exported-services", "Services": [{"Name": "a"}]}),
+            "at least one consumer",
+        );
         check(json!({"Kind": "mesh", "Name": "other"}), "only \"mesh\"");
-        check(json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "odd"}}), "MeshGateway.Mode");
+        check(
+            json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "odd"}}),
+            "MeshGateway.Mode",
+        );
         check(json!({"Kind": "mesh", "nope": 1}), "unknown field");
-        let gateway = |listener: Value| json!({"Kind": "api-gateway", "Name": "in", "Listeners": [listener]});
-        check(gateway(json!({"Port": 0, "Protocol": "http"})), "Listeners[0]: Port must be");
-        check(gateway(json!({"Port": 1})), "Listeners[0]: Protocol must be");
-        check(json!({"Kind": "tcp-route", "Name": "r", "Parents": [{"Kind": "mesh", "Name": "in"}]}), "api-gateway");
-        check(json!({"Kind": "inline-certificate", "Name": "c", "Certificate": "x"}), "PrivateKey must be given");
-        check(json!({"Kind": "jwt-provider", "Name": "j"}), "either Local or Remote");
-        let limit =
-            |field: &str, value: Value| json!({"Kind": "control-plane-request-limit", "Name": "l", field: value});
+        let gateway =
+            |listener: Value| json!({"Kind": "api-gateway", "Name": "in", "Listeners": [listener]});
+        check(
+            gateway(json!({"Port": 0, "Protocol": "http"})),
+            "Listeners[0]: Port must be",
+        );
+        check(
+            gateway(json!({"Port": 1})),
+            "Listeners[0]: Protocol must be",
+        );
+        check(
+            json!({"Kind": "tcp-route", "Name": "r", "Parents": [{"Kind": "mesh", "Name": "in"}]}),
+            "api-gateway",
+        );
+        check(
+            json!({"Kind": "inline-certificate", "Name": "c", "Certificate": "x"}),
+            "PrivateKey must be given",
+        );
+        check(
+            json!({"Kind": "jwt-provider", "Name": "j"}),
+            "either Local or Remote",
+        );
+        let limit = |field: &str, value: Value| json!({"Kind": "control-plane-request-limit", "Name": "l", field: value});
         check(limit("Mode", json!("odd")), "Mode must be");
         check(limit("KV", json!({"ReadRate": -1})), "KV.ReadRate must be");
         check(limit("kv", json!({"rate": 1})), "KV.rate");

@@ -40,7 +40,10 @@ const PROXY_DEFAULTS: &[Field] = &[
     ("FailoverPolicy", Any),
     ("PrioritizeByLocality", Any),
 ];
-const PASSIVE_HEALTH_CHECK: Field = ("PassiveHealthCheck", Open(&[("Interval", Nanos), ("BaseEjectionTime", Nanos)]));
+const PASSIVE_HEALTH_CHECK: Field = (
+    "PassiveHealthCheck",
+    Open(&[("Interval", Nanos), ("BaseEjectionTime", Nanos)]),
+);
 const INGRESS_SERVICE: &[Field] = &[
     ("Name", Text),
     ("Namespace", Text),
@@ -65,7 +68,15 @@ const INGRESS: &[Field] = &[
             PASSIVE_HEALTH_CHECK,
         ]),
     ),
-    ("Listeners", List(&[("Port", Any), ("Protocol", Text), ("TLS", Any), ("Services", List(INGRESS_SERVICE))])),
+    (
+        "Listeners",
+        List(&[
+            ("Port", Any),
+            ("Protocol", Text),
+            ("TLS", Any),
+            ("Services", List(INGRESS_SERVICE)),
+        ]),
+    ),
 ];
 const TERMINATING: &[Field] = &[(
     "Services",
@@ -92,7 +103,10 @@ const EXPORTED: &[Field] = &[(
     List(&[
         ("Name", Text),
         ("Namespace", Text),
-        ("Consumers", List(&[("Partition", Text), ("Peer", Text), ("SamenessGroup", Text)])),
+        (
+            "Consumers",
+            List(&[("Partition", Text), ("Peer", Text), ("SamenessGroup", Text)]),
+        ),
     ]),
 )];
 
@@ -100,7 +114,13 @@ const EXPORTED: &[Field] = &[(
 const STATUS: Field = ("Status", Any);
 const PARENTS: Field = (
     "Parents",
-    List(&[("Kind", Text), ("Name", Text), ("SectionName", Text), ("Namespace", Text), ("Partition", Text)]),
+    List(&[
+        ("Kind", Text),
+        ("Name", Text),
+        ("SectionName", Text),
+        ("Namespace", Text),
+        ("Partition", Text),
+    ]),
 );
 const API_GATEWAY: &[Field] = &[
     (
@@ -130,13 +150,23 @@ const API_GATEWAY: &[Field] = &[
     STATUS,
 ];
 const BOUND_API_GATEWAY: &[Field] = &[("Listeners", Any), ("Services", Any)];
-const ROUTE_FILTERS: Field =
-    ("Filters", Open(&[("TimeoutFilter", Open(&[("RequestTimeout", Nanos), ("IdleTimeout", Nanos)]))]));
+const ROUTE_FILTERS: Field = (
+    "Filters",
+    Open(&[(
+        "TimeoutFilter",
+        Open(&[("RequestTimeout", Nanos), ("IdleTimeout", Nanos)]),
+    )]),
+);
 const HTTP_ROUTE: &[Field] = &[
     PARENTS,
     (
         "Rules",
-        List(&[ROUTE_FILTERS, ("ResponseFilters", Any), ("Matches", Any), ("Services", OpenList(&[ROUTE_FILTERS]))]),
+        List(&[
+            ROUTE_FILTERS,
+            ("ResponseFilters", Any),
+            ("Matches", Any),
+            ("Services", OpenList(&[ROUTE_FILTERS])),
+        ]),
     ),
     ("Hostnames", Any),
     STATUS,
@@ -153,10 +183,19 @@ const CERTIFICATE: &[Field] = &[("Certificate", Text), ("PrivateKey", Text), STA
 const REMOTE_KEYS: &[Field] = &[
     ("CacheDuration", Nanos),
     ("JWKSCluster", Open(&[("ConnectTimeout", Nanos)])),
-    ("RetryPolicy", Open(&[("RetryPolicyBackOff", Open(&[("BaseInterval", Nanos), ("MaxInterval", Nanos)]))])),
+    (
+        "RetryPolicy",
+        Open(&[(
+            "RetryPolicyBackOff",
+            Open(&[("BaseInterval", Nanos), ("MaxInterval", Nanos)]),
+        )]),
+    ),
 ];
 const JWT_PROVIDER: &[Field] = &[
-    ("JSONWebKeySet", Object(&[("Local", Any), ("Remote", Open(REMOTE_KEYS))])),
+    (
+        "JSONWebKeySet",
+        Object(&[("Local", Any), ("Remote", Open(REMOTE_KEYS))]),
+    ),
     ("Issuer", Text),
     ("Audiences", Any),
     ("Locations", Any),

@@ -1,6 +1,6 @@
-//! The cost of a selection by `pingora-load-balancing`. Started by `cargo bench -p callboard --bench pick`, which
-//! prints these lines next to its own. The arguments are sizes. The rounds of all policies are interleaved; results are
-//! medians, in nanoseconds of CPU time.
+//! The cost of a selection by `pingora-load-balancing`. Started by `cargo bench -p callboard
+//! --bench pick`, which prints these lines next to its own. The arguments are sizes. The rounds of
+//! all policies are interleaved; results are medians, in nanoseconds of CPU time.
 
 use std::hint::black_box;
 
@@ -22,13 +22,19 @@ fn busy() -> f64 {
 fn main() {
     for size in std::env::args().filter_map(|arg| arg.parse::<usize>().ok()) {
         // Ketama there supports at most 65,535 endpoints.
-        let addresses: Vec<String> =
-            (0..size).map(|n| format!("10.{}.{}.{}:8080", n >> 16, (n >> 8) & 255, n & 255)).collect();
+        let addresses: Vec<String> = (0..size)
+            .map(|n| format!("10.{}.{}.{}:8080", n >> 16, (n >> 8) & 255, n & 255))
+            .collect();
         let mut cases: Vec<Case> = Vec::new();
         let began = busy();
         if let Ok(balancer) = LoadBalancer::<RoundRobin>::try_from_iter(&addresses) {
             let build = (busy() - began) / 1e6;
-            cases.push(("pingora rr", Box::new(move |key| drop(black_box(balancer.select(key, 256)))), build, vec![]));
+            cases.push((
+                "pingora rr",
+                Box::new(move |key| drop(black_box(balancer.select(key, 256)))),
+                build,
+                vec![],
+            ));
         }
         let began = busy();
         if let Ok(balancer) = LoadBalancer::<Random>::try_from_iter(&addresses) {
@@ -65,7 +71,10 @@ fn main() {
         for (name, _, build, mut rounds) in cases {
             rounds.sort_by(f64::total_cmp);
             let median = rounds[rounds.len() / 2];
-            println!("{name:<20} {size:>8} {:>9} {median:>9.1} {:>9} {:>7} {build:>10.3}", "", "", "");
+            println!(
+                "{name:<20} {size:>8} {:>9} {median:>9.1} {:>9} {:>7} {build:>10.3}",
+                "", "", ""
+            );
         }
     }
 }

@@ -9,8 +9,8 @@ const FULL: u64 = 1 << 32;
 #[derive(Debug)]
 pub(in crate::balance) struct AliasTable(Box<[Column]>);
 
-/// The column of one position: a draw below the threshold selects that position, any other its alias. A position of
-/// weight 0 has no part of its column.
+/// The column of one position: a draw below the threshold selects that position, any other its
+/// alias. A position of weight 0 has no part of its column.
 #[derive(Clone, Copy, Debug)]
 #[repr(align(8))]
 struct Column {
@@ -19,19 +19,31 @@ struct Column {
 }
 
 impl AliasTable {
-    /// Builds columns of equal height, of at most two positions each: the excess of a tall column fills up a short one.
-    /// Takes the weights by position, of which one at least is above 0.
+    /// Builds columns of equal height, of at most two positions each: the excess of a tall column
+    /// fills up a short one. Takes the weights by position, of which one at least is above 0.
     pub(super) fn new(weights: &[u32]) -> Self {
         let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
-        let mut columns: Vec<Column> =
-            (0u32..).take(weights.len()).map(|own| Column { threshold: u32::MAX, other: own }).collect();
+        let mut columns: Vec<Column> = (0u32..)
+            .take(weights.len())
+            .map(|own| Column {
+                threshold: u32::MAX,
+                other: own,
+            })
+            .collect();
         // Rounded to 2^-32 of a column, as thresholds are.
         let scale = FULL as f64 * weights.len() as f64 / total.max(1) as f64;
-        let mut heights: Vec<u64> = weights.iter().map(|weight| (f64::from(*weight) * scale + 0.5) as u64).collect();
-        let (mut short, mut tall): (Vec<usize>, Vec<usize>) =
-            (0..heights.len()).filter(|at| heights[*at] != FULL).partition(|at| heights[*at] < FULL);
+        let mut heights: Vec<u64> = weights
+            .iter()
+            .map(|weight| (f64::from(*weight) * scale + 0.5) as u64)
+            .collect();
+        let (mut short, mut tall): (Vec<usize>, Vec<usize>) = (0..heights.len())
+            .filter(|at| heights[*at] != FULL)
+            .partition(|at| heights[*at] < FULL);
         while let (Some(low), Some(high)) = (short.pop(), tall.last().copied()) {
-            columns[low] = Column { threshold: heights[low] as u32, other: high as u32 };
+            columns[low] = Column {
+                threshold: heights[low] as u32,
+                other: high as u32,
+            };
             heights[high] -= FULL - heights[low];
             if heights[high] <= FULL {
                 tall.pop();
@@ -49,7 +61,11 @@ impl AliasTable {
         let own = hash::below(column, self.0.len() as u32);
         let column = self.0[own as usize];
         // Compiled without a branch, which the processor could not predict.
-        let chosen = if coin < column.threshold { own } else { column.other };
+        let chosen = if coin < column.threshold {
+            own
+        } else {
+            column.other
+        };
         chosen as usize
     }
 }
@@ -64,7 +80,11 @@ mod tests {
     fn shares(table: &AliasTable, positions: usize) -> Vec<f64> {
         let mut shares = vec![0.0; positions];
         for (at, column) in table.0.iter().enumerate() {
-            let own = if at == column.other as usize { 1.0 } else { f64::from(column.threshold) / 2f64.powi(32) };
+            let own = if at == column.other as usize {
+                1.0
+            } else {
+                f64::from(column.threshold) / 2f64.powi(32)
+            };
             shares[at] += own / table.0.len() as f64;
             shares[column.other as usize] += (1.0 - own) / table.0.len() as f64;
         }

@@ -1,16 +1,19 @@
-//! Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018), over any hash policy.
+//! Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018), over any hash
+//! policy.
 //!
-//! An endpoint may have `factor` times its fair share of all calls in flight. A key whose own endpoint has that many goes to
-//! another one, found by mixing the hash again, and so on: each key has its own order of endpoints, so the keys of a full
-//! endpoint spread over all and not onto one neighbour (Chen, Coleman, Shrivastava 2021). After [`TRIES_MAX`] tries the least
-//! loaded endpoint seen is picked.
+//! An endpoint may have `factor` times its fair share of all calls in flight. A key whose own
+//! endpoint has that many goes to another one, found by mixing the hash again, and so on: each key
+//! has its own order of endpoints, so the keys of a full endpoint spread over all and not onto one
+//! neighbour (Chen, Coleman, Shrivastava 2021). After [`TRIES_MAX`] tries the least loaded endpoint
+//! seen is picked.
 //!
-//! An endpoint's load is this process's calls in flight, or the server's last report if that is higher and recent. With
-//! reports the bound applies to all clients together, without them to each client alone. The report of one server is
-//! soon out of date, and clients that follow old reports herd; the total of all changes slowly. So the pick is a guess,
-//! and [`Picker::bound`] tells the call the bound, which it passes on for the server to decide by its exact count
-//! (`crate::load::admits`). The totals are running sums: a pick corrects them by what changed at the endpoints it looks
-//! at, and at one more that it visits in turn, so no pick visits all.
+//! An endpoint's load is this process's calls in flight, or the server's last report if that is
+//! higher and recent. With reports the bound applies to all clients together, without them to each
+//! client alone. The report of one server is soon out of date, and clients that follow old reports
+//! herd; the total of all changes slowly. So the pick is a guess, and [`Picker::bound`] tells the
+//! call the bound, which it passes on for the server to decide by its exact count
+//! (`crate::load::admits`). The totals are running sums: a pick corrects them by what changed at
+//! the endpoints it looks at, and at one more that it visits in turn, so no pick visits all.
 
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 
@@ -21,8 +24,8 @@ use super::super::request::PickRequest;
 use super::load_totals::{FairShares, LoadTotals, REPORTED, SHARE_BITS};
 use crate::endpoint::EndpointLoad;
 
-/// The maximum number of endpoints tried for one key. At a factor of 125 % at least one in five has room, so 0.08 % of
-/// the searches find none; only very hot keys need that many tries.
+/// The maximum number of endpoints tried for one key. At a factor of 125 % at least one in five has
+/// room, so 0.08 % of the searches find none; only very hot keys need that many tries.
 const TRIES_MAX: u64 = 32;
 /// The maximum age of a report that counts as its server's load, in milliseconds.
 const REPORT_AGE_MAX: u32 = 500;
@@ -34,7 +37,8 @@ const REPORT_AGE_WRAPPED: u32 = 1 << 23;
 /// Bounds the load that a hash policy puts on one endpoint.
 pub(super) struct Bounded {
     picker: Box<dyn Picker>,
-    /// The load last counted at each position, marked with `REPORTED` where the server reported it.
+    /// The load last counted at each position, marked with `REPORTED` where the server reported
+    /// it.
     counted: Box<[AtomicU32]>,
     /// The sums over `counted`, see [`LoadTotals`].
     reported: AtomicI64,
@@ -45,7 +49,8 @@ pub(super) struct Bounded {
 }
 
 impl Bounded {
-    /// Builds the picker over the picker of a hash policy. `factor` is in percent of the fair share, at least 100.
+    /// Builds the picker over the picker of a hash policy. `factor` is in percent of the fair
+    /// share, at least 100.
     pub(super) fn new(set: &EndpointSet, picker: Box<dyn Picker>, factor: u32) -> Self {
         let shares = FairShares::new(set, factor);
         let now = set.snapshot().ejections().clock().coarse();
@@ -77,11 +82,15 @@ impl Bounded {
         }
     }
 
-    /// Updates only the sums that changed. Usually that is one, and an atomic addition costs as much as the rest of a
-    /// pick.
+    /// Updates only the sums that changed. Usually that is one, and an atomic addition costs as
+    /// much as the rest of a pick.
     #[inline]
     fn correct(&self, by: LoadTotals) {
-        let sums = [(&self.reported, by.reported), (&self.own, by.own), (&self.reported_share, by.reported_share)];
+        let sums = [
+            (&self.reported, by.reported),
+            (&self.own, by.own),
+            (&self.reported_share, by.reported_share),
+        ];
         for (sum, by) in sums {
             if by != 0 {
                 sum.fetch_add(by, Relaxed);
@@ -92,7 +101,8 @@ impl Bounded {
     /// Returns the load of an endpoint, and by how much it corrects the totals, if it does.
     #[inline]
     fn look(&self, set: &EndpointSet, position: usize, now: u64) -> (u64, Option<LoadTotals>) {
-        let (Some(endpoint), Some(counted)) = (set.load(position), self.counted.get(position)) else {
+        let (Some(endpoint), Some(counted)) = (set.load(position), self.counted.get(position))
+        else {
             return (0, None);
         };
         let (load, count) = load(endpoint, now);
@@ -104,7 +114,11 @@ impl Bounded {
         let share = self.shares.of(position);
         let before = LoadTotals::of(counted.swap(count, Relaxed), share);
         let mut by = LoadTotals::of(count, share);
-        by += LoadTotals { reported: -before.reported, own: -before.own, reported_share: -before.reported_share };
+        by += LoadTotals {
+            reported: -before.reported,
+            own: -before.own,
+            reported_share: -before.reported_share,
+        };
         (u64::from(load), Some(by))
     }
 
@@ -117,19 +131,35 @@ impl Bounded {
     }
 }
 
-/// Returns the calls in flight at an endpoint as far as this process knows, and its contribution to the total.
+/// Returns the calls in flight at an endpoint as far as this process knows, and its contribution to
+/// the total.
 #[inline]
 fn load(endpoint: &EndpointLoad, now: u64) -> (u32, u32) {
     let own = (endpoint.in_flight() as u32) & !REPORTED;
-    let Some(report) = endpoint.report(now) else { return (own, own) };
+    let Some(report) = endpoint.report(now) else {
+        return (own, own);
+    };
     let both = own.max(report.load.in_flight);
     let counts = |age: u32| report.age <= age || report.age >= REPORT_AGE_WRAPPED;
-    (if counts(REPORT_AGE_MAX) { both } else { own }, if counts(TOTAL_AGE_MAX) { both | REPORTED } else { own })
+    (
+        if counts(REPORT_AGE_MAX) { both } else { own },
+        if counts(TOTAL_AGE_MAX) {
+            both | REPORTED
+        } else {
+            own
+        },
+    )
 }
 
 impl Picker for Bounded {
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
-        // Multiples of the golden ratio visit every endpoint within three rounds, whatever their number (Steinhaus).
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
+        // Multiples of the golden ratio visit every endpoint within three rounds, whatever their
+        // number (Steinhaus).
         let place = context.turn().wrapping_mul(hash::GOLDEN);
         let hash = request.hashed().unwrap_or_else(|| hash::mix(place));
         let now = set.snapshot().ejections().clock().coarse();
@@ -141,8 +171,14 @@ impl Picker for Bounded {
         let mut picked = None;
         let mut least: Option<(u64, usize)> = None;
         for number in 0..TRIES_MAX {
-            let next = if number == 0 { hash } else { hash::mix(hash.wrapping_add(number.wrapping_mul(hash::GOLDEN))) };
-            let Some(position) = self.picker.pick(set, &request.with_hash(next), context) else { break };
+            let next = if number == 0 {
+                hash
+            } else {
+                hash::mix(hash.wrapping_add(number.wrapping_mul(hash::GOLDEN)))
+            };
+            let Some(position) = self.picker.pick(set, &request.with_hash(next), context) else {
+                break;
+            };
             let (load, by) = self.look(set, position, now);
             if let Some(by) = by {
                 *correction.get_or_insert_default() += by;
@@ -165,7 +201,10 @@ impl Picker for Bounded {
 
     fn bound(&self, position: usize) -> Option<u32> {
         let share = self.shares.of(position);
-        let total = self.totals().of_all_clients(self.all_shares).filter(|_| share > 0)?;
+        let total = self
+            .totals()
+            .of_all_clients(self.all_shares)
+            .filter(|_| share > 0)?;
         Some(u32::try_from(self.most(position, total)).unwrap_or(u32::MAX))
     }
 }

@@ -17,15 +17,27 @@ fn balancer(policy: Policy, rows: impl IntoIterator<Item = Endpoint>) -> (Clock,
 }
 
 fn rows(len: usize) -> impl Iterator<Item = Endpoint> {
-    (0..len).map(|n| Endpoint::new(&format!("{n:03}"), &format!("10.0.0.{n}"), 80).in_slot(n as u32))
+    (0..len)
+        .map(|n| Endpoint::new(&format!("{n:03}"), &format!("10.0.0.{n}"), 80).in_slot(n as u32))
 }
 
 fn in_flight(balancer: &Balancer) -> Vec<u64> {
-    balancer.snapshot().members().iter().map(|member| member.stats().in_flight()).collect()
+    balancer
+        .snapshot()
+        .members()
+        .iter()
+        .map(|member| member.stats().in_flight())
+        .collect()
 }
 
 fn hashes() -> Vec<Policy> {
-    vec![Policy::DX_HASH, Policy::RING_HASH, Policy::ENVOY_RING, Policy::Maglev, Policy::Rendezvous]
+    vec![
+        Policy::DX_HASH,
+        Policy::RING_HASH,
+        Policy::ENVOY_RING,
+        Policy::Maglev,
+        Policy::Rendezvous,
+    ]
 }
 
 #[test]
@@ -34,19 +46,37 @@ fn no_endpoint_has_more_than_the_bound() {
         let (_clock, balancer) = balancer(policy.bounded(125), rows(20));
         // Half of all calls have one key.
         let key = |n: u64| if n.is_multiple_of(2) { 0 } else { n };
-        let mut held: Vec<PickGuard> =
-            (0..1000).map(|n| balancer.pick(&PickRequest::hash(hash::mix(key(n)))).unwrap()).collect();
+        let mut held: Vec<PickGuard> = (0..1000)
+            .map(|n| {
+                balancer
+                    .pick(&PickRequest::hash(hash::mix(key(n))))
+                    .unwrap()
+            })
+            .collect();
         let most = |balancer: &Balancer| in_flight(balancer).into_iter().max().unwrap();
-        assert!(most(&balancer) <= 63, "{:?}: {:?}", balancer.policy(), in_flight(&balancer));
+        assert!(
+            most(&balancer) <= 63,
+            "{:?}: {:?}",
+            balancer.policy(),
+            in_flight(&balancer)
+        );
         // As calls end, the bound comes down with the total.
         for n in 0..20_000 {
             drop(held.swap_remove((hash::mix(n) % held.len() as u64) as usize));
             if !n.is_multiple_of(25) || held.len() < 200 {
-                held.push(balancer.pick(&PickRequest::hash(hash::mix(key(n)))).unwrap());
+                held.push(
+                    balancer
+                        .pick(&PickRequest::hash(hash::mix(key(n))))
+                        .unwrap(),
+                );
             }
         }
         let mean = held.len() as f64 / 20.0;
-        assert!(most(&balancer) as f64 <= (mean * 1.25).ceil() * 1.1, "{mean}: {:?}", in_flight(&balancer));
+        assert!(
+            most(&balancer) as f64 <= (mean * 1.25).ceil() * 1.1,
+            "{mean}: {:?}",
+            in_flight(&balancer)
+        );
     }
 }
 
@@ -56,9 +86,15 @@ fn a_key_stays_at_home_while_there_is_room_and_comes_back() {
     let (_clock, plain) = balancer(Policy::DX_HASH, rows(10));
     let who = |balancer: &Balancer, n| balancer.pick(&PickRequest::hash(hash::mix(n))).unwrap();
     let home = |n| who(&plain, n).endpoint().id().to_owned();
-    assert!((0..500).all(|n| who(&bounded, n).endpoint().id() == home(n)), "one call at a time is within every bound");
+    assert!(
+        (0..500).all(|n| who(&bounded, n).endpoint().id() == home(n)),
+        "one call at a time is within every bound"
+    );
     let held: Vec<PickGuard> = (0..100).map(|_| who(&bounded, 7)).collect();
-    let at_home = held.iter().filter(|picked| picked.endpoint().id() == home(7)).count();
+    let at_home = held
+        .iter()
+        .filter(|picked| picked.endpoint().id() == home(7))
+        .count();
     assert_eq!(at_home, 20, "twice the fair share");
     drop(held);
     assert_eq!(who(&bounded, 7).endpoint().id(), home(7));
@@ -67,11 +103,24 @@ fn a_key_stays_at_home_while_there_is_room_and_comes_back() {
 #[test]
 fn a_server_that_reports_more_is_full_for_this_client_too() {
     let (clock, balancer) = balancer(Policy::DX_HASH.bounded(125), rows(10));
-    let home = || balancer.pick(&PickRequest::hash(7)).unwrap().endpoint().id().to_owned();
+    let home = || {
+        balancer
+            .pick(&PickRequest::hash(7))
+            .unwrap()
+            .endpoint()
+            .id()
+            .to_owned()
+    };
     let first = home();
     let snapshot = balancer.snapshot();
     let stats = snapshot.find(&first, "").unwrap().stats();
-    stats.note_report(Load { in_flight: 100, latency: 1000 }, clock.exact());
+    stats.note_report(
+        Load {
+            in_flight: 100,
+            latency: 1000,
+        },
+        clock.exact(),
+    );
     assert_ne!(home(), first);
     clock.advance(Duration::from_millis(1001));
     assert_eq!(home(), first, "an old report does not count");
@@ -79,23 +128,37 @@ fn a_server_that_reports_more_is_full_for_this_client_too() {
 
 #[test]
 fn the_bound_follows_from_what_servers_report() {
-    let weighted = rows(4).zip([1, 1, 2, 4]).map(|(row, weight)| row.weighted(weight, 1));
+    let weighted = rows(4)
+        .zip([1, 1, 2, 4])
+        .map(|(row, weight)| row.weighted(weight, 1));
     let (clock, balancer) = balancer(Policy::DX_HASH.bounded(125), weighted);
     let told = || {
         // Each pick visits one more endpoint.
         (0..3 * 4).for_each(|n| drop(balancer.pick(&PickRequest::hash(hash::mix(n))).unwrap()));
         let snapshot = balancer.snapshot();
         let members = snapshot.members().iter().cloned();
-        members.map(|member| balancer.bound_of(&balancer.hold(member))).collect::<Vec<_>>()
+        members
+            .map(|member| balancer.bound_of(&balancer.hold(member)))
+            .collect::<Vec<_>>()
     };
     assert_eq!(told(), [None; 4], "no server has reported");
     let snapshot = balancer.snapshot();
     let report = |id: &str, in_flight| {
         let stats = snapshot.find(id, "").unwrap().stats();
-        stats.note_report(Load { in_flight, latency: 1000 }, clock.exact());
+        stats.note_report(
+            Load {
+                in_flight,
+                latency: 1000,
+            },
+            clock.exact(),
+        );
     };
     report("002", 20);
-    assert_eq!(told(), [None; 4], "a quarter of the weight is too little to go by");
+    assert_eq!(
+        told(),
+        [None; 4],
+        "a quarter of the weight is too little to go by"
+    );
     report("000", 9);
     report("001", 11);
     // 40 in flight on half of the weight: 80 in all, and the call itself.
@@ -103,7 +166,11 @@ fn the_bound_follows_from_what_servers_report() {
     report("003", 60);
     assert_eq!(told(), [16, 16, 32, 64].map(Some));
     clock.advance(Duration::from_millis(9_000));
-    assert_eq!(told(), [16, 16, 32, 64].map(Some), "the total is slower to change than its parts");
+    assert_eq!(
+        told(),
+        [16, 16, 32, 64].map(Some),
+        "the total is slower to change than its parts"
+    );
     clock.advance(Duration::from_millis(1_001));
     assert_eq!(told(), [None; 4]);
 }
@@ -112,18 +179,32 @@ fn the_bound_follows_from_what_servers_report() {
 fn a_policy_without_a_bound_reports_none() {
     let (clock, balancer) = balancer(Policy::DX_HASH, rows(1));
     let picked = balancer.pick(&PickRequest::hash(1)).unwrap();
-    picked.stats().note_report(Load { in_flight: 5, latency: 1000 }, clock.exact());
+    picked.stats().note_report(
+        Load {
+            in_flight: 5,
+            latency: 1000,
+        },
+        clock.exact(),
+    );
     assert_eq!(balancer.bound_of(&picked), None);
 }
 
 #[test]
 fn shares_follow_weights() {
-    let rows = rows(4).zip([1, 1, 2, 4]).map(|(row, weight)| row.weighted(weight, 1));
+    let rows = rows(4)
+        .zip([1, 1, 2, 4])
+        .map(|(row, weight)| row.weighted(weight, 1));
     let (_clock, balancer) = balancer(Policy::DX_HASH.bounded(100), rows);
-    let _held: Vec<PickGuard> =
-        (0..800).map(|n| balancer.pick(&PickRequest::hash(hash::mix(n % 3))).unwrap()).collect();
+    let _held: Vec<PickGuard> = (0..800)
+        .map(|n| balancer.pick(&PickRequest::hash(hash::mix(n % 3))).unwrap())
+        .collect();
     let got = in_flight(&balancer);
-    assert!(got.iter().zip([100, 100, 200, 400]).all(|(got, due)| got.abs_diff(due) <= due / 8), "{got:?}");
+    assert!(
+        got.iter()
+            .zip([100, 100, 200, 400])
+            .all(|(got, due)| got.abs_diff(due) <= due / 8),
+        "{got:?}"
+    );
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -143,7 +224,8 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
-    /// The running sums match the counted loads, and equal those of a new picker once every endpoint was visited.
+    /// The running sums match the counted loads, and equal those of a new picker once every
+    /// endpoint was visited.
     #[test]
     fn running_totals_equal_a_new_count(
         weights in proptest::collection::vec(0u32..3, 1..20),

@@ -1,9 +1,9 @@
 //! nginx-compatible ring hash (`hash … consistent`, ketama), identical bit for bit.
 //!
-//! Each endpoint of weight w puts `points × w` points (160 per unit in nginx) on a ring of 32 bits. Point j of
-//! `host:port` is CRC-32 over the bytes of `host`, one zero byte, the digits of `port`, and the four bytes of point
-//! j−1, lowest first (zero before the first). A key is looked up by the low 32 bits of its hash. Points with equal
-//! hashes are ordered by their endpoints' id, then node.
+//! Each endpoint of weight w puts `points × w` points (160 per unit in nginx) on a ring of 32 bits.
+//! Point j of `host:port` is CRC-32 over the bytes of `host`, one zero byte, the digits of `port`,
+//! and the four bytes of point j−1, lowest first (zero before the first). A key is looked up by the
+//! low 32 bits of its hash. Points with equal hashes are ordered by their endpoints' id, then node.
 
 use super::super::endpoint_set::EndpointSet;
 use super::parallel;
@@ -18,8 +18,9 @@ pub(super) fn ketama(set: &EndpointSet, per_unit: u32) -> Option<Ring> {
         false => (u128::from(weight) * u128::from(POINTS_MAX) / u128::from(total)).max(1) as u64,
     };
     let owners = (0u64..).zip(set.ordered());
-    let owners =
-        owners.map(|(rank, (_, weight, member))| ((rank, member.endpoint()), points(weight) as usize)).collect();
+    let owners = owners
+        .map(|(rank, (_, weight, member))| ((rank, member.endpoint()), points(weight) as usize))
+        .collect();
     let words = parallel::points(owners, |(rank, endpoint), words: &mut [u64]| {
         let mut name = crc32fast::Hasher::new();
         name.update(format!("{}\0{}", endpoint.host(), endpoint.port()).as_bytes());

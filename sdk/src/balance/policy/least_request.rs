@@ -1,8 +1,8 @@
 //! Least request: the endpoint with the fewest calls of this process in flight, per weight.
 //!
-//! A small set is compared in full; from a large one, two endpoints are drawn by weight. Ties are broken by a draw by
-//! weight, so that the weights also hold for a caller that makes one call at a time. The load that servers report
-//! belongs to another policy.
+//! A small set is compared in full; from a large one, two endpoints are drawn by weight. Ties are
+//! broken by a draw by weight, so that the weights also hold for a caller that makes one call at a
+//! time. The load that servers report belongs to another policy.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -24,10 +24,14 @@ pub(super) struct LeastRequest {
 impl LeastRequest {
     /// Builds the picker for a set; up to `scan_max` endpoints are all compared.
     pub(super) fn new(set: &EndpointSet, scan_max: u32) -> Self {
-        Self { choices: TwoChoices::new(set), scan: set.len() <= scan_max }
+        Self {
+            choices: TwoChoices::new(set),
+            scan: set.len() <= scan_max,
+        }
     }
 
-    /// Returns which of two endpoints has fewer calls in flight for its weight; the first one on a tie.
+    /// Returns which of two endpoints has fewer calls in flight for its weight; the first one on a
+    /// tie.
     #[inline]
     fn less_loaded(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
         let (mut one, mut other) = (load(set, first), load(set, second));
@@ -38,11 +42,18 @@ impl LeastRequest {
         if other < one { second } else { first }
     }
 
-    fn scan(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn scan(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         let drawn = self.choices.one(set, request, context)?;
         let others = set.around(hash::below(context.random() as u32, set.len()));
         let allowed = others.filter(|position| context.allows(set, request, *position));
-        Some(allowed.fold(drawn, |best, position| self.less_loaded(set, best, position)))
+        Some(allowed.fold(drawn, |best, position| {
+            self.less_loaded(set, best, position)
+        }))
     }
 }
 
@@ -54,10 +65,17 @@ fn load(set: &EndpointSet, position: usize) -> u64 {
 
 impl Picker for LeastRequest {
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         if self.scan {
             return self.scan(set, request, context);
         }
-        self.choices.pick(set, request, context, |first, second| self.less_loaded(set, first, second))
+        self.choices.pick(set, request, context, |first, second| {
+            self.less_loaded(set, first, second)
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! How many requests all servers have in flight, and which share of them one server may have: the arithmetic of `bounded`.
+//! How many requests all servers have in flight, and which share of them one server may have: the
+//! arithmetic of `bounded`.
 
 use std::ops::AddAssign;
 
@@ -34,12 +35,20 @@ impl LoadTotals {
     pub(super) fn of(load: u32, share: u64) -> Self {
         let requests = i64::from(load & !REPORTED);
         match load & REPORTED {
-            0 => Self { own: requests, ..Self::default() },
-            _ => Self { reported: requests, reported_share: share as i64, own: 0 },
+            0 => Self {
+                own: requests,
+                ..Self::default()
+            },
+            _ => Self {
+                reported: requests,
+                reported_share: share as i64,
+                own: 0,
+            },
         }
     }
 
-    /// Returns the requests of all clients in flight, estimated from the reports of at least half of the servers.
+    /// Returns the requests of all clients in flight, estimated from the reports of at least half
+    /// of the servers.
     #[inline]
     pub(super) fn of_all_clients(&self, all_shares: i64) -> Option<u64> {
         if self.reported_share == 0 {
@@ -50,14 +59,17 @@ impl LoadTotals {
             return Some(reported);
         }
         let share = u128::try_from(self.reported_share).ok()?;
-        let all = u128::try_from(all_shares).ok().filter(|all| share * 2 >= *all)?;
+        let all = u128::try_from(all_shares)
+            .ok()
+            .filter(|all| share * 2 >= *all)?;
         u64::try_from(u128::from(reported) * all / share).ok()
     }
 
     /// Returns the requests in flight as far as this process knows.
     #[inline]
     pub(super) fn known(&self, all_shares: i64) -> u64 {
-        self.of_all_clients(all_shares).unwrap_or_else(|| u64::try_from(self.reported + self.own).unwrap_or(0))
+        self.of_all_clients(all_shares)
+            .unwrap_or_else(|| u64::try_from(self.reported + self.own).unwrap_or(0))
     }
 }
 

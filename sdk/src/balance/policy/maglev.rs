@@ -1,13 +1,15 @@
-//! Maglev (Eisenbud et al. 2016): a table of 65,537 entries that endpoints fill in turns, bit for bit as Envoy does.
+//! Maglev (Eisenbud et al. 2016): a table of 65,537 entries that endpoints fill in turns, bit for
+//! bit as Envoy does.
 //!
-//! Layout. Endpoints are sorted by the bytes of `host:port`. Each visits the entries from XXH64 (seed 0) of those bytes
-//! modulo 65,537 on, in steps of XXH64 (seed 1) of them modulo 65,536, plus 1; at its turn it takes the first free
-//! entry. The heaviest endpoint has a turn in every round, one of a third of its weight in every third, in the
-//! arithmetic of Envoy: weights as shares of all in 64-bit floating numbers, `round × share < turns × largest` waits. A
-//! key belongs to the entry of its hash modulo 65,537.
+//! Layout. Endpoints are sorted by the bytes of `host:port`. Each visits the entries from XXH64
+//! (seed 0) of those bytes modulo 65,537 on, in steps of XXH64 (seed 1) of them modulo 65,536, plus
+//! 1; at its turn it takes the first free entry. The heaviest endpoint has a turn in every round,
+//! one of a third of its weight in every third, in the arithmetic of Envoy: weights as shares of
+//! all in 64-bit floating numbers, `round × share < turns × largest` waits. A key belongs to the
+//! entry of its hash modulo 65,537.
 //!
-//! The quickest look-up, with shares exact to 1 %. But when an endpoint leaves, some keys of others move too, and beyond
-//! about 600 endpoints shares are coarse.
+//! The quickest look-up, with shares exact to 1 %. But when an endpoint leaves, some keys of others
+//! move too, and beyond about 600 endpoints shares are coarse.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -43,8 +45,10 @@ impl Maglev {
     /// Fills the table of a set. Endpoints after the first 65,537 get no entry.
     pub(super) fn new(set: &EndpointSet) -> Self {
         let total: u64 = set.weighted().map(|(_, weight)| u64::from(weight)).sum();
-        let mut endpoints: Vec<_> =
-            set.ordered().map(|(position, weight, member)| (member.endpoint().authority(), position, weight)).collect();
+        let mut endpoints: Vec<_> = set
+            .ordered()
+            .map(|(position, weight, member)| (member.endpoint().authority(), position, weight))
+            .collect();
         endpoints.sort_by_key(|(authority, ..)| *authority);
         let filler = |(authority, position, weight): (&str, u32, u32)| Filler {
             share: f64::from(weight) / total as f64,
@@ -53,13 +57,18 @@ impl Maglev {
             skip: (hash::xx64_seeded(authority.as_bytes(), 1) % u64::from(SIZE - 1)) as u32 + 1,
             target: 0.0,
         };
-        Self { table: fill(endpoints.into_iter().map(filler).collect()) }
+        Self {
+            table: fill(endpoints.into_iter().map(filler).collect()),
+        }
     }
 }
 
 /// Fills the table in rounds, in the order of the endpoints.
 fn fill(mut fillers: Vec<Filler>) -> Box<[u32]> {
-    let largest = fillers.iter().map(|filler| filler.share).fold(0.0, f64::max);
+    let largest = fillers
+        .iter()
+        .map(|filler| filler.share)
+        .fold(0.0, f64::max);
     let mut table = vec![FREE; SIZE as usize];
     let (mut free, mut round) = (if fillers.is_empty() { 0 } else { SIZE }, 1.0);
     while free > 0 {
@@ -92,7 +101,12 @@ impl Filler {
 
 impl Picker for Maglev {
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         let mut hash = request.hashed().unwrap_or_else(|| context.random());
         for _ in 0..LOOKS_MAX {
             let position = self.table[(hash % u64::from(SIZE)) as usize] as usize;
@@ -118,14 +132,23 @@ mod tests {
             Endpoint::new(&format!("{n}"), &format!("10.0.0.{}", n + 1), 443).weighted(*weight, 1)
         };
         let rows = weights.iter().enumerate().map(row);
-        Maglev::new(&EndpointSet::whole(Arc::new(Snapshot::empty("web").next(rows, 1))))
+        Maglev::new(&EndpointSet::whole(Arc::new(
+            Snapshot::empty("web").next(rows, 1),
+        )))
     }
 
     fn digest(maglev: &Maglev) -> u32 {
-        hash::crc32(&maglev.table.iter().flat_map(|position| position.to_le_bytes()).collect::<Vec<u8>>())
+        hash::crc32(
+            &maglev
+                .table
+                .iter()
+                .flat_map(|position| position.to_le_bytes())
+                .collect::<Vec<u8>>(),
+        )
     }
 
-    // From a second implementation, in another language, which was verified against the choices of a real Envoy.
+    // From a second implementation, in another language, which was verified against the choices of
+    // a real Envoy.
     #[test]
     fn golden_tables() {
         assert_eq!(digest(&maglev(&[1; 9])), 0xD92D_86C4);

@@ -1,11 +1,12 @@
 //! Peak EWMA: of two endpoints drawn by weight, the one where a call is expected to end first.
 //!
 //! The expected time is the moving average of the time that calls take there (Finagle's rule, see
-//! [`crate::endpoint::Latency`]) times the calls of this process in flight and this one, per weight. Of two idle
-//! endpoints with about the same average the first is picked, so that they get calls by their weights. A failure never
-//! lowers the average. An average fades while no call is made, so one peak does not exclude an endpoint for good. An
-//! endpoint without an average counts as half as slow as the one it is compared with: it is called soon, and with one
-//! call in flight it is as slow as the others. Counted as free, it would get every call until its first response.
+//! [`crate::endpoint::Latency`]) times the calls of this process in flight and this one, per
+//! weight. Of two idle endpoints with about the same average the first is picked, so that they get
+//! calls by their weights. A failure never lowers the average. An average fades while no call is
+//! made, so one peak does not exclude an endpoint for good. An endpoint without an average counts
+//! as half as slow as the one it is compared with: it is called soon, and with one call in flight
+//! it is as slow as the others. Counted as free, it would get every call until its first response.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
@@ -40,7 +41,10 @@ impl PeakEwma {
     #[inline]
     fn faster(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
         let now = set.snapshot().ejections().clock().coarse();
-        let (mut one, mut other) = (Candidate::new(set, first, now), Candidate::new(set, second, now));
+        let (mut one, mut other) = (
+            Candidate::new(set, first, now),
+            Candidate::new(set, second, now),
+        );
         if one.calls + other.calls == 2.0 && !one.is_clearly_slower_than(other) {
             return first;
         }
@@ -48,7 +52,11 @@ impl PeakEwma {
             one.calls *= factor as f32;
             other.calls *= other_factor as f32;
         }
-        if other.is_faster_than(one) { second } else { first }
+        if other.is_faster_than(one) {
+            second
+        } else {
+            first
+        }
     }
 }
 
@@ -56,11 +64,18 @@ impl Candidate {
     #[inline]
     fn new(set: &EndpointSet, position: usize, now: u64) -> Self {
         let Some(load) = set.load(position) else {
-            return Self { latency: f32::MAX, calls: f32::MAX };
+            return Self {
+                latency: f32::MAX,
+                calls: f32::MAX,
+            };
         };
-        // As signed numbers of 32 bits, which the processor converts in one instruction; in flight is below 2^24.
+        // As signed numbers of 32 bits, which the processor converts in one instruction; in flight
+        // is below 2^24.
         let calls = (load.in_flight() as i32 + 1) as f32;
-        Self { latency: load.latency().faded(now), calls }
+        Self {
+            latency: load.latency().faded(now),
+            calls,
+        }
     }
 
     #[inline]
@@ -70,15 +85,29 @@ impl Candidate {
 
     #[inline]
     fn is_faster_than(self, other: Self) -> bool {
-        let known = |own: f32, other: f32| if own > 0.0 { own } else { (other * UNKNOWN).max(1.0) };
-        known(self.latency, other.latency) * self.calls < known(other.latency, self.latency) * other.calls
+        let known = |own: f32, other: f32| {
+            if own > 0.0 {
+                own
+            } else {
+                (other * UNKNOWN).max(1.0)
+            }
+        };
+        known(self.latency, other.latency) * self.calls
+            < known(other.latency, self.latency) * other.calls
     }
 }
 
 impl Picker for PeakEwma {
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
-        self.0.pick(set, request, context, |first, second| self.faster(set, first, second))
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
+        self.0.pick(set, request, context, |first, second| {
+            self.faster(set, first, second)
+        })
     }
 }
 
@@ -94,12 +123,15 @@ mod tests {
 
     fn balancer(weights: &[u32]) -> (Clock, Balancer) {
         let clock = Clock::manual();
-        let rows = weights
-            .iter()
-            .enumerate()
-            .map(|(n, weight)| Endpoint::new(&format!("{n}"), &format!("10.0.0.{n}"), 80).weighted(*weight, 1));
-        let snapshot = Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1);
-        (clock, Balancer::with_seed(Policy::PeakEwma, Arc::new(snapshot), 1))
+        let rows = weights.iter().enumerate().map(|(n, weight)| {
+            Endpoint::new(&format!("{n}"), &format!("10.0.0.{n}"), 80).weighted(*weight, 1)
+        });
+        let snapshot =
+            Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1);
+        (
+            clock,
+            Balancer::with_seed(Policy::PeakEwma, Arc::new(snapshot), 1),
+        )
     }
 
     /// Makes sequential calls, each as long as `millis` returns for its endpoint.
@@ -126,7 +158,8 @@ mod tests {
         let counts = calls(&clock, &balancer, 4000, |id| if id == "0" { 50 } else { 5 });
         let slow = counts["0"];
         assert!(slow < 400, "{counts:?}");
-        // Once the endpoint is fast again, its average decays, it is retried, and it regains its share.
+        // Once the endpoint is fast again, its average decays, it is retried, and it regains its
+        // share.
         let counts = calls(&clock, &balancer, 20_000, |_| 5);
         assert!(counts["0"] > 1000, "{counts:?}");
         let counts = calls(&clock, &balancer, 20_000, |_| 5);
@@ -137,20 +170,37 @@ mod tests {
     fn new_endpoints_are_tried_but_not_overloaded() {
         let (clock, balancer) = balancer(&[1; 3]);
         calls(&clock, &balancer, 100, |_| 10);
-        let rows: Vec<Endpoint> = balancer.snapshot().members().iter().map(|m| m.endpoint().clone()).collect();
-        let more = rows.into_iter().chain([Endpoint::new("new", "10.0.0.9", 80)]);
+        let rows: Vec<Endpoint> = balancer
+            .snapshot()
+            .members()
+            .iter()
+            .map(|m| m.endpoint().clone())
+            .collect();
+        let more = rows
+            .into_iter()
+            .chain([Endpoint::new("new", "10.0.0.9", 80)]);
         balancer.publish(Arc::new(balancer.snapshot().next(more, 2)));
         // No call ends for now.
-        let held: Vec<PickGuard> = (0..400).map(|_| balancer.pick(&PickRequest::any()).unwrap()).collect();
-        let new = held.iter().filter(|picked| picked.endpoint().id() == "new").count();
+        let held: Vec<PickGuard> = (0..400)
+            .map(|_| balancer.pick(&PickRequest::any()).unwrap())
+            .collect();
+        let new = held
+            .iter()
+            .filter(|picked| picked.endpoint().id() == "new")
+            .count();
         assert!((100..220).contains(&new), "{new} of 400");
     }
 
     #[test]
     fn weights_count() {
         let (_clock, balancer) = balancer(&[1, 3]);
-        let held: Vec<PickGuard> = (0..400).map(|_| balancer.pick(&PickRequest::any()).unwrap()).collect();
-        let light = held.iter().filter(|picked| picked.endpoint().id() == "0").count();
+        let held: Vec<PickGuard> = (0..400)
+            .map(|_| balancer.pick(&PickRequest::any()).unwrap())
+            .collect();
+        let light = held
+            .iter()
+            .filter(|picked| picked.endpoint().id() == "0")
+            .count();
         assert!(light.abs_diff(100) <= 2, "{light} of 400");
     }
 }

@@ -1,9 +1,11 @@
-//! The default policy: weighted turns, corrected by the load that endpoints report (Prequal; Wydrowski et al., NSDI 2024).
+//! The default policy: weighted turns, corrected by the load that endpoints report (Prequal;
+//! Wydrowski et al., NSDI 2024).
 //!
-//! `adaptive_rotation` proposes an endpoint. If that endpoint responds to probes, the best result in
-//! [`crate::endpoint::ProbePool`] takes the call instead where it is clearly less loaded. While the service is busy, it
-//! also does so where the proposed endpoint has no result or reports a far higher latency, and always in a service that
-//! is larger than the pool, whose results are a sample by weight. When to probe is decided in `load`.
+//! `adaptive_rotation` proposes an endpoint. If that endpoint responds to probes, the best result
+//! in [`crate::endpoint::ProbePool`] takes the call instead where it is clearly less loaded. While
+//! the service is busy, it also does so where the proposed endpoint has no result or reports a far
+//! higher latency, and always in a service that is larger than the pool, whose results are a sample
+//! by weight. When to probe is decided in `load`.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
@@ -30,12 +32,20 @@ pub(in crate::balance) fn is_probed(set: &EndpointSet) -> bool {
 }
 
 fn answers_probes(set: &EndpointSet, position: usize) -> bool {
-    set.snapshot().probe_ports().get(position).is_some_and(|port| *port != 0)
+    set.snapshot()
+        .probe_ports()
+        .get(position)
+        .is_some_and(|port| *port != 0)
 }
 
 impl Picker for Prequal {
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         let proposed = self.0.pick(set, request, context)?;
         if !answers_probes(set, proposed) {
             return Some(proposed);
@@ -43,11 +53,19 @@ impl Picker for Prequal {
         let (pool, own) = (set.snapshot().probe_pool(), set.stats(proposed)?);
         let now = own.clock().micros();
         let weight = |position| {
-            let is_usable =
-                position == proposed || set.stats(position).is_some_and(|other| may_relieve(other, own, now));
-            if is_usable && context.allows(set, request, position) { set.weight_at(position) } else { 0 }
+            let is_usable = position == proposed
+                || set
+                    .stats(position)
+                    .is_some_and(|other| may_relieve(other, own, now));
+            if is_usable && context.allows(set, request, position) {
+                set.weight_at(position)
+            } else {
+                0
+            }
         };
-        let Some(best) = pool.best(now / 1000, weight) else { return Some(proposed) };
+        let Some(best) = pool.best(now / 1000, weight) else {
+            return Some(proposed);
+        };
         let load = |offer: Offer| (offer.position(), offer.in_flight().into());
         let chosen = match pool.offer_of(proposed) {
             _ if pool.is_busy() && set.len() > PROBE_RESULTS => best,
@@ -78,23 +96,36 @@ mod tests {
     fn balancer(probed: usize, unprobed: usize) -> (Balancer, Clock) {
         let clock = Clock::manual();
         let rows = (0..probed + unprobed).map(|n| {
-            Endpoint::new(&format!("web-{n:02}"), "10.0.0.1", 80).probed_on(if n < probed { 4000 } else { 0 })
+            Endpoint::new(&format!("web-{n:02}"), "10.0.0.1", 80).probed_on(if n < probed {
+                4000
+            } else {
+                0
+            })
         });
         let empty = Snapshot::empty_with("web", Ejection::default(), clock.clone());
-        (Balancer::with_seed(Policy::PREQUAL, Arc::new(empty.next(rows, 1)), 7), clock)
+        (
+            Balancer::with_seed(Policy::PREQUAL, Arc::new(empty.next(rows, 1)), 7),
+            clock,
+        )
     }
 
     fn note(balancer: &Balancer, position: usize, in_flight: u32, latency: u32) {
         let snapshot = balancer.snapshot();
         let now = snapshot.ejections().clock().exact();
         let stats = snapshot.stats(position).unwrap();
-        snapshot.probe_pool().note(position, stats, Load { in_flight, latency }, now);
+        snapshot
+            .probe_pool()
+            .note(position, stats, Load { in_flight, latency }, now);
     }
 
     fn counts(balancer: &Balancer, picks: usize) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
         for _ in 0..picks {
-            let id = balancer.choose(&PickRequest::any(), |member| member.endpoint().id().to_owned()).unwrap();
+            let id = balancer
+                .choose(&PickRequest::any(), |member| {
+                    member.endpoint().id().to_owned()
+                })
+                .unwrap();
             *counts.entry(id).or_default() += 1;
         }
         counts
@@ -105,15 +136,29 @@ mod tests {
         let (balancer, clock) = balancer(4, 0);
         let picks = |load: fn(usize) -> (u32, u32)| {
             let pick = |_| {
-                (0..4).for_each(|position| note(&balancer, position, load(position).0, load(position).1));
+                (0..4).for_each(|position| {
+                    note(&balancer, position, load(position).0, load(position).1)
+                });
                 counts(&balancer, 1).into_keys()
             };
             (0..400).flat_map(pick).filter(|id| id == "web-02").count()
         };
-        assert!(picks(|position| (0, if position == 2 { 500 } else { 5_000 })).abs_diff(100) <= 1, "idle");
-        assert!(picks(|position| (if position == 2 { 2 } else { 3 }, 5_000)).abs_diff(100) <= 1, "one call less");
-        assert_eq!(picks(|position| (if position == 2 { 1 } else { 3 }, 5_000)), 400);
-        assert_eq!(picks(|position| (2, if position == 2 { 500 } else { 5_000 })), 400);
+        assert!(
+            picks(|position| (0, if position == 2 { 500 } else { 5_000 })).abs_diff(100) <= 1,
+            "idle"
+        );
+        assert!(
+            picks(|position| (if position == 2 { 2 } else { 3 }, 5_000)).abs_diff(100) <= 1,
+            "one call less"
+        );
+        assert_eq!(
+            picks(|position| (if position == 2 { 1 } else { 3 }, 5_000)),
+            400
+        );
+        assert_eq!(
+            picks(|position| (2, if position == 2 { 500 } else { 5_000 })),
+            400
+        );
         clock.advance(Duration::from_millis(1100));
         assert_eq!(counts(&balancer, 400).len(), 4, "the results are too old");
     }
@@ -123,17 +168,26 @@ mod tests {
         for in_flight in [0, 1, 4, 30] {
             let (clock, mut random) = (Clock::manual(), fastrand::Rng::with_seed(1));
             let weight = |n: usize| if n == 0 { 3 } else { 1 };
-            let rows =
-                (0..5).map(|n| Endpoint::new(&format!("{n}"), "10.0.0.1", 80).probed_on(1).weighted(weight(n), 1));
-            let snapshot = Arc::new(Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1));
-            let (balancer, mut held) = (Balancer::with_seed(Policy::PREQUAL, Arc::clone(&snapshot), 1), Vec::new());
+            let rows = (0..5).map(|n| {
+                Endpoint::new(&format!("{n}"), "10.0.0.1", 80)
+                    .probed_on(1)
+                    .weighted(weight(n), 1)
+            });
+            let snapshot = Arc::new(
+                Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1),
+            );
+            let (balancer, mut held) = (
+                Balancer::with_seed(Policy::PREQUAL, Arc::clone(&snapshot), 1),
+                Vec::new(),
+            );
             for _ in 0..3_000 {
                 let reported = |n: usize| snapshot.stats(n).unwrap().in_flight() as u32;
                 (0..5).for_each(|n| note(&balancer, n, reported(n), 1_000 + n as u32 * 50));
                 held.push(balancer.pick(&PickRequest::any()).unwrap());
                 clock.advance(Duration::from_millis(1));
                 if held.len() > in_flight * 7 {
-                    held.swap_remove(random.usize(..held.len())).finish(Outcome::Success);
+                    held.swap_remove(random.usize(..held.len()))
+                        .finish(Outcome::Success);
                 }
             }
             let percent = |n: usize| snapshot.stats(n).unwrap().calls() as f32 / 30.0;
@@ -150,7 +204,14 @@ mod tests {
         let (balancer, clock) = balancer(3, 0);
         let mut hanging = Vec::new();
         for _ in 0..300 {
-            (0..3).for_each(|position| note(&balancer, position, if position == 0 { 0 } else { 3 }, 1_000));
+            (0..3).for_each(|position| {
+                note(
+                    &balancer,
+                    position,
+                    if position == 0 { 0 } else { 3 },
+                    1_000,
+                )
+            });
             let picked = balancer.pick(&PickRequest::any()).unwrap();
             clock.advance(Duration::from_millis(10));
             match picked.endpoint().id() {
@@ -168,9 +229,16 @@ mod tests {
         for _ in 0..1000 {
             (0..6).for_each(|position| note(&balancer, position, 1, 1_000));
             let counts = counts(&balancer, 4);
-            unprobed += counts.iter().filter(|(id, _)| id.as_str() > "web-05").map(|(_, count)| count).sum::<usize>();
+            unprobed += counts
+                .iter()
+                .filter(|(id, _)| id.as_str() > "web-05")
+                .map(|(_, count)| count)
+                .sum::<usize>();
         }
-        assert!((900..1100).contains(&unprobed), "{unprobed} of 4000 for two of eight");
+        assert!(
+            (900..1100).contains(&unprobed),
+            "{unprobed} of 4000 for two of eight"
+        );
     }
 
     #[test]
@@ -182,15 +250,27 @@ mod tests {
         for _ in 0..50 {
             (0..4).for_each(|position| note(&balancer, position, 1, 100 * (1 + position as u32)));
             let picked = balancer.pick(&PickRequest::any().without(&tried)).unwrap();
-            assert!(["web-02", "web-03"].contains(&picked.endpoint().id()), "{picked:?}");
+            assert!(
+                ["web-02", "web-03"].contains(&picked.endpoint().id()),
+                "{picked:?}"
+            );
         }
     }
 
     #[test]
     fn a_drained_endpoint_is_not_picked_by_its_last_result() {
         let (balancer, _clock) = balancer(3, 0);
-        (0..3).for_each(|position| note(&balancer, position, 1, if position == 1 { 10 } else { 1_000 }));
-        let drained = Endpoint::new("web-01", "10.0.0.1", 80).probed_on(4000).weighted(0, 0);
+        (0..3).for_each(|position| {
+            note(
+                &balancer,
+                position,
+                1,
+                if position == 1 { 10 } else { 1_000 },
+            )
+        });
+        let drained = Endpoint::new("web-01", "10.0.0.1", 80)
+            .probed_on(4000)
+            .weighted(0, 0);
         let next = balancer.snapshot().changed([drained], &[], 2);
         balancer.publish(Arc::new(next));
         assert!(!counts(&balancer, 100).contains_key("web-01"));
@@ -200,7 +280,13 @@ mod tests {
     fn a_report_with_a_response_is_a_probe_result() {
         let (balancer, clock) = balancer(3, 1);
         let picked = balancer.pick(&PickRequest::any()).unwrap();
-        balancer.note_load(&picked, Load { in_flight: 7, latency: 1_000 });
+        balancer.note_load(
+            &picked,
+            Load {
+                in_flight: 7,
+                latency: 1_000,
+            },
+        );
         let report = picked.stats().report(clock.coarse()).unwrap();
         assert_eq!(report.load.in_flight, 7);
         let probed = usize::from(picked.endpoint().probe_port().is_some());
@@ -211,8 +297,15 @@ mod tests {
     fn only_endpoints_that_answer_are_probed() {
         let (balancer, _clock) = balancer(2, 2);
         let targets = balancer.targets().unwrap();
-        let drawn: Vec<_> = (0..200u64).filter_map(|n| targets.draw(hash::mix(n))).collect();
-        assert!(drawn.len() > 60 && drawn.iter().all(|(position, port)| *position < 2 && *port == 4000));
+        let drawn: Vec<_> = (0..200u64)
+            .filter_map(|n| targets.draw(hash::mix(n)))
+            .collect();
+        assert!(
+            drawn.len() > 60
+                && drawn
+                    .iter()
+                    .all(|(position, port)| *position < 2 && *port == 4000)
+        );
         assert!(self::balancer(0, 3).0.targets().is_none());
     }
 
@@ -223,6 +316,10 @@ mod tests {
         let picker = Policy::PREQUAL.build(&group, 1).unwrap();
         let turns = AtomicU64::new(0);
         let mut worker = PickContext::new(&turns, &group, &PickRequest::any());
-        assert!(picker.pick(&group, &PickRequest::any(), &mut worker).is_some());
+        assert!(
+            picker
+                .pick(&group, &PickRequest::any(), &mut worker)
+                .is_some()
+        );
     }
 }

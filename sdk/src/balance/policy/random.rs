@@ -23,7 +23,11 @@ pub(in crate::balance) enum Draw {
 impl Draw {
     /// Prepares to draw by weight; equal weights need no table.
     pub(in crate::balance) fn weighted(set: &EndpointSet) -> Self {
-        if set.is_equal() { Self::Uniform } else { Self::Weighted(AliasTable::new(set.weights())) }
+        if set.is_equal() {
+            Self::Uniform
+        } else {
+            Self::Weighted(AliasTable::new(set.weights()))
+        }
     }
 
     /// Draws a position of a set that is not empty.
@@ -38,7 +42,12 @@ impl Draw {
 
 impl Picker for Draw {
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         if set.is_empty() {
             return None;
         }

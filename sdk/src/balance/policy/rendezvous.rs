@@ -1,14 +1,19 @@
-//! Rendezvous hashing: every endpoint draws a number for the key, the best number wins (Thaler and Ravishankar 1998).
+//! Rendezvous hashing: every endpoint draws a number for the key, the best number wins (Thaler and
+//! Ravishankar 1998).
 //!
-//! An endpoint that leaves gives up its own keys and no others, and the endpoints of a key have an order: the second best is
-//! the fallback. A pick visits all endpoints, so it suits small services: beyond about 32 endpoints other hashes are quicker.
+//! An endpoint that leaves gives up its own keys and no others, and the endpoints of a key have an
+//! order: the second best is the fallback. A pick visits all endpoints, so it suits small services:
+//! beyond about 32 endpoints other hashes are quicker.
 //!
 //! Layout, equal in all processes and versions:
-//! - An endpoint's own hash is XXH3-64, seed 0, over the bytes of its id, one zero byte, the bytes of its node.
-//! - Its draw for a key is `mix(key ^ own)`, with `mix` of [`super::super::hash`], as a fraction `u` of 2^64.
-//! - With equal weights the highest draw wins. Otherwise the lowest `-log2(u) / weight` wins (Schindelhauer and
-//!   Schomaker 2005), so that shares are proportional to weights. The logarithm is [`super::super::hash::log2`], in
-//!   integers: floating-point results differ between machines. On a tie the first by id, then node, wins.
+//! - An endpoint's own hash is XXH3-64, seed 0, over the bytes of its id, one zero byte, the bytes
+//!   of its node.
+//! - Its draw for a key is `mix(key ^ own)`, with `mix` of [`super::super::hash`], as a fraction
+//!   `u` of 2^64.
+//! - With equal weights the highest draw wins. Otherwise the lowest `-log2(u) / weight` wins
+//!   (Schindelhauer and Schomaker 2005), so that shares are proportional to weights. The logarithm
+//!   is [`super::super::hash::log2`], in integers: floating-point results differ between machines.
+//!   On a tie the first by id, then node, wins.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -35,9 +40,15 @@ impl Rendezvous {
     pub(super) fn new(set: &EndpointSet) -> Self {
         let nodes = set.ordered().map(|(position, weight, member)| {
             let own = identity_hash(member.endpoint());
-            Node { own, weight, position }
+            Node {
+                own,
+                weight,
+                position,
+            }
         });
-        Self { nodes: nodes.collect() }
+        Self {
+            nodes: nodes.collect(),
+        }
     }
 
     /// Returns the position of the best endpoint that `allows` accepts.
@@ -46,7 +57,9 @@ impl Rendezvous {
         let mut best: Option<(Node, u64)> = None;
         for node in &self.nodes {
             let draw = hash::mix(key ^ node.own);
-            let wins = best.is_none_or(|(holder, held)| hash::outdraws((draw, node.weight), (held, holder.weight)));
+            let wins = best.is_none_or(|(holder, held)| {
+                hash::outdraws((draw, node.weight), (held, holder.weight))
+            });
             if wins && allows(node.position as usize) {
                 best = Some((*node, draw));
             }
@@ -63,7 +76,12 @@ fn identity_hash(endpoint: &Endpoint) -> u64 {
 
 impl Picker for Rendezvous {
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         let key = request.hashed().unwrap_or_else(|| context.random());
         self.best(key, |position| context.allows(set, request, position))
     }
@@ -78,15 +96,22 @@ mod tests {
 
     fn rendezvous(weights: &[u32]) -> Rendezvous {
         let rows = weights.iter().enumerate().map(|(n, weight)| {
-            Endpoint::new(&format!("web-{n}"), &format!("10.0.0.{n}"), 80).on_node("n").weighted(*weight, 1)
+            Endpoint::new(&format!("web-{n}"), &format!("10.0.0.{n}"), 80)
+                .on_node("n")
+                .weighted(*weight, 1)
         });
-        Rendezvous::new(&EndpointSet::whole(Arc::new(Snapshot::empty("web").next(rows, 1))))
+        Rendezvous::new(&EndpointSet::whole(Arc::new(
+            Snapshot::empty("web").next(rows, 1),
+        )))
     }
 
     /// Owners of `key-0`, `key-1` and so on, as digits.
     fn owners(rendezvous: &Rendezvous, keys: usize) -> String {
         let owner = |n| rendezvous.best(hash::key(format!("key-{n}").as_bytes()), |_| true);
-        (0..keys).filter_map(owner).map(|position| char::from(b'0' + position as u8)).collect()
+        (0..keys)
+            .filter_map(owner)
+            .map(|position| char::from(b'0' + position as u8))
+            .collect()
     }
 
     // From a second implementation, in another language, of the layout above.
@@ -105,11 +130,17 @@ mod tests {
         for number in 0..1000 {
             let key = hash::mix(number);
             let mut left: Vec<usize> = (0..9).collect();
-            let mut draws: Vec<(u64, usize)> =
-                nine.nodes.iter().map(|node| (hash::mix(key ^ node.own), node.position as usize)).collect();
+            let mut draws: Vec<(u64, usize)> = nine
+                .nodes
+                .iter()
+                .map(|node| (hash::mix(key ^ node.own), node.position as usize))
+                .collect();
             draws.sort_unstable_by(|a, b| b.cmp(a));
             for (_, due) in draws {
-                assert_eq!(nine.best(key, |position| left.contains(&position)), Some(due));
+                assert_eq!(
+                    nine.best(key, |position| left.contains(&position)),
+                    Some(due)
+                );
                 left.retain(|position| *position != due);
             }
         }
@@ -117,9 +148,22 @@ mod tests {
 
     #[test]
     fn equal_weights_mean_the_same_whatever_their_size() {
-        assert_eq!(owners(&rendezvous(&[1; 7]), 500), owners(&rendezvous(&[300; 7]), 500));
-        let (equal, nearly) = (rendezvous(&[300; 7]), rendezvous(&[300, 300, 300, 300, 300, 300, 299]));
+        assert_eq!(
+            owners(&rendezvous(&[1; 7]), 500),
+            owners(&rendezvous(&[300; 7]), 500)
+        );
+        let (equal, nearly) = (
+            rendezvous(&[300; 7]),
+            rendezvous(&[300, 300, 300, 300, 300, 300, 299]),
+        );
         let (equal, nearly) = (owners(&equal, 500), owners(&nearly, 500));
-        assert!(equal.chars().zip(nearly.chars()).filter(|(a, b)| a != b).count() < 5);
+        assert!(
+            equal
+                .chars()
+                .zip(nearly.chars())
+                .filter(|(a, b)| a != b)
+                .count()
+                < 5
+        );
     }
 }

@@ -1,9 +1,11 @@
-//! Consistent hashing on a ring: a key belongs to the first point at or above its hash, past the last point to the first.
+//! Consistent hashing on a ring: a key belongs to the first point at or above its hash, past the
+//! last point to the first.
 //!
-//! A look-up reads one cache line. The ring is cut into equal arcs, one line each. A line holds a word for each point of its
-//! arc (the place within the arc, above the number of its owner), then the owner of the first point after the arc. Where the
-//! bits left for places do not tell the key from a point, or an arc has more points than a line has words, the sorted points
-//! are searched. Where the points are is decided in `ketama` and `envoy_ring`.
+//! A look-up reads one cache line. The ring is cut into equal arcs, one line each. A line holds a
+//! word for each point of its arc (the place within the arc, above the number of its owner), then
+//! the owner of the first point after the arc. Where the bits left for places do not tell the key
+//! from a point, or an arc has more points than a line has words, the sorted points are searched.
+//! Where the points are is decided in `ketama` and `envoy_ring`.
 
 use std::array::from_fn;
 
@@ -13,7 +15,8 @@ use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use super::{parallel, sort};
 
-/// The maximum number of points on a ring, which take 1.6 GB. Beyond that the points of all endpoints shrink alike.
+/// The maximum number of points on a ring, which take 1.6 GB. Beyond that the points of all
+/// endpoints shrink alike.
 pub(super) const POINTS_MAX: u64 = 1 << 26;
 /// Words of a line.
 const WORDS: usize = 16;
@@ -59,10 +62,15 @@ impl Points {
         }
     }
 
-    /// Returns hash (that of a narrow ring in the upper half) and owner; after the last point comes the first.
+    /// Returns hash (that of a narrow ring in the upper half) and owner; after the last point comes
+    /// the first.
     #[inline]
     fn at(&self, number: usize) -> (u64, u32) {
-        let number = if number < self.len() { number } else { number - self.len() };
+        let number = if number < self.len() {
+            number
+        } else {
+            number - self.len()
+        };
         match self {
             Self::Narrow(words) => (words[number] >> 32 << 32, words[number] as u32),
             Self::Wide(points) => points[number],
@@ -79,17 +87,26 @@ impl Points {
 }
 
 impl Ring {
-    /// Builds a ring of 32 bits from words of a hash above the owner's rank. `positions` are the owners by rank: of two
-    /// points with one hash the lower rank comes first. `None` without points.
+    /// Builds a ring of 32 bits from words of a hash above the owner's rank. `positions` are the
+    /// owners by rank: of two points with one hash the lower rank comes first. `None` without
+    /// points.
     pub(super) fn narrow(words: Vec<u64>, positions: &[u32]) -> Option<Self> {
-        let place = |word: &mut u64| *word = *word >> 32 << 32 | u64::from(positions[*word as u32 as usize]);
-        Self::new(Points::Narrow(sort::by_hash(words, |word| *word, place).into()), positions)
+        let place = |word: &mut u64| {
+            *word = *word >> 32 << 32 | u64::from(positions[*word as u32 as usize])
+        };
+        Self::new(
+            Points::Narrow(sort::by_hash(words, |word| *word, place).into()),
+            positions,
+        )
     }
 
     /// Builds a ring of 64 bits from hashes with the owner's rank; otherwise as [`Self::narrow`].
     pub(super) fn wide(points: Vec<(u64, u32)>, positions: &[u32]) -> Option<Self> {
         let place = |(_, rank): &mut (u64, u32)| *rank = positions[*rank as usize];
-        Self::new(Points::Wide(sort::by_hash(points, |(hash, _)| *hash, place).into()), positions)
+        Self::new(
+            Points::Wide(sort::by_hash(points, |(hash, _)| *hash, place).into()),
+            positions,
+        )
     }
 
     fn new(points: Points, positions: &[u32]) -> Option<Self> {
@@ -98,12 +115,20 @@ impl Ring {
         }
         let highest_owner = positions.iter().max()?;
         // One more than the highest owner, so that no word equals `OVERFULL`.
-        let place_bits = u32::MAX.checked_shl(u32::BITS - (highest_owner + 1).leading_zeros()).unwrap_or(0) & OVERFULL;
+        let place_bits = u32::MAX
+            .checked_shl(u32::BITS - (highest_owner + 1).leading_zeros())
+            .unwrap_or(0)
+            & OVERFULL;
         let lines = lines(&points, place_bits);
         // From one hash of 32 bits to the next, the place moves by the number of lines.
         let step = !(place_bits << (u32::BITS - WORD_BITS)) as usize;
         let is_exact = matches!(points, Points::Narrow(_)) && lines.len() > step;
-        Some(Self { lines, place_bits, is_exact, points })
+        Some(Self {
+            lines,
+            place_bits,
+            is_exact,
+            points,
+        })
     }
 
     /// Returns the position of a key's owner; a ring of 32 bits has its keys in the upper half.
@@ -112,10 +137,14 @@ impl Ring {
         let (line, within) = arc(key, self.lines.len());
         let place = place(within, self.place_bits);
         let Line(words) = &self.lines[line];
-        // Counts by the sign of differences, which takes few instructions: instructions that wait for a cache miss keep
-        // the CPU from fetching the next line.
-        let below = words.iter().map(|word| word.wrapping_sub(place) >> WORD_BITS).sum::<u32>() as usize;
-        // The last word is never below a place; the remainder lets the compiler drop the bounds check.
+        // Counts by the sign of differences, which takes few instructions: instructions that wait
+        // for a cache miss keep the CPU from fetching the next line.
+        let below = words
+            .iter()
+            .map(|word| word.wrapping_sub(place) >> WORD_BITS)
+            .sum::<u32>() as usize;
+        // The last word is never below a place; the remainder lets the compiler drop the bounds
+        // check.
         let word = words[below % WORDS];
         if word == OVERFULL || (!self.is_exact && word & self.place_bits == place) {
             return self.search(key);
@@ -148,18 +177,26 @@ impl Ring {
 }
 
 impl Picker for Ring {
-    /// Goes on round the ring where the owner is not allowed, so its keys spread over all endpoints.
+    /// Goes on round the ring where the owner is not allowed, so its keys spread over all
+    /// endpoints.
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         // A call without a key may go to any endpoint.
         let hash = request.hashed().unwrap_or_else(|| context.random());
         let owner = self.owner_of(hash);
         if context.allows(set, request, owner) {
             return Some(owner);
         }
-        let first = self.points.first_from(if self.is_narrow() { hash << 32 } else { hash });
-        let mut onward =
-            (first..first + WALK_MAX.min(self.points.len())).map(|number| self.points.at(number).1 as usize);
+        let first = self
+            .points
+            .first_from(if self.is_narrow() { hash << 32 } else { hash });
+        let mut onward = (first..first + WALK_MAX.min(self.points.len()))
+            .map(|number| self.points.at(number).1 as usize);
         onward
             .find(|position| context.allows(set, request, *position))
             .or_else(|| context.first_allowed(set, request, hash::below(hash as u32, set.len())))
@@ -175,7 +212,8 @@ fn lines(points: &Points, place_bits: u32) -> Box<[Line]> {
     parallel::for_each(parts, points.len(), |(part, lines)| {
         let first = part * PART;
         // The least hash in the first line of the part.
-        let mut next = points.first_from((first as u64).wrapping_shl(32).div_ceil(len as u64) << 32);
+        let mut next =
+            points.first_from((first as u64).wrapping_shl(32).div_ceil(len as u64) << 32);
         for (line, words) in (first..).zip(lines) {
             let start = next;
             while next < points.len() && arc(points.at(next).0, len).0 == line {
@@ -216,16 +254,25 @@ mod tests {
 
     use super::*;
 
-    /// Clustered hashes, which cause overfull lines, ties and wrap-around; owners of different bit widths.
+    /// Clustered hashes, which cause overfull lines, ties and wrap-around; owners of different bit
+    /// widths.
     fn hashes() -> impl Strategy<Value = BTreeMap<u64, u32>> {
-        let near = (0u64..40, prop_oneof![Just(0u64), Just(1 << 31), Just(u64::MAX >> 32)], 0u64..3);
-        let near = near.prop_map(|(step, base, low)| (base.saturating_add(step).min(u64::MAX >> 32)) << 32 | low);
+        let near = (
+            0u64..40,
+            prop_oneof![Just(0u64), Just(1 << 31), Just(u64::MAX >> 32)],
+            0u64..3,
+        );
+        let near = near.prop_map(|(step, base, low)| {
+            (base.saturating_add(step).min(u64::MAX >> 32)) << 32 | low
+        });
         // Points at even places differ from the next ones in the last bit of a place.
         let even = any::<u32>().prop_map(|hash| u64::from(hash & !15) << 32);
         let hash = prop_oneof![near, even, any::<u64>()];
         // With few owners the whole hash of 32 bits is in the lines.
         let owners = prop_oneof![Just(3u32), Just(6), Just(1000), Just(1_000_000)];
-        owners.prop_flat_map(move |owners| proptest::collection::btree_map(hash.clone(), 0..owners, 1..200))
+        owners.prop_flat_map(move |owners| {
+            proptest::collection::btree_map(hash.clone(), 0..owners, 1..200)
+        })
     }
 
     proptest! {

@@ -32,34 +32,54 @@ fn envoy(set: &EndpointSet) -> Ring {
     envoy_ring(set, 1024, 8 << 20).unwrap()
 }
 
-/// The number of points, and CRC-32 over all in order, each as hash (32 bits on nginx's ring) and position, lowest byte
-/// first.
+/// The number of points, and CRC-32 over all in order, each as hash (32 bits on nginx's ring) and
+/// position, lowest byte first.
 fn digest(ring: &Ring) -> (usize, u32) {
     let (shift, width) = if ring.is_narrow() { (32, 4) } else { (0, 8) };
-    let bytes = |(hash, owner): (u64, u32)| [&(hash >> shift).to_le_bytes()[..width], &owner.to_le_bytes()].concat();
-    (ring.all().count(), hash::crc32(&ring.all().flat_map(bytes).collect::<Vec<u8>>()))
+    let bytes = |(hash, owner): (u64, u32)| {
+        [
+            &(hash >> shift).to_le_bytes()[..width],
+            &owner.to_le_bytes(),
+        ]
+        .concat()
+    };
+    (
+        ring.all().count(),
+        hash::crc32(&ring.all().flat_map(bytes).collect::<Vec<u8>>()),
+    )
 }
 
-// The vectors come from a second implementation (a few lines over a library's CRC-32, XXH3 and XXH64), which was
-// verified against the choices of a real nginx and a real Envoy.
+// The vectors come from a second implementation (a few lines over a library's CRC-32, XXH3 and
+// XXH64), which was verified against the choices of a real nginx and a real Envoy.
 #[test]
 fn golden_rings() {
     let nine = nine(|_| 1);
-    let first: Vec<u64> = nginx(&nine).all().take(4).map(|(hash, _)| hash >> 32).collect();
+    let first: Vec<u64> = nginx(&nine)
+        .all()
+        .take(4)
+        .map(|(hash, _)| hash >> 32)
+        .collect();
     assert_eq!(first, [0x0024_6D18, 0x00B3_01A2, 0x00B3_7748, 0x00C2_E48A]);
     assert_eq!(digest(&nginx(&nine)), (1440, 0xE190_7B92));
     assert_eq!(digest(&envoy(&nine)), (1026, 0xD080_2476));
     let mixed = ["[2001:db8::1]:80", "web-2.internal:65535", "10.0.0.3:1"];
     assert_eq!(digest(&nginx(&set(&mixed, |_| 2))), (960, 0xCEB7_E227));
-    assert_eq!(digest(&envoy(&set(&mixed, |n| [2, 3, 7][n]))), (1026, 0xB466_27B0));
-    assert_eq!(digest(&ring_by_id(&set(&mixed, |_| 5)).unwrap()), (480, 0x54ED_DDA7));
+    assert_eq!(
+        digest(&envoy(&set(&mixed, |n| [2, 3, 7][n]))),
+        (1026, 0xB466_27B0)
+    );
+    assert_eq!(
+        digest(&ring_by_id(&set(&mixed, |_| 5)).unwrap()),
+        (480, 0x54ED_DDA7)
+    );
 }
 
 #[test]
 fn golden_owners() {
     let nine = nine(|_| 1);
     let (nginx, envoy) = (nginx(&nine), envoy(&nine));
-    // Key, owner as nginx chooses it (CRC-32 of the key), by XXH3 on the same ring, as Envoy chooses it.
+    // Key, owner as nginx chooses it (CRC-32 of the key), by XXH3 on the same ring, as Envoy
+    // chooses it.
     for (key, by_crc32, by_key, by_xx64) in [
         ("", 7, 2, 5),
         ("a", 9, 9, 5),
@@ -75,7 +95,11 @@ fn golden_owners() {
         ("key-5", 8, 4, 3),
     ] {
         let bytes = key.as_bytes();
-        assert_eq!(nginx.owner_of(hash::crc32(bytes).into()) + 1, by_crc32, "{key}");
+        assert_eq!(
+            nginx.owner_of(hash::crc32(bytes).into()) + 1,
+            by_crc32,
+            "{key}"
+        );
         assert_eq!(nginx.owner_of(hash::key(bytes)) + 1, by_key, "{key}");
         assert_eq!(envoy.owner_of(hash::xx64(bytes)) + 1, by_xx64, "{key}");
     }

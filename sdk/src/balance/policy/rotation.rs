@@ -1,7 +1,7 @@
 //! A fixed order of endpoints that picks walk by turns: the basis of the round robin policies.
 //!
-//! A pick is a turn and one load. An endpoint that is not allowed costs another turn, not the next slot: with the next slot
-//! the neighbour of a dead endpoint would get twice its load.
+//! A pick is a turn and one load. An endpoint that is not allowed costs another turn, not the next
+//! slot: with the next slot the neighbour of a dead endpoint would get twice its load.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -22,13 +22,20 @@ pub(super) struct Rotation {
 impl Rotation {
     /// Builds the rotation of a list; `None` when it is empty.
     pub(super) fn new(slots: Vec<u32>) -> Option<Self> {
-        (!slots.is_empty()).then(|| Self { slots: slots.into(), shift: 0 })
+        (!slots.is_empty()).then(|| Self {
+            slots: slots.into(),
+            shift: 0,
+        })
     }
 
-    /// Begins each round at another slot, by steps of the golden ratio. In a fixed order, a caller whose requests repeat
-    /// with the length of a round would send all its failing or heavy ones to one endpoint.
+    /// Begins each round at another slot, by steps of the golden ratio. In a fixed order, a caller
+    /// whose requests repeat with the length of a round would send all its failing or heavy
+    /// ones to one endpoint.
     pub(super) fn with_moving_start(self) -> Self {
-        Self { shift: (hash::GOLDEN >> 32) as u32, ..self }
+        Self {
+            shift: (hash::GOLDEN >> 32) as u32,
+            ..self
+        }
     }
 
     #[inline]
@@ -41,7 +48,12 @@ impl Rotation {
 
 impl Picker for Rotation {
     #[inline]
-    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+    fn pick(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
         let mut turn = 0;
         for _ in 0..TURNS_MAX {
             turn = context.turn() as u32;
@@ -54,14 +66,22 @@ impl Picker for Rotation {
     }
 }
 
-/// Returns positions and weights in this client's own order. The place of an endpoint follows from its key alone, so an
-/// update does not move endpoints that stay.
+/// Returns positions and weights in this client's own order. The place of an endpoint follows from
+/// its key alone, so an update does not move endpoints that stay.
 pub(super) fn shuffled(set: &EndpointSet, seed: u64) -> impl Iterator<Item = (u32, u32)> + use<> {
     let place = |(position, weight): (u32, u32)| {
-        let key = set.stats(position as usize).map_or(0, |stats| stats.key().number());
-        (hash::mix(seed ^ key.wrapping_mul(hash::GOLDEN)), position, weight)
+        let key = set
+            .stats(position as usize)
+            .map_or(0, |stats| stats.key().number());
+        (
+            hash::mix(seed ^ key.wrapping_mul(hash::GOLDEN)),
+            position,
+            weight,
+        )
     };
     let mut order: Vec<(u64, u32, u32)> = set.weighted().map(place).collect();
     order.sort_unstable();
-    order.into_iter().map(|(_, position, weight)| (position, weight))
+    order
+        .into_iter()
+        .map(|(_, position, weight)| (position, weight))
 }

@@ -1,4 +1,5 @@
-//! Round robin: each endpoint in turn, in an order of this client's own, so that clients do not walk in lock-step.
+//! Round robin: each endpoint in turn, in an order of this client's own, so that clients do not
+//! walk in lock-step.
 
 use super::super::endpoint_set::EndpointSet;
 use super::rotation::{Rotation, shuffled};

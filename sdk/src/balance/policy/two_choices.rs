@@ -1,4 +1,5 @@
-//! The power of two choices (Mitzenmacher 1996): two endpoints drawn by weight, to be compared by what a policy measures.
+//! The power of two choices (Mitzenmacher 1996): two endpoints drawn by weight, to be compared by
+//! what a policy measures.
 //!
 //! Used by least request and peak EWMA.
 
@@ -20,8 +21,8 @@ impl TwoChoices {
         Self(Draw::weighted(set))
     }
 
-    /// Draws two endpoints in random order, so that the first one may win ties; `better` names the one to call. Where only
-    /// one is allowed, that one is picked.
+    /// Draws two endpoints in random order, so that the first one may win ties; `better` names the
+    /// one to call. Where only one is allowed, that one is picked.
     #[inline]
     pub(super) fn pick(
         &self,
@@ -34,11 +35,15 @@ impl TwoChoices {
         match set.len().checked_sub(1)? {
             0 => {}
             others if context.is_unfiltered() && self.are_weights_equal() => {
-                // Draw the second by its distance from the first: drawing until they differ is a branch that the
-                // processor cannot predict.
+                // Draw the second by its distance from the first: drawing until they differ is a
+                // branch that the processor cannot predict.
                 let first = hash::below((random >> 32) as u32, others + 1);
                 let second = first + 1 + hash::below(random as u32, others);
-                let second = if second > others { second - others - 1 } else { second };
+                let second = if second > others {
+                    second - others - 1
+                } else {
+                    second
+                };
                 return Some(better(set.at(first), set.at(second)));
             }
             _ => {}
@@ -79,10 +84,15 @@ impl TwoChoices {
         first.or_else(|| context.first_allowed(set, request, hash::below(random as u32, set.len())))
     }
 
-    /// Returns the factors by which the load of each of two endpoints is multiplied to be compared per weight: the weight
-    /// of the other one. `None` when all weights are equal.
+    /// Returns the factors by which the load of each of two endpoints is multiplied to be compared
+    /// per weight: the weight of the other one. `None` when all weights are equal.
     #[inline]
-    pub(super) fn factors(&self, set: &EndpointSet, one: usize, other: usize) -> Option<(u32, u32)> {
+    pub(super) fn factors(
+        &self,
+        set: &EndpointSet,
+        one: usize,
+        other: usize,
+    ) -> Option<(u32, u32)> {
         (!self.are_weights_equal()).then(|| (set.weight_at(other), set.weight_at(one)))
     }
 

@@ -1,6 +1,7 @@
 //! Smooth weighted round robin: each endpoint in turn by weight, evenly interleaved.
 //!
-//! One slot of the round for each unit of an endpoint's share, spread as evenly as the shares allow.
+//! One slot of the round for each unit of an endpoint's share, spread as evenly as the shares
+//! allow.
 
 use super::super::endpoint_set::EndpointSet;
 use super::rotation::{Rotation, shuffled};
@@ -16,11 +17,16 @@ const SLOTS_FOR_LIGHT: u64 = 65_536;
 pub(super) fn weighted_round_robin(set: &EndpointSet, seed: u64) -> Option<Rotation> {
     let (positions, weights): (Vec<u32>, Vec<u32>) = shuffled(set, seed).unzip();
     let order = interleave(&shares(&weights), seed as u32);
-    Rotation::new(order.into_iter().map(|rank| positions[rank as usize]).collect())
+    Rotation::new(
+        order
+            .into_iter()
+            .map(|rank| positions[rank as usize])
+            .collect(),
+    )
 }
 
-/// Gives each weight its number of slots by largest remainder, exact to less than one slot. Where it is short enough, the
-/// round is the exact one: weights divided by their common divisor.
+/// Gives each weight its number of slots by largest remainder, exact to less than one slot. Where
+/// it is short enough, the round is the exact one: weights divided by their common divisor.
 fn shares(weights: &[u32]) -> Vec<u32> {
     let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
     let Some(lightest) = weights.iter().copied().filter(|weight| *weight > 0).min() else {
@@ -29,7 +35,10 @@ fn shares(weights: &[u32]) -> Vec<u32> {
     let divisor = u64::from(weights.iter().copied().fold(0, gcd).max(1));
     let usual = SLOTS_MIN.max(weights.len() as u64 * SLOTS_PER_ENDPOINT);
     if total / divisor <= usual {
-        return weights.iter().map(|w| (u64::from(*w) / divisor) as u32).collect();
+        return weights
+            .iter()
+            .map(|w| (u64::from(*w) / divisor) as u32)
+            .collect();
     }
     let for_light = total.div_ceil(u64::from(lightest)).min(SLOTS_FOR_LIGHT);
     let slots = usual.max(for_light);
@@ -40,8 +49,13 @@ fn shares(weights: &[u32]) -> Vec<u32> {
         let share = (exact / u128::from(total)) as u32;
         let remainder = (exact % u128::from(total)) as u64;
         shares.push(share);
-        // Endpoints that would get no slot come before all remainders; the bound of one slot still holds.
-        claims.push((share != 0 || *weight == 0, std::cmp::Reverse(remainder), rank));
+        // Endpoints that would get no slot come before all remainders; the bound of one slot still
+        // holds.
+        claims.push((
+            share != 0 || *weight == 0,
+            std::cmp::Reverse(remainder),
+            rank,
+        ));
     }
     let left = slots - shares.iter().map(|share| u64::from(*share)).sum::<u64>();
     claims.sort_unstable();
@@ -51,9 +65,9 @@ fn shares(weights: &[u32]) -> Vec<u32> {
     shares
 }
 
-/// Orders the slots: the j-th of k slots of an endpoint belongs at (j + phase) / k of the round. Phases step by the golden
-/// ratio, which keeps any number of them well apart, so that with weights 5, 1, 1 the two light endpoints are not
-/// neighbours.
+/// Orders the slots: the j-th of k slots of an endpoint belongs at (j + phase) / k of the round.
+/// Phases step by the golden ratio, which keeps any number of them well apart, so that with weights
+/// 5, 1, 1 the two light endpoints are not neighbours.
 fn interleave(shares: &[u32], seed: u32) -> Vec<u32> {
     let mut slots = Vec::with_capacity(shares.iter().map(|share| *share as usize).sum());
     for (rank, share) in (0u32..).zip(shares) {
@@ -114,7 +128,8 @@ mod tests {
             for (rank, share) in shares.iter().enumerate() {
                 let at: Vec<usize> = (0..order.len()).filter(|i| order[*i] as usize == rank).collect();
                 prop_assert_eq!(at.len(), *share as usize);
-                // Between two turns of one endpoint, each other one gets at most its share and one more.
+                // Between two turns of one endpoint, each other one gets at most its share and one
+                // more.
                 let due = slots / f64::from(*share);
                 for pair in at.windows(2) {
                     prop_assert!((pair[1] - pair[0]) as f64 <= due + shares.len() as f64);

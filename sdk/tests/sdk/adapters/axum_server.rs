@@ -1,4 +1,5 @@
-//! An axum server with a registration: it is registered with its real address, and drains without losing a call.
+//! An axum server with a registration: it is registered with its real address, and drains without
+//! losing a call.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +21,10 @@ use tokio::sync::Notify;
 use crate::adapters::backend::Frames;
 
 /// Keeps the paused clock from advancing on its own while the test waits for real sockets.
-struct FrozenClock(#[allow(dead_code, reason = "dropping the sender lets the clock advance again")] mpsc::Sender<()>);
+struct FrozenClock(
+    #[allow(dead_code, reason = "dropping the sender lets the clock advance again")]
+    mpsc::Sender<()>,
+);
 
 fn freeze_clock() -> FrozenClock {
     let (sender, receiver) = mpsc::channel::<()>();
@@ -44,7 +48,10 @@ async fn bind() -> (TcpListener, SocketAddr) {
 /// Sends a request, and reads until the server closes the connection.
 async fn get_text(address: SocketAddr, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: web\r\n{headers}\r\n").as_bytes()).await.unwrap();
+    stream
+        .write_all(format!("GET {path} HTTP/1.1\r\nhost: web\r\n{headers}\r\n").as_bytes())
+        .await
+        .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
     response
@@ -56,18 +63,41 @@ async fn load_probes_are_answered_without_being_told() {
     let client = registry.client().unwrap();
     let (listener, address) = bind().await;
     let router = Router::new().route("/slow", get(std::future::pending::<&str>));
-    let drain = Drain { settle: Duration::ZERO, grace: Duration::ZERO };
-    let serving = serve(listener, router).drain(drain).register(&client, Service::new("web")).start().await.unwrap();
-    let probed = |state: &State| state.instances().next().unwrap().instance.meta.get(PROBE_META).unwrap().parse();
+    let drain = Drain {
+        settle: Duration::ZERO,
+        grace: Duration::ZERO,
+    };
+    let serving = serve(listener, router)
+        .drain(drain)
+        .register(&client, Service::new("web"))
+        .start()
+        .await
+        .unwrap();
+    let probed = |state: &State| {
+        state
+            .instances()
+            .next()
+            .unwrap()
+            .instance
+            .meta
+            .get(PROBE_META)
+            .unwrap()
+            .parse()
+    };
     let port: u16 = registry.look(probed).unwrap();
     let in_flight = serving.in_flight();
     let slow = tokio::spawn(get_text(address, "/slow", ""));
     until(|| in_flight.count() == 1).await;
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    socket.send_to(&Packet::Ask { nonce: 7 }.bytes(), ("127.0.0.1", port)).await.unwrap();
+    socket
+        .send_to(&Packet::Ask { nonce: 7 }.bytes(), ("127.0.0.1", port))
+        .await
+        .unwrap();
     let mut bytes = [0; PACKET_LEN];
     socket.recv(&mut bytes).await.unwrap();
-    let Some(Packet::Reply { nonce: 7, load }) = Packet::read(&bytes) else { panic!("{bytes:?}") };
+    let Some(Packet::Reply { nonce: 7, load }) = Packet::read(&bytes) else {
+        panic!("{bytes:?}")
+    };
     assert_eq!(load.in_flight, 1);
     slow.abort();
     assert!(serving.drain().await.deregistered);
@@ -89,45 +119,92 @@ async fn a_drain_loses_no_call() {
             "slow"
         })
     };
-    let router = Router::new().route("/slow", slow).route("/fast", get(|| async { "fast" }));
-    let drain = Drain { settle: Duration::from_secs(10), grace: Duration::from_secs(600) };
-    let serving = serve(listener, router).drain(drain).register(&client, Service::new("web")).start().await.unwrap();
+    let router = Router::new()
+        .route("/slow", slow)
+        .route("/fast", get(|| async { "fast" }));
+    let drain = Drain {
+        settle: Duration::from_secs(10),
+        grace: Duration::from_secs(600),
+    };
+    let serving = serve(listener, router)
+        .drain(drain)
+        .register(&client, Service::new("web"))
+        .start()
+        .await
+        .unwrap();
 
     assert_eq!(serving.address(), address);
     registry.look(|state| {
         let instance = &state.instance(&id).unwrap().instance;
-        assert_eq!((&*instance.address, instance.port), ("127.0.0.1", address.port()));
+        assert_eq!(
+            (&*instance.address, instance.port),
+            ("127.0.0.1", address.port())
+        );
     });
     let close = "connection: close\r\n";
-    assert!(get_text(address, "/live", close).await.starts_with("HTTP/1.1 200"));
-    assert!(get_text(address, "/ready", close).await.ends_with("ready\n"));
+    assert!(
+        get_text(address, "/live", close)
+            .await
+            .starts_with("HTTP/1.1 200")
+    );
+    assert!(
+        get_text(address, "/ready", close)
+            .await
+            .ends_with("ready\n")
+    );
 
     let in_flight = serving.in_flight();
     let slow = tokio::spawn(get_text(address, "/slow", ""));
     until(|| in_flight.count() == 1).await;
-    assert_eq!(serving.registered().in_flight().count(), 1, "server and registration share one count");
+    assert_eq!(
+        serving.registered().in_flight().count(),
+        1,
+        "server and registration share one count"
+    );
     let draining = tokio::spawn(serving.drain());
-    until(|| registry.look(|state| state.instance(&id).unwrap().status() == CheckStatus::Critical)).await;
+    until(|| registry.look(|state| state.instance(&id).unwrap().status() == CheckStatus::Critical))
+        .await;
 
     // The instance settles: it still responds, and asks callers to close their connections.
     let fast = get_text(address, "/fast", "").await;
-    assert!(fast.contains("connection: close\r\n") && fast.ends_with("fast"), "{fast}");
+    assert!(
+        fast.contains("connection: close\r\n") && fast.ends_with("fast"),
+        "{fast}"
+    );
     let ready = get_text(address, "/ready", close).await;
-    assert!(ready.starts_with("HTTP/1.1 503") && ready.ends_with("leaving\n"), "{ready}");
+    assert!(
+        ready.starts_with("HTTP/1.1 503") && ready.ends_with("leaving\n"),
+        "{ready}"
+    );
 
     let mut passed = 0;
     while TcpStream::connect(address).await.is_ok() {
         tokio::time::advance(Duration::from_secs(1)).await;
         passed += 1;
-        assert!(passed < 30, "the server still accepts connections after it settled");
+        assert!(
+            passed < 30,
+            "the server still accepts connections after it settled"
+        );
     }
-    assert!(passed >= 10, "the server stopped accepting too early: {passed} s");
-    assert!(registry.has(&id) && !draining.is_finished(), "a request is in flight");
+    assert!(
+        passed >= 10,
+        "the server stopped accepting too early: {passed} s"
+    );
+    assert!(
+        registry.has(&id) && !draining.is_finished(),
+        "a request is in flight"
+    );
     gate.notify_one();
     let slow = slow.await.unwrap();
-    assert!(slow.contains("connection: close\r\n") && slow.ends_with("slow"), "{slow}");
+    assert!(
+        slow.contains("connection: close\r\n") && slow.ends_with("slow"),
+        "{slow}"
+    );
     let drained = draining.await.unwrap();
-    assert!(drained.finished && drained.deregistered && !registry.has(&id), "{drained:?}");
+    assert!(
+        drained.finished && drained.deregistered && !registry.has(&id),
+        "{drained:?}"
+    );
     client.shutdown().await;
 }
 
@@ -138,10 +215,17 @@ async fn a_partly_read_response_is_in_flight_until_it_is_dropped() {
     let client = registry.client().unwrap();
     let (listener, address) = bind().await;
     let router = Router::new().route("/", get(|| async { Body::new(Frames::endless(b"half")) }));
-    let serving = serve(listener, router).register(&client, Service::new("web")).start().await.unwrap();
+    let serving = serve(listener, router)
+        .register(&client, Service::new("web"))
+        .start()
+        .await
+        .unwrap();
     let in_flight = serving.in_flight();
     let mut stream = TcpStream::connect(address).await.unwrap();
-    stream.write_all(b"GET / HTTP/1.1\r\nhost: web\r\n\r\n").await.unwrap();
+    stream
+        .write_all(b"GET / HTTP/1.1\r\nhost: web\r\n\r\n")
+        .await
+        .unwrap();
     let mut start = [0; 16];
     stream.read_exact(&mut start).await.unwrap();
     assert_eq!(in_flight.count(), 1);
@@ -149,7 +233,10 @@ async fn a_partly_read_response_is_in_flight_until_it_is_dropped() {
     until(|| in_flight.count() == 0).await;
     drop(serving);
     client.shutdown().await;
-    assert!(registry.look(|state| state.instances().count() == 0), "a dropped server deregisters");
+    assert!(
+        registry.look(|state| state.instances().count() == 0),
+        "a dropped server deregisters"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -159,7 +246,10 @@ async fn a_stop_signal_during_the_registration_ends_the_server() {
     let client = registry.client().unwrap();
     let (listener, address) = bind().await;
     let serving = serve(listener, Router::new()).register(&client, Service::new("web"));
-    let drained = serving.run_until_drained(std::future::ready(())).await.unwrap();
+    let drained = serving
+        .run_until_drained(std::future::ready(()))
+        .await
+        .unwrap();
     assert!(drained.finished && !drained.deregistered);
     assert!(TcpStream::connect(address).await.is_err());
     registry.heal();
@@ -173,8 +263,15 @@ async fn a_refused_registration_ends_the_server() {
     let client = registry.client().unwrap();
     let (listener, address) = bind().await;
     let service = Service::new("web").address("0.0.0.0");
-    let error = serve(listener, Router::new()).register(&client, service).start().await.unwrap_err();
-    assert!(error.to_string().contains("Invalid service address"), "{error}");
+    let error = serve(listener, Router::new())
+        .register(&client, service)
+        .start()
+        .await
+        .unwrap_err();
+    assert!(
+        error.to_string().contains("Invalid service address"),
+        "{error}"
+    );
     while TcpStream::connect(address).await.is_ok() {
         tokio::task::yield_now().await;
     }
@@ -188,14 +285,39 @@ async fn a_critical_instance_is_not_ready() {
     let client = registry.client().unwrap();
     let (listener, address) = bind().await;
     let server = serve(listener, Router::new()).probes("/healthz", "/readyz");
-    let serving = server.register(&client, Service::new("web")).start().await.unwrap();
+    let serving = server
+        .register(&client, Service::new("web"))
+        .start()
+        .await
+        .unwrap();
     let close = "connection: close\r\n";
-    assert!(get_text(address, "/readyz", close).await.starts_with("HTTP/1.1 200"));
-    serving.registered().set_status(CheckStatus::Critical, "no database");
-    serving.registered().wait_for(|standing| standing.status == Some(CheckStatus::Critical)).await;
-    assert!(get_text(address, "/readyz", close).await.starts_with("HTTP/1.1 503"));
-    assert!(get_text(address, "/healthz", close).await.starts_with("HTTP/1.1 200"));
-    assert!(get_text(address, "/ready", close).await.starts_with("HTTP/1.1 404"));
+    assert!(
+        get_text(address, "/readyz", close)
+            .await
+            .starts_with("HTTP/1.1 200")
+    );
+    serving
+        .registered()
+        .set_status(CheckStatus::Critical, "no database");
+    serving
+        .registered()
+        .wait_for(|standing| standing.status == Some(CheckStatus::Critical))
+        .await;
+    assert!(
+        get_text(address, "/readyz", close)
+            .await
+            .starts_with("HTTP/1.1 503")
+    );
+    assert!(
+        get_text(address, "/healthz", close)
+            .await
+            .starts_with("HTTP/1.1 200")
+    );
+    assert!(
+        get_text(address, "/ready", close)
+            .await
+            .starts_with("HTTP/1.1 404")
+    );
     drop(serving);
     client.shutdown().await;
 }

@@ -29,15 +29,27 @@ pub struct Frames {
 
 impl Frames {
     pub fn data(text: &'static str) -> Self {
-        Self { frames: vec![Frame::data(Bytes::from_static(text.as_bytes()))], endless: false }
+        Self {
+            frames: vec![Frame::data(Bytes::from_static(text.as_bytes()))],
+            endless: false,
+        }
     }
 
     pub fn endless(bytes: &'static [u8]) -> Self {
-        Self { frames: vec![Frame::data(Bytes::from_static(bytes))], endless: true }
+        Self {
+            frames: vec![Frame::data(Bytes::from_static(bytes))],
+            endless: true,
+        }
     }
 
     pub fn with_trailers(bytes: &'static [u8], trailers: HeaderMap) -> Self {
-        Self { frames: vec![Frame::trailers(trailers), Frame::data(Bytes::from_static(bytes))], endless: false }
+        Self {
+            frames: vec![
+                Frame::trailers(trailers),
+                Frame::data(Bytes::from_static(bytes)),
+            ],
+            endless: false,
+        }
     }
 }
 
@@ -45,7 +57,10 @@ impl Body for Frames {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match self.frames.pop() {
             Some(frame) => Poll::Ready(Some(Ok(frame))),
             None if self.endless => Poll::Pending,
@@ -97,16 +112,27 @@ pub async fn server(
 /// Starts a server that responds with the method, path and host of the request.
 pub async fn echo() -> (SocketAddr, Received) {
     server(|request| {
-        let host = request.headers().get("host").map(|host| host.to_str().unwrap().to_owned()).unwrap_or_default();
+        let host = request
+            .headers()
+            .get("host")
+            .map(|host| host.to_str().unwrap().to_owned())
+            .unwrap_or_default();
         let text = format!("{} {} {host}", request.method(), request.uri().path());
-        Response::new(Frames { frames: vec![Frame::data(text.into())], endless: false })
+        Response::new(Frames {
+            frames: vec![Frame::data(text.into())],
+            endless: false,
+        })
     })
     .await
 }
 
 /// Returns an address on which nothing listens.
 pub async fn closed_port() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+    TcpListener::bind("127.0.0.1:0")
+        .await
+        .unwrap()
+        .local_addr()
+        .unwrap()
 }
 
 /// Returns a catalog that lists the addresses as `users`.
@@ -118,17 +144,31 @@ pub fn catalog(addresses: &[SocketAddr]) -> Catalog {
 
 pub fn endpoints(addresses: &[SocketAddr]) -> Vec<Endpoint> {
     let endpoint = |(at, address): (usize, &SocketAddr)| {
-        Endpoint::new(&format!("users-{at}"), &address.ip().to_string(), address.port())
+        Endpoint::new(
+            &format!("users-{at}"),
+            &address.ip().to_string(),
+            address.port(),
+        )
     };
     addresses.iter().enumerate().map(endpoint).collect()
 }
 
 pub fn in_flight(balancer: &Balancer) -> u64 {
-    balancer.snapshot().members().iter().map(|member| member.stats().in_flight()).sum()
+    balancer
+        .snapshot()
+        .members()
+        .iter()
+        .map(|member| member.stats().in_flight())
+        .sum()
 }
 
 pub fn failures(balancer: &Balancer) -> u64 {
-    balancer.snapshot().members().iter().map(|member| member.stats().failures()).sum()
+    balancer
+        .snapshot()
+        .members()
+        .iter()
+        .map(|member| member.stats().failures())
+        .sum()
 }
 
 /// Waits until the state is as wanted.
@@ -138,5 +178,7 @@ pub async fn until(wanted: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), poll).await.expect("the state is reached");
+    tokio::time::timeout(Duration::from_secs(30), poll)
+        .await
+        .expect("the state is reached");
 }

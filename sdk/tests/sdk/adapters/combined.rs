@@ -32,7 +32,8 @@ fn in_memory() -> (HttpSettings, MemoryListener) {
     (settings, listener)
 }
 
-/// Starts instances that respond after `wait` with the dialed port as a header, and never end the body.
+/// Starts instances that respond after `wait` with the dialed port as a header, and never end the
+/// body.
 fn instances(wait: Duration) -> HttpSettings {
     let (settings, mut listener) = in_memory();
     tokio::spawn(async move {
@@ -40,10 +41,19 @@ fn instances(wait: Duration) -> HttpSettings {
             let port: u16 = authority.rsplit(':').next().unwrap().parse().unwrap();
             let service = hyper::service::service_fn(move |_| async move {
                 sleep(wait).await;
-                Ok::<_, Infallible>(Response::builder().header("port", port).body(Frames::endless(b"half")).unwrap())
+                Ok::<_, Infallible>(
+                    Response::builder()
+                        .header("port", port)
+                        .body(Frames::endless(b"half"))
+                        .unwrap(),
+                )
             });
             let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-            tokio::spawn(builder.serve_connection(TokioIo::new(stream), service).into_owned());
+            tokio::spawn(
+                builder
+                    .serve_connection(TokioIo::new(stream), service)
+                    .into_owned(),
+            );
         }
     });
     settings
@@ -63,37 +73,65 @@ fn redirect(registry: &Registry) {
 }
 
 fn web(client: &callboard::Client, settings: HttpSettings) -> HttpService<String> {
-    client.http_with("web", Policy::default(), settings, Arc::default()).unwrap()
+    client
+        .http_with("web", Policy::default(), settings, Arc::default())
+        .unwrap()
 }
 
-async fn grpc(client: &callboard::Client, settings: HttpSettings, limit: Option<&str>) -> Result<String, tonic::Code> {
-    let channel = Channel::with(client.balancer("web", Policy::default()).unwrap(), settings, Arc::default());
+async fn grpc(
+    client: &callboard::Client,
+    settings: HttpSettings,
+    limit: Option<&str>,
+) -> Result<String, tonic::Code> {
+    let channel = Channel::with(
+        client.balancer("web", Policy::default()).unwrap(),
+        settings,
+        Arc::default(),
+    );
     let mut request = Request::post("/a.B/C").header("content-type", "application/grpc");
     if let Some(limit) = limit {
         request = request.header("grpc-timeout", limit);
     }
-    let response = channel.oneshot(request.body(tonic::body::Body::empty()).unwrap()).await;
-    Ok(response.map_err(|status| status.code())?.headers()["port"].to_str().unwrap().to_owned())
+    let response = channel
+        .oneshot(request.body(tonic::body::Body::empty()).unwrap())
+        .await;
+    Ok(response.map_err(|status| status.code())?.headers()["port"]
+        .to_str()
+        .unwrap()
+        .to_owned())
 }
 
 fn middleware(balance: Balance) -> ClientWithMiddleware {
-    ClientBuilder::new(reqwest::Client::new()).with(balance).build()
+    ClientBuilder::new(reqwest::Client::new())
+        .with(balance)
+        .build()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_grpc_call_has_the_time_of_its_deadline() {
     let (registry, settings) = (registry(), instances(Duration::from_secs(50)));
     let client = registry.client().unwrap();
-    assert_eq!(grpc(&client, settings.clone(), Some("1M")).await.unwrap(), "1");
+    assert_eq!(
+        grpc(&client, settings.clone(), Some("1M")).await.unwrap(),
+        "1"
+    );
     assert_eq!(grpc(&client, settings.clone(), None).await.unwrap(), "1");
-    assert_eq!(grpc(&client, settings, Some("40S")).await, Err(tonic::Code::DeadlineExceeded));
+    assert_eq!(
+        grpc(&client, settings, Some("40S")).await,
+        Err(tonic::Code::DeadlineExceeded)
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_channel_with_settings_follows_the_rules() {
     let registry = registry();
     redirect(&registry);
-    assert_eq!(grpc(&registry.client().unwrap(), instances(Duration::ZERO), None).await.unwrap(), "2");
+    assert_eq!(
+        grpc(&registry.client().unwrap(), instances(Duration::ZERO), None)
+            .await
+            .unwrap(),
+        "2"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,18 +143,27 @@ async fn a_quiet_grpc_stream_pings_at_most_every_five_minutes() {
     let (_, mut stream) = listener.accept().await.unwrap();
     stream.read_exact(&mut [0; 24]).await.unwrap();
     // An empty SETTINGS frame.
-    stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
+    stream
+        .write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0])
+        .await
+        .unwrap();
     let mut pings = vec![tokio::time::Instant::now()];
     while pings.len() < 4 {
         let mut head = [0; 9];
-        timeout(MINUTE * 10, stream.read_exact(&mut head)).await.expect("a ping").unwrap();
+        timeout(MINUTE * 10, stream.read_exact(&mut head))
+            .await
+            .expect("a ping")
+            .unwrap();
         let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
         stream.read_exact(&mut payload).await.unwrap();
         if head[3] == PING {
             assert!(pings.last().unwrap().elapsed() > MINUTE * 5);
             pings.push(tokio::time::Instant::now());
             head[4] = 1;
-            stream.write_all(&[&head[..], &payload].concat()).await.unwrap();
+            stream
+                .write_all(&[&head[..], &payload].concat())
+                .await
+                .unwrap();
         }
     }
 }
@@ -125,11 +172,16 @@ async fn a_quiet_grpc_stream_pings_at_most_every_five_minutes() {
 async fn the_timeout_of_a_route_replaces_the_general_one() {
     let registry = registry();
     let route = json!({"Match": {"HTTP": {"PathPrefix": "/poll"}}, "Destination": {"RequestTimeout": "5m"}});
-    registry.change(|state| state.put_config(json!({"Kind": "service-router", "Name": "web", "Routes": [route]})));
+    registry.change(|state| {
+        state.put_config(json!({"Kind": "service-router", "Name": "web", "Routes": [route]}))
+    });
     let client = registry.client().unwrap();
     let web = web(&client, instances(MINUTE * 2));
     web.get("/poll").await.unwrap();
-    assert_eq!(web.get("/").await.unwrap_err().reason, callboard::call::Reason::Timeout);
+    assert_eq!(
+        web.get("/").await.unwrap_err().reason,
+        callboard::call::Reason::Timeout
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,12 +192,23 @@ async fn a_stalled_body_ends_with_the_call_timeout() {
         let client = registry.client().unwrap();
         let web = web(&client, settings);
         let body = web.get("/").await.unwrap().into_body();
-        let error = timeout(Duration::from_secs(3), body.collect()).await.unwrap().unwrap_err();
+        let error = timeout(Duration::from_secs(3), body.collect())
+            .await
+            .unwrap()
+            .unwrap_err();
         assert_eq!(
-            error.source().unwrap().downcast_ref::<std::io::Error>().unwrap().kind(),
+            error
+                .source()
+                .unwrap()
+                .downcast_ref::<std::io::Error>()
+                .unwrap()
+                .kind(),
             std::io::ErrorKind::TimedOut
         );
-        assert_eq!((failures(web.balancer()), in_flight(web.balancer())), (1, 0));
+        assert_eq!(
+            (failures(web.balancer()), in_flight(web.balancer())),
+            (1, 0)
+        );
     }
 }
 
@@ -174,7 +237,12 @@ async fn no_call_ignores_the_rules_when_the_registry_starts_late() {
         web.get("/").await.unwrap_err();
         sleep(MINUTE * outage).await;
         registry.heal();
-        client.watch("web").unwrap().ready(1, MINUTE * 10).await.unwrap();
+        client
+            .watch("web")
+            .unwrap()
+            .ready(1, MINUTE * 10)
+            .await
+            .unwrap();
         assert_eq!(web.get("/").await.unwrap().headers()["port"], "2");
     }
 }
@@ -182,9 +250,18 @@ async fn no_call_ignores_the_rules_when_the_registry_starts_late() {
 #[tokio::test]
 async fn reqwest_skips_a_silent_host() {
     let silent = SilentHost::start();
-    let client = middleware(Balance::new(&catalog(&[echo().await.0, silent.address, echo().await.0])));
-    let calls: tokio::task::JoinSet<_> = (0..24).map(|_| client.post("http://users/").body("pay").send()).collect();
-    for response in timeout(MINUTE / 3, calls.join_all()).await.expect("no call hangs") {
+    let client = middleware(Balance::new(&catalog(&[
+        echo().await.0,
+        silent.address,
+        echo().await.0,
+    ])));
+    let calls: tokio::task::JoinSet<_> = (0..24)
+        .map(|_| client.post("http://users/").body("pay").send())
+        .collect();
+    for response in timeout(MINUTE / 3, calls.join_all())
+        .await
+        .expect("no call hangs")
+    {
         assert_eq!(response.unwrap().status(), 200);
     }
 }
@@ -193,17 +270,33 @@ async fn reqwest_skips_a_silent_host() {
 async fn reqwest_passes_deadlines_on_and_keeps_them() {
     let (address, _) = server(|request| {
         let mut response = Response::new(Frames::endless(b"half"));
-        response.headers_mut().extend(request.into_parts().0.headers);
+        response
+            .headers_mut()
+            .extend(request.into_parts().0.headers);
         response
     })
     .await;
     let client = middleware(Balance::new(&catalog(&[address])));
-    let own = client.get("http://users/").timeout(MINUTE).send().await.unwrap();
-    let inherited = Deadline::after(MINUTE).scope(client.get("http://users/").send()).await.unwrap();
+    let own = client
+        .get("http://users/")
+        .timeout(MINUTE)
+        .send()
+        .await
+        .unwrap();
+    let inherited = Deadline::after(MINUTE)
+        .scope(client.get("http://users/").send())
+        .await
+        .unwrap();
     tokio::time::pause();
     for response in [own, inherited] {
         assert!(response.headers().contains_key("callboard-timeout-ms"));
-        assert!(timeout(MINUTE * 2, response.bytes()).await.unwrap().unwrap_err().is_timeout());
+        assert!(
+            timeout(MINUTE * 2, response.bytes())
+                .await
+                .unwrap()
+                .unwrap_err()
+                .is_timeout()
+        );
     }
 }
 
@@ -212,21 +305,66 @@ async fn reqwest_applies_no_proxy_to_the_name_of_the_service() {
     if std::env::var("NO_PROXY").as_deref() != Ok(".consul") {
         let proxy = format!("http://{}", closed_port().await);
         let mut child = callboard_tests::binaries::this_test();
-        child.envs([("HTTP_PROXY", &*proxy), ("http_proxy", &proxy), ("NO_PROXY", ".consul"), ("no_proxy", ".consul")]);
+        child.envs([
+            ("HTTP_PROXY", &*proxy),
+            ("http_proxy", &proxy),
+            ("NO_PROXY", ".consul"),
+            ("no_proxy", ".consul"),
+        ]);
         assert!(callboard_tests::process::succeed(&mut child).contains("1 passed"));
         return;
     }
     let balance = Balance::new(&catalog(&[echo().await.0]));
-    let refusal = middleware(balance.clone()).get("http://users.service.consul/").send().await.unwrap_err();
-    assert!(refusal.to_string().contains("no_proxy: names the service but not its address 127.0.0.1"), "{refusal}");
-    let client = middleware(balance.direct_client(reqwest::Client::builder().no_proxy().build().unwrap()));
-    assert_eq!(client.get("http://users.service.consul/").send().await.unwrap().status(), 200);
-    client.get("http://users/").send().await.expect_err("this name goes to the proxy, which is down");
+    let refusal = middleware(balance.clone())
+        .get("http://users.service.consul/")
+        .send()
+        .await
+        .unwrap_err();
+    assert!(
+        refusal
+            .to_string()
+            .contains("no_proxy: names the service but not its address 127.0.0.1"),
+        "{refusal}"
+    );
+    let client =
+        middleware(balance.direct_client(reqwest::Client::builder().no_proxy().build().unwrap()));
+    assert_eq!(
+        client
+            .get("http://users.service.consul/")
+            .send()
+            .await
+            .unwrap()
+            .status(),
+        200
+    );
+    client
+        .get("http://users/")
+        .send()
+        .await
+        .expect_err("this name goes to the proxy, which is down");
 }
 
 #[tokio::test]
 async fn the_host_header_has_no_password_and_no_path() {
-    let users = HttpService::<String>::new(catalog(&[echo().await.0]).balancer("users", Policy::default()));
-    assert_eq!(users.get("http://u:p@b/").await.unwrap().into_body().text().await.unwrap(), "GET / b");
-    assert!(users.get("index.html").await.unwrap_err().to_string().contains("does not begin with a slash"));
+    let users =
+        HttpService::<String>::new(catalog(&[echo().await.0]).balancer("users", Policy::default()));
+    assert_eq!(
+        users
+            .get("http://u:p@b/")
+            .await
+            .unwrap()
+            .into_body()
+            .text()
+            .await
+            .unwrap(),
+        "GET / b"
+    );
+    assert!(
+        users
+            .get("index.html")
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("does not begin with a slash")
+    );
 }

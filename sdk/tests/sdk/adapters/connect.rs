@@ -30,7 +30,8 @@ async fn echo_bytes() -> std::net::SocketAddr {
 
 #[tokio::test]
 async fn a_stream_is_in_flight_until_it_is_dropped() {
-    let balancer = catalog(&[closed_port().await, echo_bytes().await]).balancer("users", Policy::RoundRobin);
+    let balancer =
+        catalog(&[closed_port().await, echo_bytes().await]).balancer("users", Policy::RoundRobin);
     let connector = Connector::new(balancer.clone());
     for _ in 0..6 {
         let mut stream = connector.connect(&PickRequest::any()).await.unwrap();
@@ -41,7 +42,11 @@ async fn a_stream_is_in_flight_until_it_is_dropped() {
         drop(stream);
         assert_eq!(in_flight(&balancer), 0);
     }
-    assert_eq!(failures(&balancer), 1, "one failure, then the endpoint is ejected");
+    assert_eq!(
+        failures(&balancer),
+        1,
+        "one failure, then the endpoint is ejected"
+    );
 }
 
 #[tokio::test]
@@ -57,7 +62,10 @@ async fn a_stream_that_closes_before_the_first_byte_is_a_failure() {
     let mut all = Vec::new();
     stream.read_to_end(&mut all).await.unwrap();
     assert_eq!((all.as_slice(), failures(&balancer)), (b"a".as_slice(), 1));
-    drop((stream, connector.connect(&PickRequest::any()).await.unwrap()));
+    drop((
+        stream,
+        connector.connect(&PickRequest::any()).await.unwrap(),
+    ));
     let stats = balancer.snapshot();
     assert_eq!(
         stats.members().first().unwrap().stats().abandoned(),
@@ -68,23 +76,41 @@ async fn a_stream_that_closes_before_the_first_byte_is_a_failure() {
 
 #[tokio::test]
 async fn an_error_lists_all_attempts_and_retries_need_budget() {
-    let balancer = catalog(&[closed_port().await, closed_port().await]).balancer("users", Policy::RoundRobin);
-    let error = Connector::new(balancer.clone()).connect(&PickRequest::any()).await.unwrap_err();
-    assert_eq!((error.reason, error.attempts.len(), error.is_unsent()), (Reason::Connect, 2, true));
+    let balancer =
+        catalog(&[closed_port().await, closed_port().await]).balancer("users", Policy::RoundRobin);
+    let error = Connector::new(balancer.clone())
+        .connect(&PickRequest::any())
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (error.reason, error.attempts.len(), error.is_unsent()),
+        (Reason::Connect, 2, true)
+    );
     let budget = Arc::new(RetryBudget::new(0.0, 0));
-    let error =
-        Connector::with(balancer, ConnectSettings::default(), budget).connect(&PickRequest::any()).await.unwrap_err();
+    let error = Connector::with(balancer, ConnectSettings::default(), budget)
+        .connect(&PickRequest::any())
+        .await
+        .unwrap_err();
     assert!(error.budget_spent && error.attempts.len() == 1);
-    let error = Connector::new(catalog(&[]).balancer("users", Policy::RoundRobin)).connect(&PickRequest::any()).await;
+    let error = Connector::new(catalog(&[]).balancer("users", Policy::RoundRobin))
+        .connect(&PickRequest::any())
+        .await;
     assert_eq!(error.unwrap_err().reason, Reason::NoEndpoint);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_ends_after_the_grace_unless_its_instance_returns() {
     let (dialer, _listener) = callboard::http::memory();
-    let settings = ConnectSettings { dialer: callboard::http::Dialer::Memory(dialer), ..ConnectSettings::default() };
+    let settings = ConnectSettings {
+        dialer: callboard::http::Dialer::Memory(dialer),
+        ..ConnectSettings::default()
+    };
     let catalog = catalog(&[([127, 0, 0, 1], 1).into()]);
-    let connector = Connector::with(catalog.balancer("users", Policy::RoundRobin), settings, Arc::default());
+    let connector = Connector::with(
+        catalog.balancer("users", Policy::RoundRobin),
+        settings,
+        Arc::default(),
+    );
     let connect = async || connector.connect(&PickRequest::any()).await.unwrap();
     let (mut idle, mut reading, mut writing) = (connect().await, connect().await, connect().await);
     let blocked = [
@@ -97,9 +123,15 @@ async fn a_stream_ends_after_the_grace_unless_its_instance_returns() {
         idle.write_all(b"a").await.unwrap();
     }
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert_eq!(idle.write_all(b"a").await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+    assert_eq!(
+        idle.write_all(b"a").await.unwrap_err().kind(),
+        std::io::ErrorKind::ConnectionReset
+    );
     for task in blocked {
         assert!(task.is_finished());
-        assert_eq!(task.await.unwrap().kind(), std::io::ErrorKind::ConnectionReset);
+        assert_eq!(
+            task.await.unwrap().kind(),
+            std::io::ErrorKind::ConnectionReset
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The first call of a fresh process: every adapter waits for the registry's first response, follows the registry's rules,
-//! and fails with the true reason.
+//! The first call of a fresh process: every adapter waits for the registry's first response,
+//! follows the registry's rules, and fails with the true reason.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,13 +16,18 @@ use crate::adapters::backend::echo;
 /// How long the registry takes for its first response.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// A registry that responds late and lists a server as `users`, and `old`, which is redirected to it.
+/// A registry that responds late and lists a server as `users`, and `old`, which is redirected to
+/// it.
 async fn registry() -> (Registry, SocketAddr) {
     let (registry, (address, _)) = (Registry::start(), echo().await);
     registry.add("users", "users-1", address.port());
-    let redirect = r#"{"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "users"}}"#;
+    let redirect =
+        r#"{"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "users"}}"#;
     let client = registry.client().unwrap();
-    let stored = client.request(http::Method::PUT, "/v1/config", redirect).await.unwrap();
+    let stored = client
+        .request(http::Method::PUT, "/v1/config", redirect)
+        .await
+        .unwrap();
     assert!(stored.status.is_success(), "{stored:?}");
     client.shutdown().await;
     registry.fault("", "/v1/health", Fault::Slow(SLOW));
@@ -32,9 +37,23 @@ async fn registry() -> (Registry, SocketAddr) {
 
 /// Calls a service with a new client, as the first call of a process does.
 async fn by_http(client: &Client, service: &str) -> String {
-    let calls = client.http::<Empty<Bytes>>(service, Policy::default()).unwrap();
-    let response = calls.send(http::Request::get("/a").body(Empty::new()).unwrap()).await.unwrap();
-    String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+    let calls = client
+        .http::<Empty<Bytes>>(service, Policy::default())
+        .unwrap();
+    let response = calls
+        .send(http::Request::get("/a").body(Empty::new()).unwrap())
+        .await
+        .unwrap();
+    String::from_utf8(
+        response
+            .into_body()
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes()
+            .to_vec(),
+    )
+    .unwrap()
 }
 
 async fn by_tcp(client: &Client, service: &str) -> String {
@@ -48,29 +67,53 @@ async fn by_hyper(client: &Client, service: &str) -> String {
     let connector = callboard::hyper::Connector::new(client);
     let hyper = hyper_util::client::legacy::Client::builder(hyper_util::rt::TokioExecutor::new());
     let hyper: hyper_util::client::legacy::Client<_, Empty<Bytes>> = hyper.build(connector);
-    let response = hyper.get(format!("http://{service}/a").parse().unwrap()).await.unwrap();
-    String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+    let response = hyper
+        .get(format!("http://{service}/a").parse().unwrap())
+        .await
+        .unwrap();
+    String::from_utf8(
+        response
+            .into_body()
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes()
+            .to_vec(),
+    )
+    .unwrap()
 }
 
 #[cfg(feature = "reqwest")]
 async fn by_reqwest(client: &Client, service: &str) -> String {
     let balance = callboard::reqwest::Balance::new(client);
-    let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new()).with(balance).build();
-    web.get(format!("http://{service}/a")).send().await.unwrap().text().await.unwrap()
+    let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new())
+        .with(balance)
+        .build();
+    web.get(format!("http://{service}/a"))
+        .send()
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap()
 }
 
 #[cfg(feature = "tower")]
 async fn by_tower(client: &Client, service: &str) -> String {
     use tower::{Layer, ServiceExt, service_fn};
 
-    let maker = service_fn(async |endpoint: std::sync::Arc<callboard::endpoint::Endpoint>| {
-        let id = endpoint.id().to_owned();
-        Ok::<_, std::io::Error>(service_fn(move |path| {
-            std::future::ready(Ok::<_, std::io::Error>(format!("{path} {id}")))
-        }))
-    });
+    let maker = service_fn(
+        async |endpoint: std::sync::Arc<callboard::endpoint::Endpoint>| {
+            let id = endpoint.id().to_owned();
+            Ok::<_, std::io::Error>(service_fn(move |path| {
+                std::future::ready(Ok::<_, std::io::Error>(format!("{path} {id}")))
+            }))
+        },
+    );
     let balancer = client.balancer(service, Policy::default()).unwrap();
-    let calls = callboard::tower::BalanceLayer::new(balancer).follow_rules(client).layer(maker);
+    let calls = callboard::tower::BalanceLayer::new(balancer)
+        .follow_rules(client)
+        .layer(maker);
     calls.oneshot("GET /a").await.unwrap()
 }
 
@@ -107,8 +150,20 @@ async fn the_resolver_for_reqwest_waits() {
     let (registry, _) = registry().await;
     let client = registry.client().unwrap();
     let resolver = callboard::reqwest::Resolver::new(&client);
-    let web = reqwest::Client::builder().dns_resolver(resolver).build().unwrap();
-    assert!(web.get("http://users/a").send().await.unwrap().text().await.unwrap().starts_with("GET /a"));
+    let web = reqwest::Client::builder()
+        .dns_resolver(resolver)
+        .build()
+        .unwrap();
+    assert!(
+        web.get("http://users/a")
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap()
+            .starts_with("GET /a")
+    );
     client.shutdown().await;
 }
 
@@ -120,10 +175,15 @@ async fn the_channel_for_tonic_waits_and_follows_rules() {
         let client = registry.client().unwrap();
         let channel = callboard::tonic::Channel::of(&client, service, Policy::default()).unwrap();
         let mut health = tonic_health::pb::health_client::HealthClient::new(channel);
-        let request = tonic_health::pb::HealthCheckRequest { service: String::new() };
+        let request = tonic_health::pb::HealthCheckRequest {
+            service: String::new(),
+        };
         // The server responds, but does not speak gRPC.
         let status = health.check(request).await.unwrap_err();
-        assert!(!status.message().contains("no endpoint"), "{service}: {status}");
+        assert!(
+            !status.message().contains("no endpoint"),
+            "{service}: {status}"
+        );
         client.shutdown().await;
     }
 }
@@ -145,17 +205,34 @@ async fn an_error_says_why_there_is_no_endpoint() {
     let registry = Registry::start();
     registry.add("critical", "critical-1", 1);
     registry.set_status("critical-1", callboard::CheckStatus::Critical, "broken");
-    let client = registry.builder().discover_timeout(Duration::from_secs(3)).build().unwrap();
-    let error = async |client: &Client, service: &str| client.connect(service).await.unwrap_err().to_string();
+    let client = registry
+        .builder()
+        .discover_timeout(Duration::from_secs(3))
+        .build()
+        .unwrap();
+    let error = async |client: &Client, service: &str| {
+        client.connect(service).await.unwrap_err().to_string()
+    };
     let unknown = error(&client, "unknown").await;
     assert!(unknown.contains("lists no instance"), "{unknown}");
     let critical = error(&client, "critical").await;
-    assert!(critical.contains("none of its 1 instances is passing"), "{critical}");
+    assert!(
+        critical.contains("none of its 1 instances is passing"),
+        "{critical}"
+    );
     registry.fault("", "/", Fault::Status(500, "No cluster leader"));
     let before = tokio::time::Instant::now();
     let silent = error(&client, "users").await;
-    assert!(silent.contains("no response from the registry for 3") && silent.contains("No cluster leader"), "{silent}");
-    assert!(before.elapsed() < Duration::from_secs(4), "{:?}", before.elapsed());
+    assert!(
+        silent.contains("no response from the registry for 3")
+            && silent.contains("No cluster leader"),
+        "{silent}"
+    );
+    assert!(
+        before.elapsed() < Duration::from_secs(4),
+        "{:?}",
+        before.elapsed()
+    );
     client.shutdown().await;
 }
 
@@ -164,10 +241,21 @@ async fn what_a_watch_learnt_stays_for_a_while() {
     let registry = Registry::start();
     registry.add("users", "users-1", 1);
     let client = registry.client().unwrap();
-    client.watch("users").unwrap().ready(1, Duration::from_secs(10)).await.unwrap();
+    client
+        .watch("users")
+        .unwrap()
+        .ready(1, Duration::from_secs(10))
+        .await
+        .unwrap();
     registry.fault("", "/v1/health", Fault::Hang);
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert!(client.balancer("users", Policy::default()).unwrap().pick(&PickRequest::any()).is_ok());
+    assert!(
+        client
+            .balancer("users", Policy::default())
+            .unwrap()
+            .pick(&PickRequest::any())
+            .is_ok()
+    );
     client.forget("users");
     client.watch("other").unwrap();
     assert_eq!(client.watches().len(), 1);

@@ -8,7 +8,9 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 
-use crate::adapters::backend::{Frames, catalog, closed_port, echo, failures, in_flight, server, until};
+use crate::adapters::backend::{
+    Frames, catalog, closed_port, echo, failures, in_flight, server, until,
+};
 
 type HyperClient = Client<Connector, Empty<Bytes>>;
 
@@ -21,7 +23,11 @@ async fn the_host_is_the_service_and_refused_connections_are_retried() {
     let (address, received) = echo().await;
     let catalog = catalog(&[closed_port().await, address]);
     let client = client(Directory::from(&catalog).settings(Policy::RoundRobin));
-    for uri in ["http://users/a", "http://users:1/a", "http://users.service.consul/a"] {
+    for uri in [
+        "http://users/a",
+        "http://users:1/a",
+        "http://users.service.consul/a",
+    ] {
         for _ in 0..3 {
             let response = client.get(uri.parse().unwrap()).await.unwrap();
             let text = response.into_body().collect().await.unwrap().to_bytes();
@@ -51,11 +57,20 @@ async fn dropping_a_partly_read_response_closes_its_connection() {
 async fn a_host_that_is_not_a_service_is_refused_and_not_stored() {
     let catalog = catalog(&[]);
     let client = client(&catalog);
-    let error = client.get("http://127.0.0.1:1/".parse().unwrap()).await.unwrap_err();
+    let error = client
+        .get("http://127.0.0.1:1/".parse().unwrap())
+        .await
+        .unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();
     assert!(cause.contains("not a service"), "{cause}");
-    let error = client.get("http://unknown/".parse().unwrap()).await.unwrap_err();
+    let error = client
+        .get("http://unknown/".parse().unwrap())
+        .await
+        .unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();
-    assert!(cause.contains("calling unknown: no endpoint available; 0 endpoints known"), "{cause}");
+    assert!(
+        cause.contains("calling unknown: no endpoint available; 0 endpoints known"),
+        "{cause}"
+    );
     assert_eq!(format!("{catalog:?}"), r#"["users"]"#);
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use callboard::balance::{PickRequest, Policy};
 use callboard::endpoint::{Health, Outcome};
 use callboard::metrics::{
-    ABANDONED, CALL_DURATION, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT, OUTCOMES_FAILED, PICKS,
-    RESPONSES, RETRIES, Reporter, SNAPSHOT_AGE, TRIES_FAILED,
+    ABANDONED, CALL_DURATION, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT,
+    OUTCOMES_FAILED, PICKS, RESPONSES, RETRIES, Reporter, SNAPSHOT_AGE, TRIES_FAILED,
 };
 use callboard::tower::HttpService;
 use http::Request;
@@ -27,13 +27,19 @@ struct Recorded(Mutex<BTreeMap<String, Arc<AtomicU64>>>);
 
 impl Recorded {
     fn cell(&self, key: &Key) -> Arc<AtomicU64> {
-        let labels: Vec<String> = key.labels().map(|label| format!("{}={}", label.key(), label.value())).collect();
+        let labels: Vec<String> = key
+            .labels()
+            .map(|label| format!("{}={}", label.key(), label.value()))
+            .collect();
         let name = format!("{}{{{}}}", key.name(), labels.join(","));
         Arc::clone(self.0.lock().entry(name).or_default())
     }
 
     fn count(&self, name: &str, labels: &str) -> u64 {
-        self.0.lock().get(&format!("{name}{{{labels}}}")).map_or(0, |cell| cell.load(SeqCst))
+        self.0
+            .lock()
+            .get(&format!("{name}{{{labels}}}"))
+            .map_or(0, |cell| cell.load(SeqCst))
     }
 
     fn gauge(&self, name: &str, labels: &str) -> f64 {
@@ -76,12 +82,20 @@ async fn calls_through_an_adapter_have_a_duration_and_a_status_class() {
     registry.add("users", "users-1", echo().await.0.port());
     let client = registry.client().unwrap();
     let balance = callboard::reqwest::Balance::new(&client);
-    let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new()).with(balance).build();
+    let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new())
+        .with(balance)
+        .build();
     web.get("http://users/").send().await.unwrap();
     Reporter::new().report_calls(client.calls());
     let labels = format!("service=users,policy={}", Policy::default().name());
-    assert_eq!([CALLS, CALL_DURATION].map(|name| recorded.count(name, &labels)), [1, 1]);
-    assert_eq!(["2xx", "5xx"].map(|class| recorded.count(RESPONSES, &format!("{labels},class={class}"))), [1, 0]);
+    assert_eq!(
+        [CALLS, CALL_DURATION].map(|name| recorded.count(name, &labels)),
+        [1, 1]
+    );
+    assert_eq!(
+        ["2xx", "5xx"].map(|class| recorded.count(RESPONSES, &format!("{labels},class={class}"))),
+        [1, 0]
+    );
 }
 
 #[tokio::test]
@@ -99,7 +113,10 @@ async fn each_event_is_reported_once() {
     let failed = "service=users,policy=round_robin,reason=connect";
     let granted = "service=users,policy=round_robin,granted=true";
     assert_eq!(
-        (recorded.count(TRIES_FAILED, failed), recorded.count(RETRIES, granted)),
+        (
+            recorded.count(TRIES_FAILED, failed),
+            recorded.count(RETRIES, granted)
+        ),
         (1, 1),
         "these are reported immediately"
     );
@@ -107,8 +124,15 @@ async fn each_event_is_reported_once() {
     let mut reporter = Reporter::new();
     let held = calls.send(get()).await.unwrap();
     for _ in 0..2 {
-        reporter.report(&[balancer.clone(), catalog.balancer("users", Policy::default())]);
-        assert_eq!(recorded.count(PICKS, "service=users"), 7, "six calls and a retry");
+        reporter.report(&[
+            balancer.clone(),
+            catalog.balancer("users", Policy::default()),
+        ]);
+        assert_eq!(
+            recorded.count(PICKS, "service=users"),
+            7,
+            "six calls and a retry"
+        );
         assert_eq!(recorded.count(OUTCOMES_FAILED, "service=users"), 1);
         assert_eq!(recorded.gauge(IN_FLIGHT, "service=users"), 1.0);
         let states = ["healthy", "unhealthy", "aside"]
@@ -127,7 +151,10 @@ async fn each_event_is_reported_once() {
     catalog.set("users", next);
     reporter.report(std::slice::from_ref(&balancer));
     assert_eq!(recorded.gauge(IN_FLIGHT, "service=users"), 1.0);
-    assert_eq!(recorded.gauge(ENDPOINTS, "service=users,state=unhealthy"), 1.0);
+    assert_eq!(
+        recorded.gauge(ENDPOINTS, "service=users,state=unhealthy"),
+        1.0
+    );
     drop(held);
     reporter.report(&[balancer]);
     assert_eq!(recorded.gauge(IN_FLIGHT, "service=users"), 0.0);
@@ -141,15 +168,22 @@ async fn an_abandoned_call_is_reported_after_its_endpoint_was_removed() {
     let catalog = catalog(&["127.0.0.1:1".parse().unwrap()]);
     let balancer = catalog.balancer("users", Policy::default());
     let mut reporter = Reporter::new();
-    let (first, second) = (balancer.pick(&PickRequest::any()).unwrap(), balancer.pick(&PickRequest::any()).unwrap());
+    let (first, second) = (
+        balancer.pick(&PickRequest::any()).unwrap(),
+        balancer.pick(&PickRequest::any()).unwrap(),
+    );
     reporter.report(std::slice::from_ref(&balancer));
     catalog.set("users", []);
     reporter.report(std::slice::from_ref(&balancer));
     drop(first);
     second.finish(Outcome::Failed);
     reporter.report(&[balancer]);
-    let counts = [PICKS, ABANDONED, OUTCOMES_FAILED].map(|name| recorded.count(name, "service=users"));
-    assert_eq!((counts, recorded.gauge(IN_FLIGHT, "service=users")), ([2, 1, 1], 0.0));
+    let counts =
+        [PICKS, ABANDONED, OUTCOMES_FAILED].map(|name| recorded.count(name, "service=users"));
+    assert_eq!(
+        (counts, recorded.gauge(IN_FLIGHT, "service=users")),
+        ([2, 1, 1], 0.0)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,18 +194,33 @@ async fn a_client_reports_until_it_is_shut_down() {
     registry.add("web", "web-1", 80);
     let client = registry.client().unwrap();
     let balancer = client.balancer("web", Policy::RoundRobin).unwrap();
-    client.watch("web").unwrap().ready(1, Duration::from_secs(10)).await.unwrap();
+    client
+        .watch("web")
+        .unwrap()
+        .ready(1, Duration::from_secs(10))
+        .await
+        .unwrap();
     let reporting = tokio::spawn({
         let client = client.clone();
         async move { client.report_metrics(Duration::from_secs(5)).await }
     });
-    balancer.pick(&PickRequest::any()).unwrap().finish(Outcome::Success);
+    balancer
+        .pick(&PickRequest::any())
+        .unwrap()
+        .finish(Outcome::Success);
     tokio::time::sleep(Duration::from_secs(6)).await;
     assert_eq!(recorded.count(PICKS, "service=web"), 1);
-    balancer.pick(&PickRequest::any()).unwrap().finish(Outcome::Success);
+    balancer
+        .pick(&PickRequest::any())
+        .unwrap()
+        .finish(Outcome::Success);
     client.shutdown().await;
     reporting.await.unwrap();
-    assert_eq!(recorded.count(PICKS, "service=web"), 2, "the shutdown reports a last time");
+    assert_eq!(
+        recorded.count(PICKS, "service=web"),
+        2,
+        "the shutdown reports a last time"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -185,16 +234,36 @@ async fn calls_are_counted_by_result_after_their_service_was_dropped() {
         let client = client.clone();
         async move { client.report_metrics(Duration::from_secs(5)).await }
     });
-    let (first, second) = [(); 2].map(|()| client.http::<Empty<Bytes>>("users", Policy::RoundRobin).unwrap()).into();
-    assert!(Arc::ptr_eq(first.stats(), second.stats()), "one service and policy share their statistics");
+    let (first, second) = [(); 2]
+        .map(|()| {
+            client
+                .http::<Empty<Bytes>>("users", Policy::RoundRobin)
+                .unwrap()
+        })
+        .into();
+    assert!(
+        Arc::ptr_eq(first.stats(), second.stats()),
+        "one service and policy share their statistics"
+    );
     for calls in [&first, &second, &second] {
-        assert!(calls.send(get()).await.is_err(), "the service has no endpoints");
+        assert!(
+            calls.send(get()).await.is_err(),
+            "the service has no endpoints"
+        );
     }
     tokio::time::sleep(Duration::from_secs(6)).await;
     let labels = "service=users,policy=round_robin";
-    let no_endpoint = format!("{labels},reason={}", callboard::call::Reason::NoEndpoint.as_str());
-    let counts =
-        || [recorded.count(CALLS, labels), recorded.count(CALLS_FAILED, &no_endpoint), recorded.count(HEDGES, labels)];
+    let no_endpoint = format!(
+        "{labels},reason={}",
+        callboard::call::Reason::NoEndpoint.as_str()
+    );
+    let counts = || {
+        [
+            recorded.count(CALLS, labels),
+            recorded.count(CALLS_FAILED, &no_endpoint),
+            recorded.count(HEDGES, labels),
+        ]
+    };
     assert_eq!(counts(), [3, 3, 0]);
     assert!(first.send(get()).await.is_err());
     drop((first, second));

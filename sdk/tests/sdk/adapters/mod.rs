@@ -1,5 +1,6 @@
-//! The adapters with real sockets: calls skip an endpoint that does not listen, and no call stays in flight when a
-//! partly read response is dropped. One file per adapter, compiled with its feature.
+//! The adapters with real sockets: calls skip an endpoint that does not listen, and no call stays
+//! in flight when a partly read response is dropped. One file per adapter, compiled with its
+//! feature.
 
 #[cfg(feature = "axum")]
 mod axum_server;

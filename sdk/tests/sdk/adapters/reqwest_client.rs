@@ -12,18 +12,24 @@ use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
-use crate::adapters::backend::{Frames, catalog, closed_port, echo, failures, in_flight, server, until};
+use crate::adapters::backend::{
+    Frames, catalog, closed_port, echo, failures, in_flight, server, until,
+};
 
 fn round_robin(catalog: &Catalog) -> Directory {
     Directory::from(catalog).settings(Policy::RoundRobin)
 }
 
 fn client(balance: Balance) -> ClientWithMiddleware {
-    ClientBuilder::new(reqwest::Client::new()).with(balance).build()
+    ClientBuilder::new(reqwest::Client::new())
+        .with(balance)
+        .build()
 }
 
 fn call_error(error: Error) -> callboard::tower::CallError {
-    let Error::Middleware(error) = error else { panic!("{error}") };
+    let Error::Middleware(error) = error else {
+        panic!("{error}")
+    };
     match error.downcast::<callboard::Error>().unwrap() {
         callboard::Error::Call(call) => *call,
         other => panic!("{other}"),
@@ -37,11 +43,31 @@ async fn requests_are_balanced_and_refused_connections_retried() {
     let client = client(Balance::new(round_robin(&catalog)));
     let balancer = catalog.balancer("users", Policy::RoundRobin);
     for _ in 0..6 {
-        let response = client.post("http://users:1/a").body("once").send().await.unwrap();
-        assert!([first.0, second.0].map(|address| Some(address.port())).contains(&response.url().port()));
-        assert_eq!(response.text().await.unwrap(), "POST /a users:1", "the host header is the caller's");
-        let response = client.get("http://users.service.consul/a").send().await.unwrap();
-        assert_eq!(response.text().await.unwrap(), "GET /a users.service.consul");
+        let response = client
+            .post("http://users:1/a")
+            .body("once")
+            .send()
+            .await
+            .unwrap();
+        assert!(
+            [first.0, second.0]
+                .map(|address| Some(address.port()))
+                .contains(&response.url().port())
+        );
+        assert_eq!(
+            response.text().await.unwrap(),
+            "POST /a users:1",
+            "the host header is the caller's"
+        );
+        let response = client
+            .get("http://users.service.consul/a")
+            .send()
+            .await
+            .unwrap();
+        assert_eq!(
+            response.text().await.unwrap(),
+            "GET /a users.service.consul"
+        );
     }
     assert_eq!(first.1.counts().1 + second.1.counts().1, 12);
     assert!(first.1.counts().1.abs_diff(second.1.counts().1) <= 2);
@@ -62,7 +88,11 @@ async fn a_call_is_in_flight_until_its_body_is_read_or_dropped() {
             assert_eq!(in_flight(&balancer), 1);
         } else {
             assert!(response.chunk().await.unwrap().is_none());
-            assert_eq!(in_flight(&balancer), 0, "although the response still exists");
+            assert_eq!(
+                in_flight(&balancer),
+                0,
+                "although the response still exists"
+            );
         }
         drop(response);
         assert_eq!((in_flight(&balancer), failures(&balancer)), (0, 0));
@@ -92,7 +122,14 @@ async fn only_idempotent_requests_are_retried_after_a_broken_connection() {
     }
     assert_eq!((broken, received.counts().1), (2, 2));
     for _ in 0..4 {
-        client.get("http://users/").send().await.unwrap().text().await.unwrap();
+        client
+            .get("http://users/")
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap();
     }
     assert_eq!(received.counts().1, 6);
 }
@@ -100,35 +137,88 @@ async fn only_idempotent_requests_are_retried_after_a_broken_connection() {
 #[tokio::test]
 async fn an_error_lists_all_attempts_and_retries_need_budget() {
     let catalog = catalog(&[closed_port().await, closed_port().await]);
-    let error = call_error(client(Balance::new(&catalog)).get("http://users/?secret").send().await.unwrap_err());
-    assert_eq!((error.reason, error.attempts.len(), error.is_unsent()), (Reason::Connect, 4, true), "two rounds");
+    let error = call_error(
+        client(Balance::new(&catalog))
+            .get("http://users/?secret")
+            .send()
+            .await
+            .unwrap_err(),
+    );
+    assert_eq!(
+        (error.reason, error.attempts.len(), error.is_unsent()),
+        (Reason::Connect, 4, true),
+        "two rounds"
+    );
     let text = error.to_string();
-    assert!(text.contains("calling users: no connection") && !text.contains("secret"), "{text}");
+    assert!(
+        text.contains("calling users: no connection") && !text.contains("secret"),
+        "{text}"
+    );
     let budget = Arc::new(RetryBudget::new(0.0, 0));
-    let error = call_error(client(Balance::with(&catalog, 3, budget)).get("http://users/").send().await.unwrap_err());
+    let error = call_error(
+        client(Balance::with(&catalog, 3, budget))
+            .get("http://users/")
+            .send()
+            .await
+            .unwrap_err(),
+    );
     assert!(error.budget_spent && error.attempts.len() == 1);
-    let error = call_error(client(Balance::new(&catalog)).get("http://unknown/").send().await.unwrap_err());
+    let error = call_error(
+        client(Balance::new(&catalog))
+            .get("http://unknown/")
+            .send()
+            .await
+            .unwrap_err(),
+    );
     assert_eq!((error.reason, error.known), (Reason::NoEndpoint, 0));
 }
 
 #[tokio::test]
 async fn server_errors_and_timeouts_are_failures_of_the_endpoint() {
-    let (failing, _) = server(|_| http::Response::builder().status(503).body(Frames::data("failing")).unwrap()).await;
+    let (failing, _) = server(|_| {
+        http::Response::builder()
+            .status(503)
+            .body(Frames::data("failing"))
+            .unwrap()
+    })
+    .await;
     let failing_catalog = catalog(&[failing]);
-    let response = client(Balance::new(&failing_catalog)).get("http://users/").send().await.unwrap();
+    let response = client(Balance::new(&failing_catalog))
+        .get("http://users/")
+        .send()
+        .await
+        .unwrap();
     assert_eq!(response.status(), reqwest::StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(failures(&failing_catalog.balancer("users", Policy::default())), 1);
+    assert_eq!(
+        failures(&failing_catalog.balancer("users", Policy::default())),
+        1
+    );
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let late = catalog(&[listener.local_addr().unwrap()]);
-    let call = client(Balance::new(&late)).get("http://users/").timeout(Duration::from_millis(50)).send();
+    let call = client(Balance::new(&late))
+        .get("http://users/")
+        .timeout(Duration::from_millis(50))
+        .send();
     let error = call.await.unwrap_err();
     assert!(error.is_timeout(), "{error:?}");
     let balancer = late.balancer("users", Policy::default());
     assert_eq!((failures(&balancer), in_flight(&balancer)), (1, 0));
-    let impatient = reqwest::Client::builder().timeout(Duration::from_millis(50)).build().unwrap();
-    let impatient = ClientBuilder::new(impatient).with(Balance::new(&late)).build();
-    assert!(impatient.post("http://users/").send().await.unwrap_err().is_timeout());
+    let impatient = reqwest::Client::builder()
+        .timeout(Duration::from_millis(50))
+        .build()
+        .unwrap();
+    let impatient = ClientBuilder::new(impatient)
+        .with(Balance::new(&late))
+        .build();
+    assert!(
+        impatient
+            .post("http://users/")
+            .send()
+            .await
+            .unwrap_err()
+            .is_timeout()
+    );
     drop(listener);
 }
 
@@ -136,15 +226,36 @@ async fn server_errors_and_timeouts_are_failures_of_the_endpoint() {
 async fn a_hash_key_selects_an_endpoint_and_other_hosts_are_not_balanced() {
     let backends = [echo().await, echo().await, echo().await];
     let catalog = catalog(&[backends[0].0, backends[1].0, backends[2].0]);
-    let client = client(Balance::new(Directory::from(&catalog).settings_of("users", Policy::RING_HASH)));
+    let client = client(Balance::new(
+        Directory::from(&catalog).settings_of("users", Policy::RING_HASH),
+    ));
     let mut ports = Vec::new();
     for key in ["a", "b", "a", "b"] {
         let key = HashKey(hash::key(key.as_bytes()));
-        ports.push(client.get("http://users/").with_extension(key).send().await.unwrap().url().port());
+        ports.push(
+            client
+                .get("http://users/")
+                .with_extension(key)
+                .send()
+                .await
+                .unwrap()
+                .url()
+                .port(),
+        );
     }
     assert_eq!(ports[..2], ports[2..]);
     let outside = format!("http://{}/out", backends[0].0);
-    assert_eq!(client.get(outside).send().await.unwrap().text().await.unwrap(), format!("GET /out {}", backends[0].0));
+    assert_eq!(
+        client
+            .get(outside)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap(),
+        format!("GET /out {}", backends[0].0)
+    );
 }
 
 #[tokio::test]
@@ -157,18 +268,38 @@ async fn the_resolver_offers_endpoints_with_their_ports() {
         .build()
         .unwrap();
     for _ in 0..4 {
-        assert_eq!(client.get("http://users/a").send().await.unwrap().text().await.unwrap(), "GET /a users");
+        assert_eq!(
+            client
+                .get("http://users/a")
+                .send()
+                .await
+                .unwrap()
+                .text()
+                .await
+                .unwrap(),
+            "GET /a users"
+        );
     }
     assert_eq!(received.counts(), (1, 4), "a pooled connection is reused");
     let url = format!("http://users:{}/b", address.port());
-    assert_eq!(client.get(&url).send().await.unwrap().status(), 200, "a port in the URL is used");
+    assert_eq!(
+        client.get(&url).send().await.unwrap().status(),
+        200,
+        "a port in the URL is used"
+    );
     catalog.set("users", []);
-    let client = reqwest::Client::builder().dns_resolver(callboard::reqwest::Resolver::new(&catalog)).build().unwrap();
+    let client = reqwest::Client::builder()
+        .dns_resolver(callboard::reqwest::Resolver::new(&catalog))
+        .build()
+        .unwrap();
     let error = client.get("http://users/").send().await.unwrap_err();
     let mut cause: &dyn std::error::Error = &error;
     while let Some(next) = cause.source() {
         cause = next;
     }
-    assert!(cause.to_string().contains("no endpoint of users to call"), "{cause}");
+    assert!(
+        cause.to_string().contains("no endpoint of users to call"),
+        "{cause}"
+    );
     until(|| in_flight(&catalog.balancer("users", Policy::RoundRobin)) == 0).await;
 }

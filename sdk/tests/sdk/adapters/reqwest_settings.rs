@@ -10,15 +10,29 @@ use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Next};
 use crate::adapters::backend::{Frames, catalog, closed_port, echo, failures, server};
 
 fn client(balance: Balance) -> ClientWithMiddleware {
-    let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, "Bearer secret".parse().unwrap())]);
-    ClientBuilder::new(reqwest::Client::builder().default_headers(headers).build().unwrap()).with(balance).build()
+    let headers = HeaderMap::from_iter([(
+        http::header::AUTHORIZATION,
+        "Bearer secret".parse().unwrap(),
+    )]);
+    ClientBuilder::new(
+        reqwest::Client::builder()
+            .default_headers(headers)
+            .build()
+            .unwrap(),
+    )
+    .with(balance)
+    .build()
 }
 
 /// Redirects `/STATUS?LOCATION`, and responds to other requests with their headers.
 fn redirect(request: http::Request<hyper::body::Incoming>) -> Response<Frames> {
     let mut response = Response::builder();
     match request.uri().query() {
-        Some(location) => response = response.status(&request.uri().path()[1..]).header("location", location),
+        Some(location) => {
+            response = response
+                .status(&request.uri().path()[1..])
+                .header("location", location)
+        }
         None => {
             for (name, value) in request.headers() {
                 response = response.header(format!("got-{name}"), value);
@@ -33,11 +47,26 @@ async fn an_unreachable_location_repeats_nothing_and_ejects_nothing() {
     let (address, received) = server(redirect).await;
     let catalog = catalog(&[address; 3]);
     let client = client(Balance::new(&catalog));
-    for (done, (status, body)) in
-        [(301, "pay"), (302, "pay"), (303, "pay"), (303, ""), (307, "")].into_iter().enumerate()
+    for (done, (status, body)) in [
+        (301, "pay"),
+        (302, "pay"),
+        (303, "pay"),
+        (303, ""),
+        (307, ""),
+    ]
+    .into_iter()
+    .enumerate()
     {
         let url = format!("http://users/{status}?http://{}/", closed_port().await);
-        assert!(client.post(url).body(body).send().await.unwrap_err().is_connect());
+        assert!(
+            client
+                .post(url)
+                .body(body)
+                .send()
+                .await
+                .unwrap_err()
+                .is_connect()
+        );
         assert_eq!(received.counts().1, done + 1);
     }
     assert_eq!(failures(&catalog.balancer("users", Policy::default())), 0);
@@ -46,9 +75,17 @@ async fn an_unreachable_location_repeats_nothing_and_ejects_nothing() {
 #[tokio::test]
 async fn a_request_has_the_default_headers_and_takes_one_connection() {
     let (address, received) = server(redirect).await;
-    let response = client(Balance::new(&catalog(&[address]))).get("http://users/").send().await.unwrap();
+    let response = client(Balance::new(&catalog(&[address])))
+        .get("http://users/")
+        .send()
+        .await
+        .unwrap();
     assert_eq!(response.headers()["got-authorization"], "Bearer secret");
-    assert!(!["got-content-length", "got-transfer-encoding"].iter().any(|name| response.headers().contains_key(*name)));
+    assert!(
+        !["got-content-length", "got-transfer-encoding"]
+            .iter()
+            .any(|name| response.headers().contains_key(*name))
+    );
     assert_eq!(received.counts(), (1, 1));
 }
 
@@ -57,11 +94,21 @@ async fn a_body_follows_a_redirect_within_its_endpoint_only() {
     let (other, received) = echo().await;
     let client = client(Balance::new(&catalog(&[server(redirect).await.0])));
     for location in ["/orders/", "http://users/orders/"] {
-        let response = client.post(format!("http://users/307?{location}")).body("pay").send().await.unwrap();
+        let response = client
+            .post(format!("http://users/307?{location}"))
+            .body("pay")
+            .send()
+            .await
+            .unwrap();
         assert_eq!(response.url().path(), "/orders/");
         assert_eq!(response.headers()["got-content-length"], "3");
     }
-    let response = client.post(format!("http://users/307?http://{other}/")).body("pay").send().await.unwrap();
+    let response = client
+        .post(format!("http://users/307?http://{other}/"))
+        .body("pay")
+        .send()
+        .await
+        .unwrap();
     assert_eq!((response.status().as_u16(), received.counts().1), (307, 0));
 }
 
@@ -69,7 +116,11 @@ async fn a_body_follows_a_redirect_within_its_endpoint_only() {
 async fn with_the_address_as_host_a_redirect_has_that_of_its_location() {
     let other = server(redirect).await.0;
     let client = client(Balance::new(&catalog(&[server(redirect).await.0])).address_as_host());
-    let response = client.get(format!("http://users/302?http://{other}/")).send().await.unwrap();
+    let response = client
+        .get(format!("http://users/302?http://{other}/"))
+        .send()
+        .await
+        .unwrap();
     assert_eq!(response.headers()["got-host"], other.to_string());
     assert!(!response.headers().contains_key("got-authorization"));
 }
@@ -81,11 +132,24 @@ async fn a_later_middleware_can_copy_the_request() {
         extensions: &'a mut Extensions,
         next: Next<'a>,
     ) -> Pin<Box<dyn Future<Output = Result<reqwest::Response, Error>> + Send + 'a>> {
-        let copy = request.try_clone().ok_or_else(|| Error::middleware(std::io::Error::other("a stream")));
+        let copy = request
+            .try_clone()
+            .ok_or_else(|| Error::middleware(std::io::Error::other("a stream")));
         Box::pin(async move { next.run(copy?, extensions).await })
     }
     let (address, received) = echo().await;
-    let client = ClientBuilder::from_client(client(Balance::new(&catalog(&[address])))).with(copying).build();
-    assert_eq!(client.post("http://users/").body("pay").send().await.unwrap().status(), 200);
+    let client = ClientBuilder::from_client(client(Balance::new(&catalog(&[address]))))
+        .with(copying)
+        .build();
+    assert_eq!(
+        client
+            .post("http://users/")
+            .body("pay")
+            .send()
+            .await
+            .unwrap()
+            .status(),
+        200
+    );
     assert_eq!(received.counts().1, 1);
 }

@@ -27,8 +27,16 @@ pub(crate) async fn listener() -> TcpListener {
 }
 
 pub(crate) async fn start(client: &Client, name: &str, serve: Serve) -> Serving {
-    let drain = Drain { settle: Duration::ZERO, ..Drain::default() };
-    serve.drain(drain).register(client, Service::new(name)).start().await.unwrap()
+    let drain = Drain {
+        settle: Duration::ZERO,
+        ..Drain::default()
+    };
+    serve
+        .drain(drain)
+        .register(client, Service::new(name))
+        .start()
+        .await
+        .unwrap()
 }
 
 #[tokio::test]
@@ -39,21 +47,52 @@ async fn handlers_know_their_caller_and_pass_its_context_on() {
         assert_eq!(headers["traceparent"], TRACE);
         headers[&TIMEOUT].to_str().unwrap().to_owned()
     });
-    let _echo = start(&client, "echo", callboard::axum::serve(listener().await, Router::new().route("/", echo))).await;
+    let _echo = start(
+        &client,
+        "echo",
+        callboard::axum::serve(listener().await, Router::new().route("/", echo)),
+    )
+    .await;
     let echo = client.http::<String>("echo", Policy::default()).unwrap();
     let handler = get(|ConnectInfo(caller): ConnectInfo<SocketAddr>| async move {
-        format!("{} {}", caller.ip(), echo.get("/").await.unwrap().into_body().text().await.unwrap())
+        format!(
+            "{} {}",
+            caller.ip(),
+            echo.get("/")
+                .await
+                .unwrap()
+                .into_body()
+                .text()
+                .await
+                .unwrap()
+        )
     });
     let router = Router::new().route("/", handler);
     let axum = callboard::axum::serve(listener().await, router.clone());
-    let tonic = callboard::tonic::serve_with(listener().await, router.into(), Server::builder().accept_http1(true));
+    let tonic = callboard::tonic::serve_with(
+        listener().await,
+        router.into(),
+        Server::builder().accept_http1(true),
+    );
     for (name, serve) in [("axum", axum), ("tonic", tonic)] {
         let _serving = start(&client, name, serve).await;
-        let request =
-            Request::get("/").header(&TIMEOUT, 20_000).header("traceparent", TRACE).body(String::new()).unwrap();
-        let response = client.http(name, Policy::default()).unwrap().send(request).await.unwrap();
+        let request = Request::get("/")
+            .header(&TIMEOUT, 20_000)
+            .header("traceparent", TRACE)
+            .body(String::new())
+            .unwrap();
+        let response = client
+            .http(name, Policy::default())
+            .unwrap()
+            .send(request)
+            .await
+            .unwrap();
         let text = response.into_body().text().await.unwrap();
-        let left: u32 = text.strip_prefix("127.0.0.1 ").expect(&text).parse().unwrap();
+        let left: u32 = text
+            .strip_prefix("127.0.0.1 ")
+            .expect(&text)
+            .parse()
+            .unwrap();
         assert!(left <= 20_000, "{name}: {text}");
     }
 }
@@ -67,10 +106,19 @@ async fn a_grpc_server_registers_and_finishes_its_streams_before_it_leaves() {
         assert!(request.remote_addr().unwrap().ip().is_loopback());
         Ok(request)
     });
-    let serving = start(&client, "users", callboard::tonic::serve(listener().await, Routes::new(health))).await;
+    let serving = start(
+        &client,
+        "users",
+        callboard::tonic::serve(listener().await, Routes::new(health)),
+    )
+    .await;
     let (address, id) = (serving.address(), serving.registered().id().to_owned());
     let mut users = HealthClient::new(Channel::of(&client, "users", Policy::default()).unwrap());
-    let mut stream = users.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
+    let mut stream = users
+        .watch(HealthCheckRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(stream.message().await.unwrap().unwrap().status, 1);
     assert_eq!(serving.in_flight().count(), 1);
 
@@ -78,12 +126,17 @@ async fn a_grpc_server_registers_and_finishes_its_streams_before_it_leaves() {
     while TcpStream::connect(address).await.is_ok() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    reporter.set_service_status("", ServingStatus::NotServing).await;
+    reporter
+        .set_service_status("", ServingStatus::NotServing)
+        .await;
     assert_eq!(stream.message().await.unwrap().unwrap().status, 2);
     assert!(registry.has(&id) && !draining.is_finished());
     drop(stream);
     let drained = draining.await.unwrap();
-    assert!(drained.finished && drained.deregistered && !registry.has(&id), "{drained:?}");
+    assert!(
+        drained.finished && drained.deregistered && !registry.has(&id),
+        "{drained:?}"
+    );
 }
 
 #[tokio::test]
@@ -92,15 +145,29 @@ async fn a_drain_waits_for_a_slow_reader_but_not_for_a_silent_connection() {
     const LENGTH: usize = 32 << 20;
     let registry = Registry::start();
     let routes = Routes::from(Router::new().route("/", get(async || vec![0_u8; LENGTH])));
-    let serve = callboard::tonic::serve_with(listener().await, routes, Server::builder().accept_http1(true));
+    let serve = callboard::tonic::serve_with(
+        listener().await,
+        routes,
+        Server::builder().accept_http1(true),
+    );
     let serving = start(&registry.client().unwrap(), "files", serve).await;
     let mut silent = TcpStream::connect(serving.address()).await.unwrap();
-    silent.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+    silent
+        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        .await
+        .unwrap();
     let mut slow = TcpStream::connect(serving.address()).await.unwrap();
-    slow.write_all(b"GET / HTTP/1.1\r\nHost: files\r\n\r\n").await.unwrap();
+    slow.write_all(b"GET / HTTP/1.1\r\nHost: files\r\n\r\n")
+        .await
+        .unwrap();
     slow.read_u8().await.unwrap();
     let mut drain = tokio::spawn(serving.drain());
-    assert!(tokio::time::timeout(Duration::from_secs(3), &mut drain).await.is_err(), "the response is not sent yet");
+    assert!(
+        tokio::time::timeout(Duration::from_secs(3), &mut drain)
+            .await
+            .is_err(),
+        "the response is not sent yet"
+    );
     assert!(slow.read_to_end(&mut Vec::new()).await.unwrap() > LENGTH);
     assert!(drain.await.unwrap().finished);
 }

@@ -26,7 +26,9 @@ const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
 /// Starts tonic's health service, and counts its connections.
 pub(crate) async fn health() -> (SocketAddr, Arc<AtomicUsize>) {
     let (reporter, service) = tonic_health::server::health_reporter();
-    reporter.set_service_status("users", ServingStatus::Serving).await;
+    reporter
+        .set_service_status("users", ServingStatus::Serving)
+        .await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let connections = Arc::new(AtomicUsize::new(0));
@@ -44,11 +46,16 @@ pub(crate) async fn health() -> (SocketAddr, Arc<AtomicUsize>) {
 }
 
 fn ask(service: &str) -> HealthCheckRequest {
-    HealthCheckRequest { service: service.into() }
+    HealthCheckRequest {
+        service: service.into(),
+    }
 }
 
 fn grpc(body: Frames) -> Response<Frames> {
-    Response::builder().header("content-type", "application/grpc").body(body).unwrap()
+    Response::builder()
+        .header("content-type", "application/grpc")
+        .body(body)
+        .unwrap()
 }
 
 fn trailers(status: &'static str) -> HeaderMap {
@@ -58,7 +65,8 @@ fn trailers(status: &'static str) -> HeaderMap {
 #[tokio::test]
 async fn calls_are_balanced_with_one_connection_per_endpoint() {
     let (first, second) = (health().await, health().await);
-    let balancer = catalog(&[first.0, closed_port().await, second.0]).balancer("users", Policy::RoundRobin);
+    let balancer =
+        catalog(&[first.0, closed_port().await, second.0]).balancer("users", Policy::RoundRobin);
     let mut client = HealthClient::new(Channel::new(balancer.clone()));
     for _ in 0..12 {
         let response = client.check(ask("users")).await.unwrap();
@@ -67,8 +75,17 @@ async fn calls_are_balanced_with_one_connection_per_endpoint() {
     assert_eq!((first.1.load(SeqCst), second.1.load(SeqCst)), (1, 1));
     let snapshot = balancer.snapshot();
     let calls = |at: usize| snapshot.members().get(at).unwrap().stats().calls();
-    assert_eq!((calls(0) + calls(2), calls(1), failures(&balancer)), (12, 1, 1), "the closed endpoint was tried once");
-    assert!(calls(0).abs_diff(calls(2)) <= 2, "{} {}", calls(0), calls(2));
+    assert_eq!(
+        (calls(0) + calls(2), calls(1), failures(&balancer)),
+        (12, 1, 1),
+        "the closed endpoint was tried once"
+    );
+    assert!(
+        calls(0).abs_diff(calls(2)) <= 2,
+        "{} {}",
+        calls(0),
+        calls(2)
+    );
     assert_eq!(in_flight(&balancer), 0);
 }
 
@@ -84,7 +101,19 @@ async fn a_stream_is_in_flight_until_it_is_dropped() {
     assert_eq!(in_flight(&balancer), 1, "the stream is still open");
     drop(stream);
     until(|| in_flight(&balancer) == 0).await;
-    assert_eq!((failures(&balancer), balancer.snapshot().members().first().unwrap().stats().abandoned()), (0, 1));
+    assert_eq!(
+        (
+            failures(&balancer),
+            balancer
+                .snapshot()
+                .members()
+                .first()
+                .unwrap()
+                .stats()
+                .abandoned()
+        ),
+        (0, 1)
+    );
 }
 
 #[tokio::test]
@@ -95,9 +124,16 @@ async fn a_removed_endpoint_keeps_its_connection_until_its_streams_end() {
     let mut client = HealthClient::new(channel.clone());
     let mut stream = client.watch(ask("users")).await.unwrap().into_inner();
     stream.message().await.unwrap().unwrap();
-    catalog.set("users", [Endpoint::new("users-new", "127.0.0.1", new.0.port())]);
+    catalog.set(
+        "users",
+        [Endpoint::new("users-new", "127.0.0.1", new.0.port())],
+    );
     client.check(ask("users")).await.unwrap();
-    assert_eq!((new.1.load(SeqCst), channel.connections()), (1, 2), "the stream continues");
+    assert_eq!(
+        (new.1.load(SeqCst), channel.connections()),
+        (1, 2),
+        "the stream continues"
+    );
     drop(stream);
     until(|| channel.connections() == 1).await;
 }
@@ -108,9 +144,15 @@ async fn an_error_status_of_the_application_is_not_a_failure() {
     let balancer = catalog(&[address]).balancer("users", Policy::default());
     let mut client = HealthClient::new(Channel::new(balancer.clone()));
     for _ in 0..10 {
-        assert_eq!(client.check(ask("unknown")).await.unwrap_err().code(), Code::NotFound);
+        assert_eq!(
+            client.check(ask("unknown")).await.unwrap_err().code(),
+            Code::NotFound
+        );
     }
-    assert_eq!((failures(&balancer), balancer.snapshot().ejected_len()), (0, 0));
+    assert_eq!(
+        (failures(&balancer), balancer.snapshot().ejected_len()),
+        (0, 0)
+    );
 }
 
 #[tokio::test]
@@ -121,10 +163,17 @@ async fn an_error_status_in_the_trailers_is_a_failure() {
     for turn in 1..=5 {
         let mut stream = client.watch(ask("")).await.unwrap().into_inner();
         assert_eq!(stream.message().await.unwrap().unwrap().status, 1);
-        assert_eq!(stream.message().await.unwrap_err().code(), Code::Unavailable);
+        assert_eq!(
+            stream.message().await.unwrap_err().code(),
+            Code::Unavailable
+        );
         assert_eq!((failures(&balancer), in_flight(&balancer)), (turn, 0));
     }
-    assert_eq!(balancer.snapshot().ejected_len(), 1, "five consecutive failures");
+    assert_eq!(
+        balancer.snapshot().ejected_len(),
+        1,
+        "five consecutive failures"
+    );
 }
 
 #[tokio::test]
@@ -148,16 +197,32 @@ async fn an_error_status_in_the_headers_and_a_missing_one_are_failures() {
 #[tokio::test]
 async fn a_failed_call_has_a_code_and_lists_its_attempts() {
     let balancer = catalog(&[closed_port().await]).balancer("users", Policy::default());
-    let error = HealthClient::new(Channel::new(balancer)).check(ask("")).await.unwrap_err();
+    let error = HealthClient::new(Channel::new(balancer))
+        .check(ask(""))
+        .await
+        .unwrap_err();
     assert_eq!(error.code(), Code::Unavailable);
-    let source = std::error::Error::source(&error).unwrap().downcast_ref::<CallError>().unwrap();
-    assert_eq!(source.attempts.len(), 3, "the only endpoint is retried after a pause");
+    let source = std::error::Error::source(&error)
+        .unwrap()
+        .downcast_ref::<CallError>()
+        .unwrap();
+    assert_eq!(
+        source.attempts.len(),
+        3,
+        "the only endpoint is retried after a pause"
+    );
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let balancer = catalog(&[listener.local_addr().unwrap()]).balancer("users", Policy::default());
-    let settings = HttpSettings { response_timeout: Some(Duration::from_millis(50)), ..HttpSettings::default() };
+    let settings = HttpSettings {
+        response_timeout: Some(Duration::from_millis(50)),
+        ..HttpSettings::default()
+    };
     let mut client = HealthClient::new(Channel::with(balancer.clone(), settings, Arc::default()));
-    assert_eq!(client.check(ask("")).await.unwrap_err().code(), Code::DeadlineExceeded);
+    assert_eq!(
+        client.check(ask("")).await.unwrap_err().code(),
+        Code::DeadlineExceeded
+    );
     assert_eq!((failures(&balancer), in_flight(&balancer)), (1, 0));
     drop(listener);
 }

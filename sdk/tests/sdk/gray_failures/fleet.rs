@@ -1,4 +1,5 @@
-//! Instances that pass their health check and can be broken all the same, and a client that calls them through one front.
+//! Instances that pass their health check and can be broken all the same, and a client that calls
+//! them through one front.
 
 use std::convert::Infallible;
 use std::io;
@@ -87,16 +88,26 @@ impl Fleet {
 
     /// Returns the share of each instance in the calls since the last time, in percent.
     pub(crate) fn take_shares(&self) -> Vec<f64> {
-        let calls: Vec<usize> = self.instances.lock().iter_mut().map(|one| std::mem::take(&mut one.calls)).collect();
+        let calls: Vec<usize> = self
+            .instances
+            .lock()
+            .iter_mut()
+            .map(|one| std::mem::take(&mut one.calls))
+            .collect();
         let total = calls.iter().sum::<usize>().max(1);
-        calls.iter().map(|calls| 100.0 * *calls as f64 / total as f64).collect()
+        calls
+            .iter()
+            .map(|calls| 100.0 * *calls as f64 / total as f64)
+            .collect()
     }
 
     /// Returns the fault of the instance, the status of a call, and the time that it takes.
     fn plan(&self, port: u16, path: &str) -> (Option<Fault>, u16, Duration) {
         let instance = &mut self.instances.lock()[usize::from(port - FIRST_PORT)];
         instance.calls += 1;
-        let queued = instance.busy_until.map_or(Duration::ZERO, |until| until - Instant::now());
+        let queued = instance
+            .busy_until
+            .map_or(Duration::ZERO, |until| until - Instant::now());
         let (status, time) = match (instance.fault, path) {
             (_, BAD_PATH) | (Some(Fault::Fails), _) => (500, Duration::ZERO),
             (Some(Fault::FailsHalf), _) if instance.calls % 2 == 1 => (500, Duration::ZERO),
@@ -110,15 +121,23 @@ impl Fleet {
             (_, "/tail") => (200, LATENCY.div_f64(fastrand::f64().max(0.001))),
             (_, "/poll") => (200, Duration::from_secs(14).mul_f64(fastrand::f64())),
             (_, "/shed") if queued > LATENCY * 20 => (503, Duration::ZERO),
-            (_, "/queue" | "/shed") => {
-                (200, *instance.busy_until.insert(Instant::now() + queued + LATENCY * 2) - Instant::now())
-            }
+            (_, "/queue" | "/shed") => (
+                200,
+                *instance
+                    .busy_until
+                    .insert(Instant::now() + queued + LATENCY * 2)
+                    - Instant::now(),
+            ),
             _ => (200, LATENCY.mul_f64(0.9 + fastrand::f64() / 5.0)),
         };
         (instance.fault, status, time)
     }
 
-    async fn respond(self, port: u16, path: String) -> Result<Response<BoxBody<Bytes, io::Error>>, Infallible> {
+    async fn respond(
+        self,
+        port: u16,
+        path: String,
+    ) -> Result<Response<BoxBody<Bytes, io::Error>>, Infallible> {
         let (fault, status, time) = self.plan(port, &path);
         if !time.is_zero() {
             tokio::time::sleep(time).await;
@@ -130,7 +149,10 @@ impl Fleet {
             };
             StreamBody::new(futures_util::stream::unfold((), next)).boxed()
         };
-        let (data, mut response) = (|| Ok(Frame::data(Bytes::from_static(b"done"))), Response::builder());
+        let (data, mut response) = (
+            || Ok(Frame::data(Bytes::from_static(b"done"))),
+            Response::builder(),
+        );
         let body = match fault {
             Some(Fault::Stalls | Fault::StallsWithoutLength) => frames(Duration::MAX, data),
             Some(Fault::Cuts) => frames(LATENCY, || Err(io::ErrorKind::ConnectionReset.into())),
@@ -149,7 +171,10 @@ impl Fleet {
             .map_or(13, |pair| pair.1);
         let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), code.into())]);
         let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
-        Ok(Response::builder().header("content-type", "application/grpc").body(body.boxed()).unwrap())
+        Ok(Response::builder()
+            .header("content-type", "application/grpc")
+            .body(body.boxed())
+            .unwrap())
     }
 
     /// Serves HTTP/1.1 and HTTP/2 over pipes in memory, and returns the settings that reach them.
@@ -157,19 +182,37 @@ impl Fleet {
         let ((pipes, mut listener), fleet) = (memory(), self.clone());
         tokio::spawn(async move {
             while let Some((authority, stream)) = listener.accept().await {
-                let (fleet, port) = (fleet.clone(), authority.rsplit(':').next().unwrap().parse().unwrap());
-                let respond = move |request: Request<_>| fleet.clone().respond(port, request.uri().path().to_owned());
+                let (fleet, port) = (
+                    fleet.clone(),
+                    authority.rsplit(':').next().unwrap().parse().unwrap(),
+                );
+                let respond = move |request: Request<_>| {
+                    fleet.clone().respond(port, request.uri().path().to_owned())
+                };
                 tokio::spawn(async move {
-                    let (server, service) =
-                        (auto::Builder::new(TokioExecutor::new()), hyper::service::service_fn(respond));
+                    let (server, service) = (
+                        auto::Builder::new(TokioExecutor::new()),
+                        hyper::service::service_fn(respond),
+                    );
                     // Callers that give up close their connections.
                     let _ = server.serve_connection(TokioIo::new(stream), service).await;
                 });
             }
         });
-        let protocol = if self.is_grpc { Protocol::Http2 } else { Protocol::Http1 };
-        let pool = PoolSettings { dialer: Dialer::Memory(pipes), protocol, ..PoolSettings::default() };
-        HttpSettings { pool, ..HttpSettings::default() }
+        let protocol = if self.is_grpc {
+            Protocol::Http2
+        } else {
+            Protocol::Http1
+        };
+        let pool = PoolSettings {
+            dialer: Dialer::Memory(pipes),
+            protocol,
+            ..PoolSettings::default()
+        };
+        HttpSettings {
+            pool,
+            ..HttpSettings::default()
+        }
     }
 }
 
@@ -186,7 +229,10 @@ impl Middleware for Fleet {
         'b: 'f,
         'c: 'f,
     {
-        let responding = self.clone().respond(request.url().port().unwrap(), request.url().path().to_owned());
+        let responding = self.clone().respond(
+            request.url().port().unwrap(),
+            request.url().path().to_owned(),
+        );
         Box::pin(async move { Ok(responding.await.unwrap().map(reqwest::Body::wrap).into()) })
     }
 }
@@ -201,7 +247,8 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Registers instances with these weights. They speak gRPC if the front or `is_grpc` asks for it.
+    /// Registers instances with these weights. They speak gRPC if the front or `is_grpc` asks for
+    /// it.
     pub(crate) async fn start(front: Front, weights: &[u16], is_grpc: bool) -> Caller {
         let registry = Registry::start();
         for (port, weight) in (FIRST_PORT..).zip(weights) {
@@ -216,7 +263,11 @@ impl Caller {
     pub(crate) async fn with_failover(front: Front, local: u16) -> Caller {
         let registry = Registry::start();
         for nth in 0..=local {
-            registry.add(if nth < local { "web" } else { "standby" }, &format!("web-{nth}"), FIRST_PORT + nth);
+            registry.add(
+                if nth < local { "web" } else { "standby" },
+                &format!("web-{nth}"),
+                FIRST_PORT + nth,
+            );
         }
         let resolver = json!({"Kind": "service-resolver", "Name": "web", "Failover": {"*": {"Service": "standby"}}});
         registry.change(|state| state.put_config(resolver));
@@ -228,29 +279,45 @@ impl Caller {
         let balancer = client.balancer("web", Policy::default()).unwrap();
         balancer.ready().await;
         let instances = Arc::new(Mutex::new(vec![Instance::default(); instances]));
-        let fleet = Fleet { instances, is_grpc: is_grpc || front == Front::Tonic };
+        let fleet = Fleet {
+            instances,
+            is_grpc: is_grpc || front == Front::Tonic,
+        };
         let call: Box<dyn Fn(&'static str) -> Pending<'static, bool> + Send + Sync> = match front {
             Front::Http => {
-                let web = client.http_with::<String>("web", Policy::default(), fleet.serve(), Arc::default()).unwrap();
+                let web = client
+                    .http_with::<String>("web", Policy::default(), fleet.serve(), Arc::default())
+                    .unwrap();
                 Box::new(move |path| {
                     let web = web.clone();
                     Box::pin(async move { succeeded(web.get(path).await.ok()).await })
                 })
             }
             Front::Tonic => {
-                let channel = callboard::tonic::Channel::with(balancer.clone(), fleet.serve(), Arc::default());
+                let channel = callboard::tonic::Channel::with(
+                    balancer.clone(),
+                    fleet.serve(),
+                    Arc::default(),
+                );
                 Box::new(move |path| {
-                    let calling =
-                        channel.clone().oneshot(Request::post(path).body(tonic::body::Body::empty()).unwrap());
+                    let calling = channel.clone().oneshot(
+                        Request::post(path)
+                            .body(tonic::body::Body::empty())
+                            .unwrap(),
+                    );
                     Box::pin(async move { succeeded(calling.await.ok()).await })
                 })
             }
             Front::Tower => {
                 let fleet = fleet.clone();
-                let web = BalanceLayer::http(balancer.clone()).layer(service_fn(move |endpoint: Arc<Endpoint>| {
-                    let (fleet, port) = (fleet.clone(), endpoint.port());
-                    std::future::ready(Ok::<_, Infallible>(service_fn(move |path| fleet.clone().respond(port, path))))
-                }));
+                let web = BalanceLayer::http(balancer.clone()).layer(service_fn(
+                    move |endpoint: Arc<Endpoint>| {
+                        let (fleet, port) = (fleet.clone(), endpoint.port());
+                        std::future::ready(Ok::<_, Infallible>(service_fn(move |path| {
+                            fleet.clone().respond(port, path)
+                        })))
+                    },
+                ));
                 Box::new(move |path| {
                     let calling = web.clone().oneshot(path.to_owned());
                     Box::pin(async move { succeeded(calling.await.ok()).await })
@@ -258,15 +325,23 @@ impl Caller {
             }
             Front::Reqwest => {
                 let builder = reqwest_middleware::ClientBuilder::new(reqwest::Client::new());
-                let web: ClientWithMiddleware =
-                    builder.with(callboard::reqwest::Balance::new(&client)).with(fleet.clone()).build();
+                let web: ClientWithMiddleware = builder
+                    .with(callboard::reqwest::Balance::new(&client))
+                    .with(fleet.clone())
+                    .build();
                 Box::new(move |path| {
                     let calling = web.get(format!("http://web{path}")).send();
                     Box::pin(async move { succeeded(calling.await.ok().map(Response::from)).await })
                 })
             }
         };
-        Caller { fleet, balancer, call, registry, client }
+        Caller {
+            fleet,
+            balancer,
+            call,
+            registry,
+            client,
+        }
     }
 
     /// Makes a call, and returns whether it succeeded.
@@ -276,8 +351,15 @@ impl Caller {
 }
 
 async fn succeeded<B: Body>(response: Option<Response<B>>) -> bool {
-    let Some(response) = response else { return false };
+    let Some(response) = response else {
+        return false;
+    };
     let is_success = response.status().is_success();
-    let Ok(body) = response.into_body().collect().await else { return false };
-    is_success && body.trailers().is_none_or(|trailers| trailers["grpc-status"] == "0")
+    let Ok(body) = response.into_body().collect().await else {
+        return false;
+    };
+    is_success
+        && body
+            .trailers()
+            .is_none_or(|trailers| trailers["grpc-status"] == "0")
 }

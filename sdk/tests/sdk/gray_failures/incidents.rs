@@ -1,4 +1,5 @@
-//! Faults other than a 5xx or a hang, and loads without a fault that must move no calls. Calls arrive at random.
+//! Faults other than a 5xx or a hang, and loads without a fault that must move no calls. Calls
+//! arrive at random.
 
 use std::time::Duration;
 
@@ -13,14 +14,26 @@ use super::fleet::{BAD_PATH, Caller, Fault, Front};
 use super::{PATIENCE, run};
 
 /// Calls for some seconds, and returns the percentage of the calls that failed or were given up.
-async fn arrive(caller: &Caller, rate: u32, seconds: u32, patience: Duration, path: impl Fn() -> &'static str) -> f64 {
+async fn arrive(
+    caller: &Caller,
+    rate: u32,
+    seconds: u32,
+    patience: Duration,
+    path: impl Fn() -> &'static str,
+) -> f64 {
     let (mut running, mut at) = (JoinSet::new(), tokio::time::Instant::now());
     for _ in 0..rate * seconds {
         at += Duration::from_secs_f64(-(1.0 - fastrand::f64()).ln() / f64::from(rate));
         tokio::time::sleep_until(at).await;
         running.spawn(timeout(patience, caller.call(path())));
     }
-    100.0 * running.join_all().await.iter().filter(|result| **result != Ok(true)).count() as f64
+    100.0
+        * running
+            .join_all()
+            .await
+            .iter()
+            .filter(|result| **result != Ok(true))
+            .count() as f64
         / f64::from(rate * seconds)
 }
 
@@ -33,12 +46,19 @@ fn partly(path: &'static str, share: f64) -> impl Fn() -> &'static str {
 fn calls_leave_an_instance_with_a_status_or_a_body_that_its_peers_do_not_have() {
     let statuses = [404, 429, 401, 400].map(Fault::Responds);
     for front in [Front::Http, Front::Tower, Front::Reqwest, Front::Tonic] {
-        for fault in statuses.into_iter().chain([Fault::Stalls, Fault::StallsWithoutLength, Fault::Cuts]) {
+        for fault in
+            statuses
+                .into_iter()
+                .chain([Fault::Stalls, Fault::StallsWithoutLength, Fault::Cuts])
+        {
             run(|| async move {
                 let caller = Caller::start(front, &[1; 3], false).await;
                 caller.fleet.set_fault(1, Some(fault));
                 let bad = arrive(&caller, 20, 30, PATIENCE, || "/long").await;
-                assert!(bad > 0.0 && bad <= 5.0, "{front:?}, {fault:?}: {bad:.1} % bad calls");
+                assert!(
+                    bad > 0.0 && bad <= 5.0,
+                    "{front:?}, {fault:?}: {bad:.1} % bad calls"
+                );
             });
         }
     }
@@ -46,7 +66,12 @@ fn calls_leave_an_instance_with_a_status_or_a_body_that_its_peers_do_not_have() 
 
 #[test]
 fn calls_find_the_three_healthy_instances_of_ten() {
-    for fault in [Fault::Fails, Fault::Responds(404), Fault::Hangs, Fault::Stalls] {
+    for fault in [
+        Fault::Fails,
+        Fault::Responds(404),
+        Fault::Hangs,
+        Fault::Stalls,
+    ] {
         run(|| async move {
             let caller = Caller::start(Front::Tower, &[1; 10], false).await;
             arrive(&caller, 40, 2, PATIENCE, || "/").await;
@@ -95,12 +120,30 @@ fn no_load_without_a_fault_ejects_an_instance_or_moves_its_calls() {
         for (instances, is_grpc) in [(2, false), (5, true), (10, false)] {
             run(|| async move {
                 let caller = Caller::start(Front::Tower, &vec![1; instances], is_grpc).await;
-                arrive(&caller, 30, 120, Duration::from_secs(15), partly(path, share)).await;
+                arrive(
+                    &caller,
+                    30,
+                    120,
+                    Duration::from_secs(15),
+                    partly(path, share),
+                )
+                .await;
                 let (shares, snapshot) = (caller.fleet.take_shares(), caller.balancer.snapshot());
                 let case = format!("{share} of {path}: {shares:.1?}");
-                assert!(shares.iter().all(|share| (60.0..140.0).contains(&(share * instances as f64))), "{case}");
+                assert!(
+                    shares
+                        .iter()
+                        .all(|share| (60.0..140.0).contains(&(share * instances as f64))),
+                    "{case}"
+                );
                 assert_eq!(snapshot.ejections().ejections(), 0, "{case}");
-                assert!(snapshot.members().iter().all(|member| member.stats().failures() == 0), "{case}");
+                assert!(
+                    snapshot
+                        .members()
+                        .iter()
+                        .all(|member| member.stats().failures() == 0),
+                    "{case}"
+                );
             });
         }
     }
@@ -108,7 +151,10 @@ fn no_load_without_a_fault_ejects_an_instance_or_moves_its_calls() {
 
 #[test]
 fn overload_ends_when_the_load_does() {
-    for (instances, path) in [2, 3, 5, 10].into_iter().flat_map(|n| [(n, "/queue"), (n, "/shed")]) {
+    for (instances, path) in [2, 3, 5, 10]
+        .into_iter()
+        .flat_map(|n| [(n, "/queue"), (n, "/shed")])
+    {
         run(|| async move {
             let caller = Caller::start(Front::Tower, &vec![1; instances as usize], false).await;
             // An instance serves 50 calls a second, also those that were given up.
@@ -120,7 +166,10 @@ fn overload_ends_when_the_load_does() {
             // With plain turns, the queues take 13 s to empty.
             at(70, 16).await;
             let bad = at(70, 20).await;
-            assert!(bad < 1.0, "{instances} instances, {path}: {bad:.1} % bad calls");
+            assert!(
+                bad < 1.0,
+                "{instances} instances, {path}: {bad:.1} % bad calls"
+            );
         });
     }
 }
@@ -135,13 +184,24 @@ fn a_key_that_fails_everywhere_moves_no_other_key() {
         let mut failed = 0;
         for call in 0..4_000 {
             sleep(Duration::from_millis(10)).await;
-            let key = if call > 20 && fastrand::bool() { 0 } else { fastrand::u8(1..100) };
+            let key = if call > 20 && fastrand::bool() {
+                0
+            } else {
+                fastrand::u8(1..100)
+            };
             let picked = pick(key);
-            assert!(picked.key() == homes[usize::from(key)] || call > 3_000, "key {key} moved at call {call}");
+            assert!(
+                picked.key() == homes[usize::from(key)] || call > 3_000,
+                "key {key} moved at call {call}"
+            );
             // In the end its instance really breaks.
             let is_broken = call > 3_000 && picked.key() == homes[0];
             failed += u32::from(is_broken && key != 0);
-            picked.finish(if key == 0 || is_broken { Outcome::Failed } else { Outcome::Success });
+            picked.finish(if key == 0 || is_broken {
+                Outcome::Failed
+            } else {
+                Outcome::Success
+            });
         }
         assert!((1..10).contains(&failed), "{failed}");
     });
@@ -152,12 +212,20 @@ fn the_verdict_of_the_registry_counts_until_an_own_call_is_good() {
     run(|| async {
         let caller = Caller::start(Front::Tower, &[1; 3], false).await;
         caller.fleet.set_fault(0, Some(Fault::Fails));
-        caller
-            .registry
-            .change(|state| state.alter("web-1000", |row| row.checks[0].id = CheckId::parse(CALLERS_VERDICT).unwrap()));
+        caller.registry.change(|state| {
+            state.alter("web-1000", |row| {
+                row.checks[0].id = CheckId::parse(CALLERS_VERDICT).unwrap()
+            })
+        });
         sleep(Duration::from_secs(5)).await;
-        let chosen =
-            |_: &u32| caller.balancer.choose(&PickRequest::any(), |member| member.endpoint().port() == 1000).unwrap();
+        let chosen = |_: &u32| {
+            caller
+                .balancer
+                .choose(&PickRequest::any(), |member| {
+                    member.endpoint().port() == 1000
+                })
+                .unwrap()
+        };
         assert!((1..30).contains(&(0..900).filter(chosen).count()));
         caller.fleet.set_fault(0, None);
         arrive(&caller, 100, 30, PATIENCE, || "/").await;
@@ -167,10 +235,9 @@ fn the_verdict_of_the_registry_counts_until_an_own_call_is_good() {
 
 #[test]
 fn calls_move_to_a_failover_target_that_does_better_and_return_slowly() {
-    for (front, fault) in [Front::Http, Front::Tonic]
-        .into_iter()
-        .flat_map(|front| [Fault::Fails, Fault::Hangs, Fault::FailsHalf, Fault::Stalls].map(|fault| (front, fault)))
-    {
+    for (front, fault) in [Front::Http, Front::Tonic].into_iter().flat_map(|front| {
+        [Fault::Fails, Fault::Hangs, Fault::FailsHalf, Fault::Stalls].map(|fault| (front, fault))
+    }) {
         run(|| async move {
             let caller = Caller::with_failover(front, 2).await;
             let standby_share = async |seconds| {
@@ -192,9 +259,17 @@ fn calls_move_to_a_failover_target_that_does_better_and_return_slowly() {
 
 #[test]
 fn calls_stay_at_a_target_unless_its_failover_does_better() {
-    let loads = [(BAD_PATH, 0.05), (BAD_PATH, 0.2), (BAD_PATH, 0.5), (BAD_PATH, 1.0), ("/missing", 0.9)];
-    for (path, share, fault) in
-        loads.map(|(path, share)| (path, share, None)).into_iter().chain([("/", 1.0, Some(Fault::Fails))])
+    let loads = [
+        (BAD_PATH, 0.05),
+        (BAD_PATH, 0.2),
+        (BAD_PATH, 0.5),
+        (BAD_PATH, 1.0),
+        ("/missing", 0.9),
+    ];
+    for (path, share, fault) in loads
+        .map(|(path, share)| (path, share, None))
+        .into_iter()
+        .chain([("/", 1.0, Some(Fault::Fails))])
     {
         run(|| async move {
             let caller = Caller::with_failover(Front::Tower, 2).await;
@@ -213,7 +288,8 @@ fn a_failover_target_is_used_although_it_failed_in_an_earlier_incident() {
             let caller = Caller::with_failover(Front::Tower, local).await;
             arrive(&caller, 20, 120, PATIENCE, || BAD_PATH).await;
             arrive(&caller, 20, 60, PATIENCE, || "/").await;
-            (0..local).for_each(|instance| caller.fleet.set_fault(instance.into(), Some(Fault::Fails)));
+            (0..local)
+                .for_each(|instance| caller.fleet.set_fault(instance.into(), Some(Fault::Fails)));
             let bad = arrive(&caller, 20, 30, PATIENCE, || "/").await;
             assert!(bad <= 5.0, "{local} instances: {bad:.1} % bad calls");
         });

@@ -1,6 +1,8 @@
-//! Calls avoid an instance that is broken but passes its health check: default settings, every front, paused time.
+//! Calls avoid an instance that is broken but passes its health check: default settings, every
+//! front, paused time.
 //!
-//! `sidecar/benches/gray_failures.py` measures the same scenarios with real programs. `CALLBOARD_SEED` tries another seed.
+//! `sidecar/benches/gray_failures.py` measures the same scenarios with real programs.
+//! `CALLBOARD_SEED` tries another seed.
 
 mod fleet;
 mod incidents;
@@ -43,28 +45,47 @@ struct Case {
 
 /// Every front with every number of instances, for one sequential caller and for many.
 fn cases() -> impl Iterator<Item = Case> {
-    [Front::Http, Front::Tower, Front::Reqwest, Front::Tonic].into_iter().flat_map(|front| {
-        let of = move |instances| [Pace::Sequential, Pace::Concurrent(100)].map(|pace| Case { front, instances, pace });
-        [2, 3, 5, 50].into_iter().flat_map(of)
-    })
+    [Front::Http, Front::Tower, Front::Reqwest, Front::Tonic]
+        .into_iter()
+        .flat_map(|front| {
+            let of = move |instances| {
+                [Pace::Sequential, Pace::Concurrent(100)].map(|pace| Case {
+                    front,
+                    instances,
+                    pace,
+                })
+            };
+            [2, 3, 5, 50].into_iter().flat_map(of)
+        })
 }
 
 /// Runs a scenario in paused time with a fixed seed.
 fn run<F: Future<Output = ()>>(scenario: impl FnOnce() -> F) {
     fastrand::seed(callboard_tests::seed::seed());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .start_paused(true)
+        .build();
     runtime.unwrap().block_on(scenario());
 }
 
-/// Makes calls, and returns the percentage of those that failed or took ten times too long. Calls to [`BAD_PATH`] do not
-/// count.
-async fn bad_percent(caller: &Caller, pace: Pace, calls: u32, path: impl Fn(u32) -> &'static str) -> f64 {
+/// Makes calls, and returns the percentage of those that failed or took ten times too long. Calls
+/// to [`BAD_PATH`] do not count.
+async fn bad_percent(
+    caller: &Caller,
+    pace: Pace,
+    calls: u32,
+    path: impl Fn(u32) -> &'static str,
+) -> f64 {
     let (mut running, mut ended) = (JoinSet::new(), Vec::new());
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / pace.rate());
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     for path in (0..calls).map(path) {
         ticks.tick().await;
-        let (call, begun) = (tokio::time::timeout(PATIENCE, caller.call(path)), Instant::now());
+        let (call, begun) = (
+            tokio::time::timeout(PATIENCE, caller.call(path)),
+            Instant::now(),
+        );
         let is_bad = async move {
             let is_bad = call.await != Ok(true) || begun.elapsed() > LATENCY * 10;
             (path != BAD_PATH).then_some(is_bad)
@@ -74,7 +95,11 @@ async fn bad_percent(caller: &Caller, pace: Pace, calls: u32, path: impl Fn(u32)
             Pace::Concurrent(_) => drop(running.spawn(is_bad)),
         }
     }
-    let counted: Vec<bool> = ended.into_iter().chain(running.join_all().await).flatten().collect();
+    let counted: Vec<bool> = ended
+        .into_iter()
+        .chain(running.join_all().await)
+        .flatten()
+        .collect();
     100.0 * counted.iter().filter(|is_bad| **is_bad).count() as f64 / counted.len().max(1) as f64
 }
 
@@ -82,13 +107,17 @@ async fn call_for(caller: &Caller, pace: Pace, seconds: u32) -> f64 {
     bad_percent(caller, pace, pace.rate() * seconds, |_| "/").await
 }
 
-/// Asserts that every instance got the share of its weight, to within 5 points and to within half of that share.
+/// Asserts that every instance got the share of its weight, to within 5 points and to within half
+/// of that share.
 #[track_caller]
 fn assert_shares(fleet: &Fleet, weights: &[u16], case: Case) {
     let (shares, total) = (fleet.take_shares(), f64::from(weights.iter().sum::<u16>()));
     for (share, weight) in shares.iter().zip(weights) {
         let due = 100.0 * f64::from(*weight) / total;
-        assert!((share - due).abs() <= (due / 2.0).min(5.0), "{case:?}: {shares:.1?} for the weights {weights:?}");
+        assert!(
+            (share - due).abs() <= (due / 2.0).min(5.0),
+            "{case:?}: {shares:.1?} for the weights {weights:?}"
+        );
     }
 }
 
@@ -100,10 +129,17 @@ async fn leaves_and_returns(case: Case, fault: Fault, is_grpc: bool) {
     caller.fleet.set_fault(1, Some(fault));
     let bad = call_for(&caller, case.pace, FAULT_SECONDS).await;
     let limit = if case.pace.rate() < 100 { 5.0 } else { 1.0 };
-    assert!(bad > 0.0 && bad <= limit, "{case:?}, {fault:?}: {bad:.1} % bad calls");
+    assert!(
+        bad > 0.0 && bad <= limit,
+        "{case:?}, {fault:?}: {bad:.1} % bad calls"
+    );
     caller.fleet.set_fault(1, None);
     tokio::time::sleep(Duration::from_secs(30)).await;
-    assert_eq!(call_for(&caller, Pace::Sequential, 10).await, 0.0, "{case:?}");
+    assert_eq!(
+        call_for(&caller, Pace::Sequential, 10).await,
+        0.0,
+        "{case:?}"
+    );
     caller.fleet.take_shares();
     bad_percent(&caller, case.pace, 200, |_| "/").await;
     assert_shares(&caller.fleet, &weights, case);
@@ -141,7 +177,11 @@ fn every_front_reads_the_status_of_grpc_calls() {
 
 #[test]
 fn an_instance_that_was_broken_for_long_has_its_share_again_within_a_minute() {
-    let case = Case { front: Front::Tower, instances: 3, pace: Pace::Sequential };
+    let case = Case {
+        front: Front::Tower,
+        instances: 3,
+        pace: Pace::Sequential,
+    };
     for fault in [Fault::Fails, Fault::FailsHalf, Fault::Hangs, Fault::Slow] {
         run(|| async move {
             let caller = Caller::start(case.front, &[1; 3], false).await;
@@ -161,7 +201,10 @@ fn an_instance_that_was_broken_for_long_has_its_share_again_within_a_minute() {
 fn calls_go_to_the_only_instance_that_is_not_broken() {
     for fault in [Fault::Fails, Fault::Hangs, Fault::Slow] {
         run(|| async move {
-            let (caller, pace) = (Caller::start(Front::Tower, &[1; 3], false).await, Pace::Concurrent(100));
+            let (caller, pace) = (
+                Caller::start(Front::Tower, &[1; 3], false).await,
+                Pace::Concurrent(100),
+            );
             call_for(&caller, pace, 1).await;
             (0..2).for_each(|instance| caller.fleet.set_fault(instance, Some(fault)));
             let bad = call_for(&caller, pace, FAULT_SECONDS).await;
@@ -172,15 +215,29 @@ fn calls_go_to_the_only_instance_that_is_not_broken() {
 
 #[test]
 fn instances_get_calls_by_their_weights_at_any_rate() {
-    let faster = cases().filter(|case| case.front == Front::Tower).map(|case| match case.pace {
-        Pace::Sequential => Case { pace: Pace::Concurrent(1), ..case },
-        Pace::Concurrent(_) => Case { pace: Pace::Concurrent(1000), ..case },
-    });
+    let faster = cases()
+        .filter(|case| case.front == Front::Tower)
+        .map(|case| match case.pace {
+            Pace::Sequential => Case {
+                pace: Pace::Concurrent(1),
+                ..case
+            },
+            Pace::Concurrent(_) => Case {
+                pace: Pace::Concurrent(1000),
+                ..case
+            },
+        });
     for case in cases().chain(faster) {
         run(|| async move {
-            let weights: Vec<u16> = (0..case.instances).map(|nth| if nth == 0 { 3 } else { 1 }).collect();
+            let weights: Vec<u16> = (0..case.instances)
+                .map(|nth| if nth == 0 { 3 } else { 1 })
+                .collect();
             let caller = Caller::start(case.front, &weights, false).await;
-            assert_eq!(bad_percent(&caller, case.pace, 260, |_| "/").await, 0.0, "{case:?}");
+            assert_eq!(
+                bad_percent(&caller, case.pace, 260, |_| "/").await,
+                0.0,
+                "{case:?}"
+            );
             assert_shares(&caller.fleet, &weights, case);
         });
     }
@@ -194,11 +251,19 @@ fn an_error_that_all_instances_give_ejects_none() {
             let weights = vec![1; case.instances];
             let caller = Caller::start(case.front, &weights, false).await;
             let every_second = |call| if call % 2 == 0 { BAD_PATH } else { "/" };
-            assert_eq!(bad_percent(&caller, case.pace, 400, every_second).await, 0.0, "{case:?}");
+            assert_eq!(
+                bad_percent(&caller, case.pace, 400, every_second).await,
+                0.0,
+                "{case:?}"
+            );
             assert_shares(&caller.fleet, &weights, case);
             bad_percent(&caller, case.pace, 300, |_| BAD_PATH).await;
             assert_shares(&caller.fleet, &weights, case);
-            assert_eq!(caller.balancer.snapshot().ejections().ejections(), 0, "{case:?}");
+            assert_eq!(
+                caller.balancer.snapshot().ejections().ejections(),
+                0,
+                "{case:?}"
+            );
         });
     }
 }
@@ -211,13 +276,25 @@ fn calls_still_flow_when_all_instances_are_broken_alike() {
                 let caller = Caller::start(case.front, &vec![1; case.instances], false).await;
                 call_for(&caller, case.pace, 5).await;
                 caller.fleet.take_shares();
-                (0..case.instances).for_each(|instance| caller.fleet.set_fault(instance, Some(fault)));
+                (0..case.instances)
+                    .for_each(|instance| caller.fleet.set_fault(instance, Some(fault)));
                 bad_percent(&caller, case.pace, 500, |_| "/").await;
                 let shares = caller.fleet.take_shares();
-                assert!(shares.iter().all(|share| *share > 0.0), "{case:?}, {fault:?}: {shares:.1?}");
-                assert_eq!(caller.balancer.snapshot().ejected_len(), 0, "{case:?}, {fault:?}");
+                assert!(
+                    shares.iter().all(|share| *share > 0.0),
+                    "{case:?}, {fault:?}: {shares:.1?}"
+                );
+                assert_eq!(
+                    caller.balancer.snapshot().ejected_len(),
+                    0,
+                    "{case:?}, {fault:?}"
+                );
                 (0..case.instances).for_each(|instance| caller.fleet.set_fault(instance, None));
-                assert_eq!(call_for(&caller, case.pace, 2).await, 0.0, "{case:?}, {fault:?}");
+                assert_eq!(
+                    call_for(&caller, case.pace, 2).await,
+                    0.0,
+                    "{case:?}, {fault:?}"
+                );
             });
         }
     }

@@ -1,4 +1,5 @@
-//! The interface for extensions: own pickers, statistics, snapshots and their differences; the adapters once more.
+//! The interface for extensions: own pickers, statistics, snapshots and their differences; the
+//! adapters once more.
 
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 #![allow(deprecated, reason = "former names are what is tested")]
@@ -12,8 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard::axum::serve;
 use callboard::balance::{
-    Ask, Balancer, BalancerSettings, Follower, Group, Local, NoEndpoint, Only, Picked, Picker, Policy, SlowStart,
-    Spill, Turns, Worker, hash,
+    Ask, Balancer, BalancerSettings, Follower, Group, Local, NoEndpoint, Only, Picked, Picker,
+    Policy, SlowStart, Spill, Turns, Worker, hash,
 };
 use callboard::catalog::{Catalog, Change, Member, Snapshot};
 use callboard::client::{EventFilter, KvPut, KvRemove};
@@ -55,21 +56,38 @@ async fn hello() -> SocketAddr {
 #[tokio::test(start_paused = true)]
 async fn registration_and_watches() {
     let registry = Registry::start();
-    let client: Client = registry.builder().doubt(DoubtSettings::default()).zone("a").build().unwrap();
-    let service = Service::new("web").id("web-1").port(80).tags(["v1"]).meta("k", "v").ttl(Duration::from_secs(10));
+    let client: Client = registry
+        .builder()
+        .doubt(DoubtSettings::default())
+        .zone("a")
+        .build()
+        .unwrap();
+    let service = Service::new("web")
+        .id("web-1")
+        .port(80)
+        .tags(["v1"])
+        .meta("k", "v")
+        .ttl(Duration::from_secs(10));
     let me = client.register(service).await.unwrap();
     registry.add("web", "web-2", 8080);
     let mut web = client.watch("web").unwrap();
     let snapshot: Arc<Snapshot> = web.ready(2, Duration::from_secs(5)).await.unwrap();
-    assert_eq!((snapshot.members().len(), web.origin()), (2, Origin::Registry));
+    assert_eq!(
+        (snapshot.members().len(), web.origin()),
+        (2, Origin::Registry)
+    );
     assert!(web.age().is_some() && web.held().is_none() && web.error().is_none());
     registry.fault("", "/", Fault::Status(500, "No cluster leader"));
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(web.snapshot().members().len(), 2);
     registry.heal();
-    registry.until(|state| state.instance("web-1").is_some()).await;
+    registry
+        .until(|state| state.instance("web-1").is_some())
+        .await;
     let _ = me.drain(Drain::default()).await;
-    registry.until(|state| state.instance("web-1").is_none()).await;
+    registry
+        .until(|state| state.instance("web-1").is_none())
+        .await;
     while web.snapshot().members().len() > 1 {
         web.changed().await.unwrap();
     }
@@ -83,7 +101,9 @@ struct First;
 
 impl Picker for First {
     fn pick(&self, group: &Group, ask: &Ask<'_>, worker: &mut Worker<'_>) -> Option<usize> {
-        (0..group.len()).map(|nth| group.at(nth)).find(|position| worker.allows(group, ask, *position))
+        (0..group.len())
+            .map(|nth| group.at(nth))
+            .find(|position| worker.allows(group, ask, *position))
     }
 
     fn pick_open(&self, group: &Group, _: Option<u64>, _: Turns<'_>) -> Option<usize> {
@@ -100,7 +120,10 @@ fn policies_and_statistics() {
     let clock = Clock::manual();
     let rows = |range: std::ops::Range<u16>| {
         range.map(|n| {
-            Endpoint::new(&format!("web-{n}"), "10.0.0.1", 80 + n).weighted(2, 1).in_zone("a").in_slot(n.into())
+            Endpoint::new(&format!("web-{n}"), "10.0.0.1", 80 + n)
+                .weighted(2, 1)
+                .in_zone("a")
+                .in_slot(n.into())
         })
     };
     let empty = Snapshot::empty_with("web", Ejection::default(), clock.clone());
@@ -134,19 +157,35 @@ fn policies_and_statistics() {
         let member: Arc<Member> = Arc::clone(picked.member());
         picked.finish(Outcome::ConnectFailed);
         assert!(member.stats().is_aside(clock.coarse()));
-        let again = balancer.pick(&Ask::hash(hash::key(b"user:42")).without(&tried).abroad()).unwrap();
+        let again = balancer
+            .pick(&Ask::hash(hash::key(b"user:42")).without(&tried).abroad())
+            .unwrap();
         assert_ne!(again.key(), tried[0]);
         again.finish(Outcome::Success);
         let snapshot = balancer.snapshot();
         let aside: &Arc<Aside> = snapshot.aside();
-        assert!(aside.any() && snapshot.aside_len() == 1 && snapshot.replies().len(clock.coarse()) == 0);
+        assert!(
+            aside.any() && snapshot.aside_len() == 1 && snapshot.replies().len(clock.coarse()) == 0
+        );
         let gauge: &Gauge = snapshot.gauge(0).unwrap();
         assert_eq!(gauge.in_flight(), 0);
-        member.stats().note_report(Load { in_flight: 3, latency: 100 }, clock.coarse());
+        member.stats().note_report(
+            Load {
+                in_flight: 3,
+                latency: 100,
+            },
+            clock.coarse(),
+        );
         assert!(balancer.publish(Arc::new(snapshot.changed(rows(8..9), &[("web-0", "")], 2))));
         let mut local: Local = balancer.local();
         let seen: BTreeSet<String> = (0..500)
-            .map(|n| local.choose(&Ask::hash(hash::key(&[n as u8, 7])), |m| m.endpoint().id().into()).unwrap())
+            .map(|n| {
+                local
+                    .choose(&Ask::hash(hash::key(&[n as u8, 7])), |m| {
+                        m.endpoint().id().into()
+                    })
+                    .unwrap()
+            })
             .collect();
         assert!(!seen.contains("web-0"), "{:?}", balancer.policy());
         balancer.publish(Arc::new(balancer.snapshot().next([], 3)));
@@ -156,7 +195,11 @@ fn policies_and_statistics() {
     let group = Group::whole(Arc::new(empty.next(rows(0..3), 1)));
     let (turns, ask) = (AtomicU64::new(0), Ask::any());
     let picker = Policy::RoundRobin.build(&group, 7).unwrap();
-    assert!(picker.pick(&group, &ask, &mut Worker::new(&turns, &group, &ask)).is_some());
+    assert!(
+        picker
+            .pick(&group, &ask, &mut Worker::new(&turns, &group, &ask))
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -171,13 +214,29 @@ async fn calls_by_every_adapter() {
     let client = reqwest_middleware::ClientBuilder::new(reqwest::Client::new())
         .with(callboard::reqwest::Balance::new(directory()))
         .build();
-    assert_eq!(client.get("http://users/hello").send().await.unwrap().text().await.unwrap(), "hello");
+    assert_eq!(
+        client
+            .get("http://users/hello")
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap(),
+        "hello"
+    );
 
     let connector = callboard::hyper::Connector::new(directory());
     let client = hyper_util::client::legacy::Client::builder(hyper_util::rt::TokioExecutor::new())
         .build::<_, Empty<Bytes>>(connector);
-    let response = client.get("http://users/hello".parse().unwrap()).await.unwrap();
-    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "hello");
+    let response = client
+        .get("http://users/hello".parse().unwrap())
+        .await
+        .unwrap();
+    assert_eq!(
+        response.into_body().collect().await.unwrap().to_bytes(),
+        "hello"
+    );
 
     let channel = callboard::tonic::Channel::new(catalog.balancer("users", Policy::default()));
     assert_eq!(channel.connections(), 0);
@@ -189,18 +248,44 @@ async fn calls_by_every_adapter() {
 async fn an_axum_service_is_called_through_the_registry() {
     let registry = Registry::start();
     let address = registry.listen().await.unwrap();
-    let client = Client::builder().server(format!("http://{address}")).node("n1", "127.0.0.1").build().unwrap();
+    let client = Client::builder()
+        .server(format!("http://{address}"))
+        .node("n1", "127.0.0.1")
+        .build()
+        .unwrap();
     let (listener, _) = listener().await;
-    let drain = Drain { settle: Duration::ZERO, ..Drain::default() };
-    let serving =
-        serve(listener, router()).drain(drain).register(&client, Service::new("users")).start().await.unwrap();
-    client.watch("users").unwrap().ready(1, Duration::from_secs(5)).await.unwrap();
-    let users = client.http::<Full<Bytes>>("users", Policy::default()).unwrap();
-    let response = users.send(Request::get("/hello").body(Full::default()).unwrap()).await.unwrap();
-    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "hello");
+    let drain = Drain {
+        settle: Duration::ZERO,
+        ..Drain::default()
+    };
+    let serving = serve(listener, router())
+        .drain(drain)
+        .register(&client, Service::new("users"))
+        .start()
+        .await
+        .unwrap();
+    client
+        .watch("users")
+        .unwrap()
+        .ready(1, Duration::from_secs(5))
+        .await
+        .unwrap();
+    let users = client
+        .http::<Full<Bytes>>("users", Policy::default())
+        .unwrap();
+    let response = users
+        .send(Request::get("/hello").body(Full::default()).unwrap())
+        .await
+        .unwrap();
+    assert_eq!(
+        response.into_body().collect().await.unwrap().to_bytes(),
+        "hello"
+    );
     assert!(client.connect("users").await.unwrap().endpoint().port() == serving.address().port());
     let _ = serving.drain().await;
-    let failed: Result<_, Box<CallError>> = users.send(Request::get("/hello").body(Full::default()).unwrap()).await;
+    let failed: Result<_, Box<CallError>> = users
+        .send(Request::get("/hello").body(Full::default()).unwrap())
+        .await;
     assert!(failed.is_err());
     client.shutdown().await;
 }
@@ -209,11 +294,28 @@ async fn an_axum_service_is_called_through_the_registry() {
 async fn locks_keys_and_events() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let held = client.lock("jobs/nightly").value("host-7").acquire().await.unwrap();
-    assert!(held.is_held() && client.lock("jobs/nightly").try_acquire().await.unwrap().is_none());
+    let held = client
+        .lock("jobs/nightly")
+        .value("host-7")
+        .acquire()
+        .await
+        .unwrap();
+    assert!(
+        held.is_held()
+            && client
+                .lock("jobs/nightly")
+                .try_acquire()
+                .await
+                .unwrap()
+                .is_none()
+    );
     let first = held.token();
     assert!(held.release().await.unwrap());
-    let held = client.lock("jobs/nightly").acquire_within(Duration::from_secs(5)).await.unwrap();
+    let held = client
+        .lock("jobs/nightly")
+        .acquire_within(Duration::from_secs(5))
+        .await
+        .unwrap();
     assert!(held.token() > first);
     registry.change(|state| state.remove_key("jobs/nightly"));
     assert!(matches!(held.lost().await, Lost::Taken));
@@ -223,7 +325,14 @@ async fn locks_keys_and_events() {
     assert!(seen.wait_for(|now| now.leader.is_some()).await.is_ok());
     leading.release().await.unwrap();
     let permit = client.semaphore("backup/slots", 1).acquire().await.unwrap();
-    assert!(client.semaphore("backup/slots", 1).try_acquire().await.unwrap().is_none());
+    assert!(
+        client
+            .semaphore("backup/slots", 1)
+            .try_acquire()
+            .await
+            .unwrap()
+            .is_none()
+    );
     permit.release().await.unwrap();
 
     assert!(client.kv_put("a", "1", &KvPut::default()).await.unwrap());
@@ -231,15 +340,26 @@ async fn locks_keys_and_events() {
     assert_eq!(read.value.unwrap().bytes().unwrap(), b"1");
     assert!(client.kv_delete("a", KvRemove::One).await.unwrap());
     let mut limits = client.watch_key::<Limits>("app/limits").unwrap();
-    client.kv_put_as("app/limits", &Limits { max: 1 }).await.unwrap();
     client
-        .kv_update("app/limits", |old: Option<Limits>| Limits { max: old.map_or(0, |old| old.max) + 1 })
+        .kv_put_as("app/limits", &Limits { max: 1 })
         .await
         .unwrap();
-    let now = limits.wait_for(|now| now.value.as_ref().is_some_and(|limits| limits.max == 2)).await.unwrap();
+    client
+        .kv_update("app/limits", |old: Option<Limits>| Limits {
+            max: old.map_or(0, |old| old.max) + 1,
+        })
+        .await
+        .unwrap();
+    let now = limits
+        .wait_for(|now| now.value.as_ref().is_some_and(|limits| limits.max == 2))
+        .await
+        .unwrap();
     assert!(now.error.is_none());
     let mut events = client.watch_events("deploy").await.unwrap();
-    client.event_fire("deploy", "v2", &EventFilter::default()).await.unwrap();
+    client
+        .event_fire("deploy", "v2", &EventFilter::default())
+        .await
+        .unwrap();
     assert_eq!(events.next().await.unwrap()[0].name, "deploy");
     client.shutdown().await;
 }

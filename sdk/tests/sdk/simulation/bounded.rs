@@ -1,9 +1,11 @@
-//! Bounded load: no server has more requests in flight, from all clients together, than the configured factor allows.
+//! Bounded load: no server has more requests in flight, from all clients together, than the
+//! configured factor allows.
 //!
-//! Fifty clients call a hundred servers with keys of a Zipf distribution. Each client is a real balancer, which knows
-//! its own calls and the load reports in its responses. A server accepts a request if its exact count is within the
-//! bound that the client sends, by the rule of the SDK's server layer ([`admits`]); otherwise the client tries the next
-//! server, as the SDK's calls do. The result is the highest number of requests in flight on a server, relative to the
+//! Fifty clients call a hundred servers with keys of a Zipf distribution. Each client is a real
+//! balancer, which knows its own calls and the load reports in its responses. A server accepts a
+//! request if its exact count is within the bound that the client sends, by the rule of the SDK's
+//! server layer ([`admits`]); otherwise the client tries the next server, as the SDK's calls do.
+//! The result is the highest number of requests in flight on a server, relative to the
 //! mean, sampled every few milliseconds.
 
 use std::cmp::Reverse;
@@ -23,7 +25,8 @@ const SEED: u64 = 20_240_416;
 const CLIENTS: usize = 50;
 const SERVERS: usize = 100;
 const KEYS: usize = 10_000;
-/// The mean duration of a request in microseconds; arrivals are spaced so that 20 are in flight per server.
+/// The mean duration of a request in microseconds; arrivals are spaced so that 20 are in flight per
+/// server.
 const WORK: f64 = 100_000.0;
 const GAP: f64 = 50.0;
 /// The number of requests, and how many of them are a warm-up without samples.
@@ -31,7 +34,8 @@ const REQUESTS: usize = 60_000;
 const WARM_UP: usize = 20_000;
 /// The number of requests between two samples.
 const LOOK: usize = 100;
-/// The maximum number of refusals of one call; then the least loaded of these servers must accept it, as in the SDK.
+/// The maximum number of refusals of one call; then the least loaded of these servers must accept
+/// it, as in the SDK.
 const REFUSALS_MAX: usize = 6;
 /// The required ratio: the factor 1.25 plus 10 % for information that arrives late.
 const RATIO_MAX: f64 = 1.25 * 1.10;
@@ -55,12 +59,20 @@ impl Fleet {
         fastrand::seed(SEED);
         let clock = Clock::manual();
         let rows: Vec<Endpoint> = (0..SERVERS)
-            .map(|n| Endpoint::new(&format!("web-{n:03}"), "10.0.0.1", 80).in_slot(n as u32).probed_on(4000))
+            .map(|n| {
+                Endpoint::new(&format!("web-{n:03}"), "10.0.0.1", 80)
+                    .in_slot(n as u32)
+                    .probed_on(4000)
+            })
             .collect();
         let clients = (0..CLIENTS)
             .map(|_| {
                 let empty = Snapshot::empty_with("web", Ejection::default(), clock.clone());
-                Balancer::with_seed(policy.clone(), Arc::new(empty.next(rows.clone(), 1)), fastrand::u64(..))
+                Balancer::with_seed(
+                    policy.clone(),
+                    Arc::new(empty.next(rows.clone(), 1)),
+                    fastrand::u64(..),
+                )
             })
             .collect();
         let (running, events) = (Vec::new(), BinaryHeap::new());
@@ -79,7 +91,12 @@ impl Fleet {
 
     /// Processes all events until `then`.
     fn advance_to(&mut self, then: u64) {
-        while let Some(Reverse((at, number))) = self.events.peek().copied().filter(|Reverse((at, _))| *at <= then) {
+        while let Some(Reverse((at, number))) = self
+            .events
+            .peek()
+            .copied()
+            .filter(|Reverse((at, _))| *at <= then)
+        {
             self.events.pop();
             self.clock.advance(Duration::from_micros(at - self.now));
             self.now = at;
@@ -93,7 +110,10 @@ impl Fleet {
         let (picked, server) = self.place(client, key);
         self.in_flight[server] += 1;
         self.running.push(Some((picked, client, server)));
-        self.events.push(Reverse((self.now + work.round() as u64, self.running.len() - 1)));
+        self.events.push(Reverse((
+            self.now + work.round() as u64,
+            self.running.len() - 1,
+        )));
     }
 
     /// Tries servers until one accepts the call.
@@ -103,8 +123,12 @@ impl Fleet {
         let mut least: Option<(PickGuard, usize)> = None;
         while tried.len() < REFUSALS_MAX {
             let balancer = &self.clients[client];
-            let picked = balancer.pick(&PickRequest::key(&key).without(&tried)).expect("a server is available");
-            let server: usize = picked.endpoint().id()["web-".len()..].parse().expect("ids end with a number");
+            let picked = balancer
+                .pick(&PickRequest::key(&key).without(&tried))
+                .expect("a server is available");
+            let server: usize = picked.endpoint().id()["web-".len()..]
+                .parse()
+                .expect("ids end with a number");
             let in_flight = self.in_flight[server];
             let bound = balancer.bound_of(&picked).filter(|_| self.sends_bound);
             if bound.is_none_or(|bound| admits(in_flight, bound)) {
@@ -114,7 +138,13 @@ impl Fleet {
                 return (picked, server);
             }
             self.refusals += 1;
-            balancer.note_load(&picked, Load { in_flight, latency: WORK as u32 });
+            balancer.note_load(
+                &picked,
+                Load {
+                    in_flight,
+                    latency: WORK as u32,
+                },
+            );
             tried.push(picked.key());
             let released = match least {
                 Some((_, known)) if self.in_flight[known] <= in_flight => Some(picked),
@@ -127,10 +157,15 @@ impl Fleet {
     }
 
     fn finish(&mut self, number: usize) {
-        let Some((mut picked, client, server)) = self.running[number].take() else { return };
+        let Some((mut picked, client, server)) = self.running[number].take() else {
+            return;
+        };
         self.in_flight[server] -= 1;
         picked.record(Outcome::Success);
-        let load = Load { in_flight: self.in_flight[server], latency: WORK as u32 };
+        let load = Load {
+            in_flight: self.in_flight[server],
+            latency: WORK as u32,
+        };
         self.clients[client].note_load(&picked, load);
     }
 
@@ -142,7 +177,8 @@ impl Fleet {
 
 /// The results of a run.
 struct Figures {
-    /// The ratio of the highest to the mean number in flight: its mean over time, and its 99th percentile.
+    /// The ratio of the highest to the mean number in flight: its mean over time, and its 99th
+    /// percentile.
     mean: f64,
     p99: f64,
     /// The mean number in flight per server.
@@ -193,10 +229,22 @@ fn run(policy: &Policy, sends_bound: bool) -> Figures {
 #[test]
 #[ignore = "slow: cargo verify"]
 fn the_load_of_a_fleet_is_bounded_if_servers_enforce_the_bound() {
-    println!("highest to mean number in flight, {CLIENTS} clients, {SERVERS} servers, Zipf(1.0) keys, seed {SEED}");
-    println!("{:<40}{:>8}{:>8}{:>12}{:>12}{:>10}", "", "mean", "p99", "in flight", "refusals", "forced");
+    println!(
+        "highest to mean number in flight, {CLIENTS} clients, {SERVERS} servers, Zipf(1.0) keys, \
+         seed {SEED}"
+    );
+    println!(
+        "{:<40}{:>8}{:>8}{:>12}{:>12}{:>10}",
+        "", "mean", "p99", "in flight", "refusals", "forced"
+    );
     let show = |name: &str, policy: &Policy, sends_bound: bool| {
-        let Figures { mean, p99, in_flight, refusals, forced } = run(policy, sends_bound);
+        let Figures {
+            mean,
+            p99,
+            in_flight,
+            refusals,
+            forced,
+        } = run(policy, sends_bound);
         println!("{name:<40}{mean:>8.2}{p99:>8.2}{in_flight:>12.1}{refusals:>12.3}{forced:>10.4}");
         mean
     };
@@ -204,9 +252,15 @@ fn the_load_of_a_fleet_is_bounded_if_servers_enforce_the_bound() {
     let without = show("without a bound", &Policy::DX_HASH, false);
     let reports = show("bounded by 1.25, load reports only", &bounded, false);
     let told = show("bounded by 1.25, enforced by servers", &bounded, true);
-    println!("figure: bounded_fleet_max_to_mean {told:.3} (at most {RATIO_MAX:.3}), load reports only {reports:.3}");
+    println!(
+        "figure: bounded_fleet_max_to_mean {told:.3} (at most {RATIO_MAX:.3}), load reports only \
+         {reports:.3}"
+    );
     assert!(told <= RATIO_MAX, "{told}");
-    // A load report is as old as the client's last response from that server. Reports alone reduce the ratio, but do
-    // not keep it within the factor.
-    assert!(reports * 4.0 < without && reports > RATIO_MAX, "{reports} of {without}");
+    // A load report is as old as the client's last response from that server. Reports alone reduce
+    // the ratio, but do not keep it within the factor.
+    assert!(
+        reports * 4.0 < without && reports > RATIO_MAX,
+        "{reports} of {without}"
+    );
 }

@@ -1,4 +1,5 @@
-//! Balancing policies on simulated clients and servers: deterministic, without sockets, in virtual time.
+//! Balancing policies on simulated clients and servers: deterministic, without sockets, in virtual
+//! time.
 
 mod bounded;
 mod policies;

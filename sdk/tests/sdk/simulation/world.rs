@@ -1,9 +1,10 @@
 //! A simulation in virtual time: clients with their own balancers call servers that queue requests.
 //!
-//! A client is a real `Balancer` with its own snapshot, so it knows what a process would know; a server reports its
-//! load with a real `LoadReporter`. Time, network and work are simulated: a request reaches its server at once, a probe
-//! takes a quarter of a millisecond each way, and a server processes four requests at a time and queues the rest. One
-//! clock, one seeded random number generator and no threads make the result reproducible.
+//! A client is a real `Balancer` with its own snapshot, so it knows what a process would know; a
+//! server reports its load with a real `LoadReporter`. Time, network and work are simulated: a
+//! request reaches its server at once, a probe takes a quarter of a millisecond each way, and a
+//! server processes four requests at a time and queues the rest. One clock, one seeded random
+//! number generator and no threads make the result reproducible.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -45,17 +46,28 @@ pub(crate) enum Chooser {
     Sdk(Policy),
     /// The SDK's default policy, with servers that do not report their load.
     Unreported,
-    /// An ideal balancer that knows the queue and the speed of every server: fewest requests in flight, weighted by
-    /// speed.
+    /// An ideal balancer that knows the queue and the speed of every server: fewest requests in
+    /// flight, weighted by speed.
     Oracle,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Arrive,
-    Finish { server: usize, request: usize },
-    Asked { client: usize, server: usize },
-    Replied { client: usize, server: usize, in_flight: u32, latency: u32 },
+    Finish {
+        server: usize,
+        request: usize,
+    },
+    Asked {
+        client: usize,
+        server: usize,
+    },
+    Replied {
+        client: usize,
+        server: usize,
+        in_flight: u32,
+        latency: u32,
+    },
     Shuffle,
 }
 
@@ -89,7 +101,8 @@ pub(crate) struct World {
     clock: Clock,
     now: u64,
     random: Rng,
-    /// The random numbers for arrivals and their processing times only, so that they are the same for every policy.
+    /// The random numbers for arrivals and their processing times only, so that they are the same
+    /// for every policy.
     demand: Rng,
     events: BinaryHeap<Reverse<(u64, u64, Event)>>,
     count: u64,
@@ -111,8 +124,16 @@ impl World {
             Chooser::Unreported => Policy::default(),
             Chooser::Oracle => Policy::Random,
         };
-        let probes = if let Policy::Prequal { probes } = policy { probes } else { 0 };
-        let probe_port = if matches!(chooser, Chooser::Unreported) { 0 } else { 4000 };
+        let probes = if let Policy::Prequal { probes } = policy {
+            probes
+        } else {
+            0
+        };
+        let probe_port = if matches!(chooser, Chooser::Unreported) {
+            0
+        } else {
+            4000
+        };
         let rows: Vec<Endpoint> = (0..scenario.servers)
             .map(|n| Endpoint::new(&format!("web-{n:03}"), "10.0.0.1", 80).probed_on(probe_port))
             .collect();
@@ -157,11 +178,13 @@ impl World {
         world
     }
 
-    /// Sends `requests` requests, waits for all of them, and returns their latencies in microseconds, sorted.
+    /// Sends `requests` requests, waits for all of them, and returns their latencies in
+    /// microseconds, sorted.
     pub(crate) fn run(&mut self, requests: usize) -> &[u32] {
         let per_worker = 1.0 / WORK;
         let fast = (self.scenario.servers - self.scenario.slow) as f64;
-        let capacity = (fast + self.scenario.slow as f64 / self.scenario.factor) * WORKERS as f64 * per_worker;
+        let capacity =
+            (fast + self.scenario.slow as f64 / self.scenario.factor) * WORKERS as f64 * per_worker;
         let gap = 1.0 / (capacity * self.scenario.utilisation);
         self.after(0, Event::Arrive);
         let mut left = requests;
@@ -180,9 +203,22 @@ impl World {
                 Event::Finish { server, request } => self.finish(server, request),
                 Event::Asked { client, server } => {
                     let Load { in_flight, latency } = self.servers[server].reporter.load();
-                    self.after(PROBE_WAY, Event::Replied { client, server, in_flight, latency });
+                    self.after(
+                        PROBE_WAY,
+                        Event::Replied {
+                            client,
+                            server,
+                            in_flight,
+                            latency,
+                        },
+                    );
                 }
-                Event::Replied { client, server, in_flight, latency } => {
+                Event::Replied {
+                    client,
+                    server,
+                    in_flight,
+                    latency,
+                } => {
                     self.replied(client, server, Load { in_flight, latency });
                 }
                 Event::Shuffle if left == 0 => {}
@@ -195,7 +231,8 @@ impl World {
 
     fn after(&mut self, micros: u64, event: Event) {
         self.count += 1;
-        self.events.push(Reverse((self.now + micros, self.count, event)));
+        self.events
+            .push(Reverse((self.now + micros, self.count, event)));
     }
 
     fn shuffle(&mut self) {
@@ -215,12 +252,23 @@ impl World {
         let (server, picked) = if self.oracle {
             (self.least_loaded(), None)
         } else {
-            let picked = self.clients[client].balancer.pick(&PickRequest::any()).expect("a server is available");
-            let server = picked.endpoint().id()["web-".len()..].parse().expect("ids end with a number");
+            let picked = self.clients[client]
+                .balancer
+                .pick(&PickRequest::any())
+                .expect("a server is available");
+            let server = picked.endpoint().id()["web-".len()..]
+                .parse()
+                .expect("ids end with a number");
             (server, Some(picked))
         };
         let serving = self.servers[server].reporter.begin();
-        let request = Request { begun: self.now, work, client, server, held: Some((picked, serving)) };
+        let request = Request {
+            begun: self.now,
+            work,
+            client,
+            server,
+            held: Some((picked, serving)),
+        };
         let number = match self.free.pop() {
             Some(number) => {
                 self.requests[number] = request;
@@ -240,7 +288,11 @@ impl World {
     }
 
     fn work(&mut self, server: usize, request: usize) {
-        let factor = if self.servers[server].slow { self.scenario.factor } else { 1.0 };
+        let factor = if self.servers[server].slow {
+            self.scenario.factor
+        } else {
+            1.0
+        };
         self.servers[server].working += 1;
         let time = self.requests[request].work * factor;
         self.after(time.round() as u64, Event::Finish { server, request });
@@ -256,7 +308,9 @@ impl World {
             drop(serving);
             if let Some(mut picked) = picked {
                 picked.record(Outcome::Success);
-                self.clients[client].balancer.note_load(&picked, self.servers[server].reporter.load());
+                self.clients[client]
+                    .balancer
+                    .note_load(&picked, self.servers[server].reporter.load());
             }
         }
         self.free.push(request);
@@ -268,8 +322,13 @@ impl World {
     /// Sends the probes that are due after a pick, at most one at a time per server.
     fn probe(&mut self, number: usize) {
         let client = &mut self.clients[number];
-        let Some(targets) = &client.targets else { return };
-        let (picks, replies) = (targets.snapshot().probe_pool().picks(), targets.snapshot().probe_pool().noted());
+        let Some(targets) = &client.targets else {
+            return;
+        };
+        let (picks, replies) = (
+            targets.snapshot().probe_pool().picks(),
+            targets.snapshot().probe_pool().noted(),
+        );
         let due = client.schedule.due(picks, replies);
         let mut sent = Vec::new();
         for _ in 0..due {
@@ -283,7 +342,13 @@ impl World {
         client.schedule.sent(due, picks, replies);
         self.probes += sent.len() as u64;
         for server in sent {
-            self.after(PROBE_WAY, Event::Asked { client: number, server });
+            self.after(
+                PROBE_WAY,
+                Event::Asked {
+                    client: number,
+                    server,
+                },
+            );
         }
     }
 
@@ -292,21 +357,31 @@ impl World {
         client.asking[server] = false;
         let snapshot = client.balancer.snapshot();
         // Positions have the order of the rows, which is that of the ids.
-        let stats = snapshot.stats(server).expect("the set of servers is constant");
-        snapshot.probe_pool().note(server, stats, load, self.clock.exact());
+        let stats = snapshot
+            .stats(server)
+            .expect("the set of servers is constant");
+        snapshot
+            .probe_pool()
+            .note(server, stats, load, self.clock.exact());
         client.schedule.replied();
     }
 
-    /// Returns the server with the shortest expected wait: the requests in flight plus the new one, times the mean
-    /// processing time.
+    /// Returns the server with the shortest expected wait: the requests in flight plus the new one,
+    /// times the mean processing time.
     fn least_loaded(&mut self) -> usize {
         let start = self.random.usize(..self.servers.len());
         let cost = |server: &Server| {
-            let factor = if server.slow { self.scenario.factor } else { 1.0 };
+            let factor = if server.slow {
+                self.scenario.factor
+            } else {
+                1.0
+            };
             (server.working + server.queue.len() + 1) as f64 * factor
         };
         let order = (start..self.servers.len()).chain(0..start);
-        order.min_by(|a, b| cost(&self.servers[*a]).total_cmp(&cost(&self.servers[*b]))).expect("a server is available")
+        order
+            .min_by(|a, b| cost(&self.servers[*a]).total_cmp(&cost(&self.servers[*b])))
+            .expect("a server is available")
     }
 }
 

@@ -1,8 +1,8 @@
 //! The application that `callboard-sidecar run -- COMMAND` starts.
 //!
-//! The sidecar exits when the application does. In a shutdown its process group gets SIGTERM after the last inbound
-//! request, while its upstreams can still be called. SIGQUIT and SIGUSR1 are passed on to its first process at once,
-//! SIGHUP and SIGUSR2 only on request.
+//! The sidecar exits when the application does. In a shutdown its process group gets SIGTERM after
+//! the last inbound request, while its upstreams can still be called. SIGQUIT and SIGUSR1 are
+//! passed on to its first process at once, SIGHUP and SIGUSR2 only on request.
 
 use std::io::IsTerminal as _;
 use std::os::unix::process::ExitStatusExt;
@@ -20,7 +20,8 @@ use crate::process_group::ProcessGroup;
 /// How often a shutdown looks for remaining processes.
 const POLL: Duration = Duration::from_millis(20);
 
-/// A signal that operators send to the sidecar itself. It would end an application that does not expect it.
+/// A signal that operators send to the sidecar itself. It would end an application that does not
+/// expect it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "UPPER")]
 pub(crate) enum OwnSignal {
@@ -38,17 +39,29 @@ pub(crate) struct Application {
 
 impl Application {
     /// Starts the application.
-    pub(crate) fn start(command: &[String], forwarded: &[OwnSignal]) -> anyhow::Result<Application> {
-        let (program, arguments) = command.split_first().context("no command for the application")?;
+    pub(crate) fn start(
+        command: &[String],
+        forwarded: &[OwnSignal],
+    ) -> anyhow::Result<Application> {
+        let (program, arguments) = command
+            .split_first()
+            .context("no command for the application")?;
         let mut child = open_files::command(program)
             .args(arguments)
             .process_group(0)
             // A terminal stops any other group than its foreground one that reads from it.
-            .stdin(if std::io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() })
+            .stdin(if std::io::stdin().is_terminal() {
+                Stdio::null()
+            } else {
+                Stdio::inherit()
+            })
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("starting {program}"))?;
-        let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)).context("no process id")?;
+        let pid = child
+            .id()
+            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
+            .context("no process id")?;
         let group = ProcessGroup::watch(pid).context("starting the watchdog of the application")?;
         let (ended, status) = watch::channel(None);
         tokio::spawn(async move {
@@ -72,7 +85,11 @@ impl Application {
             tokio::spawn(async move {
                 while signals.recv().await.is_some() && status.borrow().is_none() {
                     if let Err(error) = kill_process(pid, passed) {
-                        tracing::warn!(%error, signal = passed.as_raw(), "could not pass a signal on to the application");
+                        tracing::warn!(
+                            %error,
+                            signal = passed.as_raw(),
+                            "could not pass a signal on to the application"
+                        );
                     }
                 }
             });
@@ -95,13 +112,16 @@ impl Application {
         }
     }
 
-    /// The exit code of the sidecar: that of the application, or 128 and the signal that ended it, as in a shell.
+    /// The exit code of the sidecar: that of the application, or 128 and the signal that ended it,
+    /// as in a shell.
     pub(crate) fn exit_code(&self) -> ExitCode {
         let killed = 128 + 9;
-        let code = self
-            .status
-            .borrow()
-            .map_or(killed, |status| status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1));
+        let code = self.status.borrow().map_or(killed, |status| {
+            status
+                .code()
+                .or_else(|| status.signal().map(|signal| 128 + signal))
+                .unwrap_or(1)
+        });
         ExitCode::from(u8::try_from(code).unwrap_or(1))
     }
 }

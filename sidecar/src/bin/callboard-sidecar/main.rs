@@ -1,8 +1,9 @@
-//! The `callboard-sidecar` binary: reads flags, runs the server, reloads settings, drains on SIGTERM or SIGINT.
+//! The `callboard-sidecar` binary: reads flags, runs the server, reloads settings, drains on
+//! SIGTERM or SIGINT.
 //!
-//! Prints one line of JSON with the addresses it listens on to standard output; logs go to standard error. Exits with 0
-//! after a complete drain, 1 on failure, 2 on invalid settings. `run -- COMMAND` also starts the application, and exits
-//! as it does.
+//! Prints one line of JSON with the addresses it listens on to standard output; logs go to standard
+//! error. Exits with 0 after a complete drain, 1 on failure, 2 on invalid settings. `run --
+//! COMMAND` also starts the application, and exits as it does.
 
 mod application;
 mod process_group;
@@ -25,7 +26,12 @@ use tokio::sync::mpsc;
 
 /// Give an application a local port for each service that it calls, and register it
 #[derive(Parser)]
-#[command(name = "callboard-sidecar", version, max_term_width = 100, args_conflicts_with_subcommands = true)]
+#[command(
+    name = "callboard-sidecar",
+    version,
+    max_term_width = 100,
+    args_conflicts_with_subcommands = true
+)]
 #[command(after_help = "\
 Examples:
   callboard-sidecar --upstream payments=127.0.0.1:9101
@@ -40,12 +46,16 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start the application as well: pass signals on to it, drain before it ends, and exit as it does
-    #[command(after_help = "Examples:\n  callboard-sidecar run --service web --port 8080 -- ./server")]
+    /// Start the application as well: pass signals on to it, drain before it ends, and exit as it
+    /// does
+    #[command(
+        after_help = "Examples:\n  callboard-sidecar run --service web --port 8080 -- ./server"
+    )]
     Run {
         #[command(flatten)]
         flags: Box<Flags>,
-        /// Pass these signals of the sidecar on to the application too, such as HUP for one that reloads on it
+        /// Pass these signals of the sidecar on to the application too, such as HUP for one that
+        /// reloads on it
         #[arg(long, value_name = "SIGNAL", value_delimiter = ',', ignore_case = true)]
         forward_signal: Vec<OwnSignal>,
         /// Command that starts the application, such as -- ./server --port 8080
@@ -53,7 +63,9 @@ enum Command {
         command: Vec<String>,
     },
     /// Check the settings and exit
-    #[command(after_help = "Examples:\n  callboard-sidecar check --config /etc/callboard/sidecar.toml")]
+    #[command(
+        after_help = "Examples:\n  callboard-sidecar check --config /etc/callboard/sidecar.toml"
+    )]
     Check {
         #[command(flatten)]
         flags: Box<Flags>,
@@ -68,7 +80,8 @@ enum Command {
     #[command(after_help = "Examples:\n  callboard-sidecar schema > sidecar.schema.json")]
     Schema,
     /// Print a completion script for a shell
-    #[command(after_help = "Examples:\n  callboard-sidecar completion bash > /etc/bash_completion.d/callboard-sidecar")]
+    #[command(after_help = "Examples:\n  callboard-sidecar completion bash > \
+                            /etc/bash_completion.d/callboard-sidecar")]
     Completion {
         /// Shell
         shell: clap_complete::Shell,
@@ -81,26 +94,40 @@ enum Command {
     },
 }
 
-// mimalloc takes 4 % less CPU per request than the system allocator, for some more memory when idle. Disable the
-// feature where memory matters more.
+// mimalloc takes 4 % less CPU per request than the system allocator, for some more memory when
+// idle. Disable the feature where memory matters more.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(code) = callboard::check::open_files::launch().or_else(process_group::run_watchdog) {
+    if let Some(code) = callboard::check::open_files::launch().or_else(process_group::run_watchdog)
+    {
         return code;
     }
     let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
     let result = start_log().and_then(|()| match arguments.command {
         None => start(arguments.flags, &[], &[]),
-        Some(Command::Run { flags, forward_signal, command }) => start(*flags, &command, &forward_signal),
-        Some(Command::Check { flags }) => Config::load(*flags).map(|_| ExitCode::SUCCESS).map_err(Into::into),
+        Some(Command::Run {
+            flags,
+            forward_signal,
+            command,
+        }) => start(*flags, &command, &forward_signal),
+        Some(Command::Check { flags }) => Config::load(*flags)
+            .map(|_| ExitCode::SUCCESS)
+            .map_err(Into::into),
         Some(Command::Drain { port }) => drain(port).map(|()| ExitCode::SUCCESS),
-        Some(Command::Schema) => print(&format!("{:#}\n", Config::schema())).map(|()| ExitCode::SUCCESS),
+        Some(Command::Schema) => {
+            print(&format!("{:#}\n", Config::schema())).map(|()| ExitCode::SUCCESS)
+        }
         Some(Command::Completion { shell }) => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "callboard-sidecar", &mut script);
+            clap_complete::generate(
+                shell,
+                &mut Arguments::command(),
+                "callboard-sidecar",
+                &mut script,
+            );
             print(&String::from_utf8_lossy(&script)).map(|()| ExitCode::SUCCESS)
         }
         Some(Command::Man { directory }) => std::fs::create_dir_all(&directory)
@@ -128,12 +155,17 @@ fn main() -> ExitCode {
 
 /// Logs to standard error, with the levels of the variable `CALLBOARD_LOG`.
 fn start_log() -> anyhow::Result<()> {
-    let text = std::env::var_os("CALLBOARD_LOG").filter(|text| !text.is_empty()).unwrap_or_else(|| "info".into());
-    let filter = tracing_subscriber::EnvFilter::builder().parse(text.to_string_lossy()).map_err(|error| {
-        anyhow::anyhow!(
-            "CALLBOARD_LOG={text:?} is invalid: {error}; accepted: levels by target, such as info,hyper=debug"
-        )
-    })?;
+    let text = std::env::var_os("CALLBOARD_LOG")
+        .filter(|text| !text.is_empty())
+        .unwrap_or_else(|| "info".into());
+    let filter = tracing_subscriber::EnvFilter::builder()
+        .parse(text.to_string_lossy())
+        .map_err(|error| {
+            anyhow::anyhow!(
+                "CALLBOARD_LOG={text:?} is invalid: {error}; accepted: levels by target, such as \
+                 info,hyper=debug"
+            )
+        })?;
     let allows_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     tracing_subscriber::fmt()
         // The sidecar exports its own spans.
@@ -144,7 +176,8 @@ fn start_log() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Turns `-flag`, as the control node takes it, into `--flag`. The command of the application stays as it is.
+/// Turns `-flag`, as the control node takes it, into `--flag`. The command of the application stays
+/// as it is.
 fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
     for word in words.iter_mut().skip(1).take_while(|word| *word != "--") {
         if let [b'-', b'a'..=b'z', b'a'..=b'z', ..] = word.as_encoded_bytes() {
@@ -156,19 +189,28 @@ fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
 
 fn print(text: &str) -> anyhow::Result<()> {
     let mut stdout = std::io::stdout();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).context("writing to standard output")
+    stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
+        .context("writing to standard output")
 }
 
 fn drain(port: u16) -> anyhow::Result<()> {
     // The sidecar ends its drain in time, and the kubelet this command.
     const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3600);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("starting the runtime")?;
     runtime.block_on(async {
         let admin = callboard::config::ClientBuilder::default()
             .watch_thread(false)
             .server(format!("127.0.0.1:{port}"))
             .build()?;
-        admin.request_within(http::Method::POST, "/drain", "", PATIENCE).await?.success("draining")?;
+        admin
+            .request_within(http::Method::POST, "/drain", "", PATIENCE)
+            .await?
+            .success("draining")?;
         Ok(())
     })
 }
@@ -177,8 +219,12 @@ fn drain(port: u16) -> anyhow::Result<()> {
 fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::Result<ExitCode> {
     let config = Config::load(flags.clone())?;
     callboard::check::open_files::raise();
-    // This runtime carries watches, the registration and the admin port; requests have threads of their own.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
+    // This runtime carries watches, the registration and the admin port; requests have threads of
+    // their own.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("starting the runtime")?;
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
         let mut interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
@@ -209,7 +255,9 @@ fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::R
                 _ = interrupt.recv() => {}
                 () = ended(app.as_deref()) => {}
             }
-            tracing::info!("draining; a further SIGINT stops immediately, a further SIGTERM changes nothing");
+            tracing::info!(
+                "draining; a further SIGINT stops immediately, a further SIGTERM changes nothing"
+            );
             notify(&[NotifyState::Stopping]);
             // The server may have stopped already.
             let _ = drain.send(());
@@ -228,13 +276,15 @@ fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::R
     })
 }
 
-/// The requests for a replacement by a new process: SIGUSR2. With an application there are none, because it could not
-/// change its parent.
+/// The requests for a replacement by a new process: SIGUSR2. With an application there are none,
+/// because it could not change its parent.
 fn replacements(is_alone: bool) -> anyhow::Result<mpsc::Receiver<()>> {
     let (sender, receiver) = mpsc::channel(1);
     if is_alone {
         let mut requests = signal(SignalKind::user_defined2()).context("listening for SIGUSR2")?;
-        tokio::spawn(async move { while requests.recv().await.is_some() && sender.send(()).await.is_ok() {} });
+        tokio::spawn(async move {
+            while requests.recv().await.is_some() && sender.send(()).await.is_ok() {}
+        });
     }
     Ok(receiver)
 }

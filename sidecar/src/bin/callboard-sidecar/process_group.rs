@@ -1,7 +1,7 @@
 //! The processes of the application: its command and everything that this starts.
 //!
-//! They must not outlive the sidecar, even after SIGKILL. A watchdog process therefore reads a pipe from the sidecar, and
-//! kills the group when the pipe ends.
+//! They must not outlive the sidecar, even after SIGKILL. A watchdog process therefore reads a pipe
+//! from the sidecar, and kills the group when the pipe ends.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -9,7 +9,9 @@ use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid};
+use rustix::process::{
+    Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid,
+};
 
 /// The name under which this binary is the watchdog.
 const WATCHDOG: &str = "callboard-watchdog";
@@ -25,16 +27,28 @@ pub(crate) struct ProcessGroup {
 impl ProcessGroup {
     /// Starts the watchdog for the group that a child process leads.
     pub(crate) fn watch(id: Pid) -> io::Result<ProcessGroup> {
-        let binary = if Path::new(THIS_BINARY).exists() { THIS_BINARY.into() } else { std::env::current_exe()? };
+        let binary = if Path::new(THIS_BINARY).exists() {
+            THIS_BINARY.into()
+        } else {
+            std::env::current_exe()?
+        };
         let mut command = Command::new(binary);
-        command.arg0(WATCHDOG).arg(id.as_raw_nonzero().to_string()).process_group(0);
-        let watchdog = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        command
+            .arg0(WATCHDOG)
+            .arg(id.as_raw_nonzero().to_string())
+            .process_group(0);
+        let watchdog = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
         Ok(ProcessGroup { id, watchdog })
     }
 
     /// Sends SIGTERM to every process.
     pub(crate) fn terminate(&self) {
-        // An ended process counts until it is reaped, which the first process of a container may never do.
+        // An ended process counts until it is reaped, which the first process of a container may
+        // never do.
         #[cfg(target_os = "linux")]
         if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
             tracing::debug!(%error, "could not adopt the children of the application");
@@ -42,7 +56,8 @@ impl ProcessGroup {
         self.signal(Signal::TERM);
     }
 
-    /// Returns whether every process has ended. Call it only after the leader's status was collected.
+    /// Returns whether every process has ended. Call it only after the leader's status was
+    /// collected.
     pub(crate) fn is_empty(&self) -> bool {
         while matches!(waitpgid(self.id, WaitOptions::NOHANG), Ok(Some(_))) {}
         test_kill_process_group(self.id) == Err(Errno::SRCH)
@@ -51,7 +66,9 @@ impl ProcessGroup {
     fn signal(&self, signal: Signal) {
         match kill_process_group(self.id, signal) {
             Ok(()) | Err(Errno::SRCH) => {}
-            Err(error) => tracing::warn!(%error, signal = signal.as_raw(), "could not signal the application"),
+            Err(error) => {
+                tracing::warn!(%error, signal = signal.as_raw(), "could not signal the application")
+            }
         }
     }
 }
@@ -70,6 +87,11 @@ pub(crate) fn run_watchdog() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
     arguments.next().filter(|name| name == WATCHDOG)?;
     let group = Pid::from_raw(arguments.next()?.to_str()?.parse().ok()?)?;
-    let killed = io::copy(&mut io::stdin(), &mut io::sink()).and_then(|_| Ok(kill_process_group(group, Signal::KILL)?));
-    Some(if killed.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let killed = io::copy(&mut io::stdin(), &mut io::sink())
+        .and_then(|_| Ok(kill_process_group(group, Signal::KILL)?));
+    Some(if killed.is_ok() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }

@@ -43,9 +43,10 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
             }
             seen = flags.config.as_deref().map(version);
             let since = NotifyState::monotonic_usec_now();
-            super::notify(
-                &since.map_or_else(|_| vec![NotifyState::Reloading], |since| vec![NotifyState::Reloading, since]),
-            );
+            super::notify(&since.map_or_else(
+                |_| vec![NotifyState::Reloading],
+                |since| vec![NotifyState::Reloading, since],
+            ));
             match Config::load(flags.clone()) {
                 Ok(config) => {
                     if sender.send(config).await.is_err() {
@@ -54,7 +55,11 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
                 }
                 Err(error) => {
                     let hint = Error::hint(&error);
-                    tracing::error!(%error, hint, "could not read the new settings; keeping the earlier ones");
+                    tracing::error!(
+                        %error,
+                        hint,
+                        "could not read the new settings; keeping the earlier ones"
+                    );
                 }
             }
             super::notify(&[NotifyState::Ready]);
@@ -63,8 +68,8 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
     Ok(receiver)
 }
 
-/// Returns metadata that changes with the content of a file, also when a link to it is replaced. None while there is no
-/// file.
+/// Returns metadata that changes with the content of a file, also when a link to it is replaced.
+/// None while there is no file.
 fn version(path: &Path) -> Option<(u64, u64, i64, i64)> {
     let data = std::fs::metadata(path).ok()?;
     Some((data.ino(), data.size(), data.mtime(), data.mtime_nsec()))

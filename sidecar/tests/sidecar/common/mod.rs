@@ -1,5 +1,5 @@
-//! Shared by the tests of the data path: instances to call, a sidecar in front of them, and a client that reads and
-//! writes raw bytes.
+//! Shared by the tests of the data path: instances to call, a sidecar in front of them, and a
+//! client that reads and writes raw bytes.
 
 pub(crate) mod program;
 
@@ -30,7 +30,11 @@ type Handler = dyn Fn(Request<Incoming>) -> BoxFuture<'static, Option<Reply>> + 
 
 /// A complete response.
 pub(crate) fn reply(text: impl Into<Bytes>) -> Reply {
-    Response::new(Full::new(text.into()).map_err(|never: Infallible| match never {}).boxed())
+    Response::new(
+        Full::new(text.into())
+            .map_err(|never: Infallible| match never {})
+            .boxed(),
+    )
 }
 
 /// An instance.
@@ -42,7 +46,9 @@ pub(crate) struct Instance {
 
 impl Instance {
     /// Serves HTTP/1.1 with a handler; `None` breaks the connection.
-    pub(crate) async fn http1<F>(handler: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static) -> Instance
+    pub(crate) async fn http1<F>(
+        handler: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    ) -> Instance
     where
         F: Future<Output = Option<Reply>> + Send + 'static,
     {
@@ -50,7 +56,9 @@ impl Instance {
     }
 
     /// Serves HTTP/2 with a handler; `None` resets the stream.
-    pub(crate) async fn http2<F>(handler: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static) -> Instance
+    pub(crate) async fn http2<F>(
+        handler: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    ) -> Instance
     where
         F: Future<Output = Option<Reply>> + Send + 'static,
     {
@@ -83,12 +91,17 @@ impl Instance {
                 let service = service_fn(move |request| {
                     counted.fetch_add(1, Ordering::SeqCst);
                     let answer = handler(request);
-                    async move { answer.await.ok_or_else(|| std::io::Error::other("connection broken by the test")) }
+                    async move {
+                        answer
+                            .await
+                            .ok_or_else(|| std::io::Error::other("connection broken by the test"))
+                    }
                 });
                 tokio::spawn(async move {
                     let io = TokioIo::new(socket);
                     if http2 {
-                        let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+                        let builder =
+                            hyper::server::conn::http2::Builder::new(TokioExecutor::new());
                         let _ = builder.serve_connection(io, service).await;
                     } else {
                         let builder = hyper::server::conn::http1::Builder::new();
@@ -97,7 +110,11 @@ impl Instance {
                 });
             }
         });
-        Instance { address, requests, task }
+        Instance {
+            address,
+            requests,
+            task,
+        }
     }
 
     /// The number of requests received so far.
@@ -140,7 +157,9 @@ pub(crate) async fn until(reached: impl AsyncFn() -> bool) {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(30), polling).await.expect("the state is reached");
+    tokio::time::timeout(std::time::Duration::from_secs(30), polling)
+        .await
+        .expect("the state is reached");
 }
 
 pub(crate) fn upstream(service: &str) -> UpstreamConfig {
@@ -149,7 +168,10 @@ pub(crate) fn upstream(service: &str) -> UpstreamConfig {
 
 /// Settings without waiting time during shutdown.
 pub(crate) fn config(upstreams: Vec<UpstreamConfig>) -> Config {
-    let mut config = Config { upstreams, ..Config::default() };
+    let mut config = Config {
+        upstreams,
+        ..Config::default()
+    };
     config.timeouts.settle = std::time::Duration::ZERO;
     config
 }
@@ -169,7 +191,11 @@ impl Sidecar {
         let task = tokio::spawn(server.run(async move {
             let _ = told.await;
         }));
-        Sidecar { addresses, shutdown: Some(shutdown), task }
+        Sidecar {
+            addresses,
+            shutdown: Some(shutdown),
+            task,
+        }
     }
 
     /// Starts a sidecar with one service on one local port.
@@ -189,7 +215,10 @@ impl Sidecar {
     /// Reads one line of the metrics page by its name and labels.
     pub(crate) async fn metric(&self, line: &str) -> u64 {
         let (_, page) = get(self.addresses.admin, "x", "/metrics").await;
-        let value = page.lines().find_map(|given| given.strip_prefix(line)).unwrap_or_else(|| panic!("{line}: {page}"));
+        let value = page
+            .lines()
+            .find_map(|given| given.strip_prefix(line))
+            .unwrap_or_else(|| panic!("{line}: {page}"));
         value.trim().parse().unwrap()
     }
 
@@ -215,15 +244,18 @@ pub(crate) struct Raw {
 
 impl Raw {
     pub(crate) async fn connect(address: SocketAddr) -> Raw {
-        Raw { socket: TcpStream::connect(address).await.unwrap(), read: Vec::new() }
+        Raw {
+            socket: TcpStream::connect(address).await.unwrap(),
+            read: Vec::new(),
+        }
     }
 
     pub(crate) async fn write(&mut self, text: &str) {
         self.socket.write_all(text.as_bytes()).await.unwrap();
     }
 
-    /// Sends the first request of a connection. Returns false when the connection was never accepted: it was queued at
-    /// a listener that closed, and the kernel reset it.
+    /// Sends the first request of a connection. Returns false when the connection was never
+    /// accepted: it was queued at a listener that closed, and the kernel reset it.
     pub(crate) async fn try_first_request(&mut self, text: &str) -> bool {
         use std::io::ErrorKind::{BrokenPipe, ConnectionReset};
         let mut byte = [0];
@@ -243,11 +275,20 @@ impl Raw {
     /// Reads up to and including a text.
     pub(crate) async fn until(&mut self, end: &str) -> String {
         loop {
-            if let Some(at) = self.read.windows(end.len()).position(|window| window == end.as_bytes()) {
+            if let Some(at) = self
+                .read
+                .windows(end.len())
+                .position(|window| window == end.as_bytes())
+            {
                 let rest = self.read.split_off(at + end.len());
                 return String::from_utf8(std::mem::replace(&mut self.read, rest)).unwrap();
             }
-            assert_ne!(self.socket.read_buf(&mut self.read).await.unwrap(), 0, "ended: {:?}", self.seen());
+            assert_ne!(
+                self.socket.read_buf(&mut self.read).await.unwrap(),
+                0,
+                "ended: {:?}",
+                self.seen()
+            );
         }
     }
 
@@ -256,13 +297,25 @@ impl Raw {
         let head = self.until("\r\n\r\n").await;
         let length = head
             .lines()
-            .find_map(|line| line.to_ascii_lowercase().strip_prefix("content-length: ").map(str::to_owned))
+            .find_map(|line| {
+                line.to_ascii_lowercase()
+                    .strip_prefix("content-length: ")
+                    .map(str::to_owned)
+            })
             .map_or(0, |length| length.parse().unwrap());
         while self.read.len() < length {
-            assert_ne!(self.socket.read_buf(&mut self.read).await.unwrap(), 0, "ended: {:?}", self.seen());
+            assert_ne!(
+                self.socket.read_buf(&mut self.read).await.unwrap(),
+                0,
+                "ended: {:?}",
+                self.seen()
+            );
         }
         let rest = self.read.split_off(length);
-        (head, String::from_utf8(std::mem::replace(&mut self.read, rest)).unwrap())
+        (
+            head,
+            String::from_utf8(std::mem::replace(&mut self.read, rest)).unwrap(),
+        )
     }
 
     /// Reads until the other side closes.
@@ -286,7 +339,11 @@ pub(crate) async fn ask(address: SocketAddr, request: &str) -> (String, String) 
 
 /// GETs a path and returns status and body.
 pub(crate) async fn get(address: SocketAddr, host: &str, path: &str) -> (u16, String) {
-    let (head, body) = ask(address, &format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n")).await;
+    let (head, body) = ask(
+        address,
+        &format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n"),
+    )
+    .await;
     (status(&head), body)
 }
 
@@ -296,7 +353,10 @@ pub(crate) fn status(head: &str) -> u16 {
 
 impl From<TcpStream> for Raw {
     fn from(socket: TcpStream) -> Raw {
-        Raw { socket, read: Vec::new() }
+        Raw {
+            socket,
+            read: Vec::new(),
+        }
     }
 }
 
@@ -307,5 +367,8 @@ pub(crate) fn check_page(page: &str, text: &str) {
         std::fs::write(&path, text).unwrap();
     }
     let known = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(known == text, "docs/{page} is out of date; run with UPDATE_DOCS=1");
+    assert!(
+        known == text,
+        "docs/{page} is out of date; run with UPDATE_DOCS=1"
+    );
 }

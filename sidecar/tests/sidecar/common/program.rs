@@ -51,17 +51,26 @@ pub(crate) async fn start(control: &Instance, arguments: &[&str]) -> Program {
             .env("CALLBOARD_SIDECAR_SETTLE", "0s"),
     );
     // The control node runs on this thread, and must respond meanwhile.
-    let started = move || Program { addresses: serde_json::from_str(&process.line(PATIENCE)).unwrap(), process };
+    let started = move || Program {
+        addresses: serde_json::from_str(&process.line(PATIENCE)).unwrap(),
+        process,
+    };
     spawn_blocking(started).await.unwrap()
 }
 
 impl Program {
     /// The local port for a service.
     pub(crate) fn port(&self, service: &str) -> SocketAddr {
-        self.addresses["upstreams"][service].as_str().unwrap().parse().unwrap()
+        self.addresses["upstreams"][service]
+            .as_str()
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 
     pub(crate) async fn exit_code(mut self) -> Option<i32> {
-        spawn_blocking(move || self.process.wait(PATIENCE).code()).await.unwrap()
+        spawn_blocking(move || self.process.wait(PATIENCE).code())
+            .await
+            .unwrap()
     }
 }

@@ -1,5 +1,5 @@
-//! Other proxies, each as a gateway to one instance, with everything on that the table needs: upgrades, trailers,
-//! HTTP/1.0 and bodies that are not buffered.
+//! Other proxies, each as a gateway to one instance, with everything on that the table needs:
+//! upgrades, trailers, HTTP/1.0 and bodies that are not buffered.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -48,14 +48,22 @@ pub(crate) const ALL: &[Kind] = &[
         version: "1.40.",
         version_flag: "--version",
         configuration: envoy,
-        arguments: &["--concurrency", "1", "--disable-hot-restart", "-l", "off", "-c"],
+        arguments: &[
+            "--concurrency",
+            "1",
+            "--disable-hot-restart",
+            "-l",
+            "off",
+            "-c",
+        ],
     },
 ];
 
 fn haproxy(_: &Path, port: u16, instance: SocketAddr) -> String {
     format!(
-        "defaults\n mode http\n timeout connect 2s\n timeout client 5s\n timeout server 5s\n\
-         frontend f\n bind 127.0.0.1:{port}\n default_backend b\nbackend b\n server s {instance}\n"
+        "defaults\n mode http\n timeout connect 2s\n timeout client 5s\n timeout server \
+         5s\nfrontend f\n bind 127.0.0.1:{port}\n default_backend b\nbackend b\n server s \
+         {instance}\n"
     )
 }
 
@@ -73,8 +81,7 @@ fn nginx(folder: &Path, port: u16, instance: SocketAddr) -> String {
 }
 
 fn envoy(_: &Path, port: u16, instance: SocketAddr) -> String {
-    let address =
-        |address: SocketAddr| json!({"socket_address": {"address": "127.0.0.1", "port_value": address.port()}});
+    let address = |address: SocketAddr| json!({"socket_address": {"address": "127.0.0.1", "port_value": address.port()}});
     let extension = |name: &str| format!("type.googleapis.com/envoy.extensions.{name}");
     let manager = json!({
         "@type": extension("filters.network.http_connection_manager.v3.HttpConnectionManager"),
@@ -103,7 +110,11 @@ fn envoy(_: &Path, port: u16, instance: SocketAddr) -> String {
 
 impl Kind {
     fn binary(&self) -> PathBuf {
-        if self.name == "envoy" { tools::ENVOY.program() } else { needs::program(self.name) }
+        if self.name == "envoy" {
+            tools::ENVOY.program()
+        } else {
+            needs::program(self.name)
+        }
     }
 
     /// Requires the version whose differences are documented.
@@ -128,12 +139,21 @@ impl Proxy {
         let address = crate::common::unused_address();
         // Envoy knows the format by the ending.
         let path = folder.path().join("proxy.json");
-        std::fs::write(&path, (kind.configuration)(folder.path(), address.port(), instance)).unwrap();
-        let mut process = Process::start(Command::new(kind.binary()).args(kind.arguments).arg(path));
+        std::fs::write(
+            &path,
+            (kind.configuration)(folder.path(), address.port(), instance),
+        )
+        .unwrap();
+        let mut process =
+            Process::start(Command::new(kind.binary()).args(kind.arguments).arg(path));
         while TcpStream::connect(address).await.is_err() {
             assert!(process.is_alive(), "{} does not start", kind.name);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        Proxy { address, _process: process, _folder: folder }
+        Proxy {
+            address,
+            _process: process,
+            _folder: folder,
+        }
     }
 }

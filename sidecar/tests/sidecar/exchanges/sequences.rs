@@ -1,4 +1,5 @@
-//! Sequences of different messages on one connection to the sidecar, and on one from there to the instance.
+//! Sequences of different messages on one connection to the sidecar, and on one from there to the
+//! instance.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -25,7 +26,8 @@ impl Scripted {
     async fn start() -> Scripted {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let sidecar = Sidecar::of("a", vec![endpoint("a-1", listener.local_addr().unwrap())]).await;
-        let (connections, (accept, accepted)) = (Arc::new(AtomicUsize::new(0)), mpsc::unbounded_channel());
+        let (connections, (accept, accepted)) =
+            (Arc::new(AtomicUsize::new(0)), mpsc::unbounded_channel());
         let count = Arc::clone(&connections);
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
@@ -34,7 +36,13 @@ impl Scripted {
             }
         });
         let client = Raw::connect(sidecar.port("a")).await;
-        let mut scripted = Scripted { sidecar, client, connections, accepted, instance: None };
+        let mut scripted = Scripted {
+            sidecar,
+            client,
+            connections,
+            accepted,
+            instance: None,
+        };
         scripted.small_exchange().await;
         scripted
     }
@@ -50,11 +58,20 @@ impl Scripted {
     }
 
     async fn write(&mut self, text: &str) {
-        self.instance.as_mut().unwrap().write_all(text.as_bytes()).await.unwrap();
+        self.instance
+            .as_mut()
+            .unwrap()
+            .write_all(text.as_bytes())
+            .await
+            .unwrap();
     }
 
     async fn answer(&mut self, body: &str) {
-        self.write(&format!("HTTP/1.1 200 Fine\r\n{DATE}\r\ncontent-length: {}\r\n\r\n{body}", body.len())).await;
+        self.write(&format!(
+            "HTTP/1.1 200 Fine\r\n{DATE}\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        ))
+        .await;
     }
 
     async fn get(&mut self, path: &str) {
@@ -64,8 +81,8 @@ impl Scripted {
     }
 
     async fn small_exchange(&mut self) {
-        let request =
-            "POST /short?a=b HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\nx-twice: 1\r\nx-twice: 2\r\n\r\nping";
+        let request = "POST /short?a=b HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\nx-twice: \
+                       1\r\nx-twice: 2\r\n\r\nping";
         self.client.write(request).await;
         assert_eq!(self.read("ping").await, request);
         self.answer("pong").await;
@@ -86,10 +103,23 @@ impl Scripted {
 async fn an_answer_in_pieces_follows_a_short_one() {
     let mut scripted = Scripted::start().await;
     scripted.get("/").await;
-    scripted.write("HTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\n").await;
-    assert_eq!(scripted.client.answer().await.0, "HTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\n");
-    scripted.write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n").await;
-    assert!(scripted.client.until("1\r\na\r\n").await.contains("\r\ndate: "));
+    scripted
+        .write("HTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\n")
+        .await;
+    assert_eq!(
+        scripted.client.answer().await.0,
+        "HTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\n"
+    );
+    scripted
+        .write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n")
+        .await;
+    assert!(
+        scripted
+            .client
+            .until("1\r\na\r\n")
+            .await
+            .contains("\r\ndate: ")
+    );
     scripted.write("0\r\n\r\n").await;
     assert_eq!(scripted.client.until("\r\n\r\n").await, "0\r\n\r\n");
     scripted.end(1).await;
@@ -108,11 +138,20 @@ async fn a_long_answer_follows_a_short_one() {
 async fn a_request_that_comes_before_the_last_answer_keeps_its_turn() {
     let mut scripted = Scripted::start().await;
     scripted.get("/first").await;
-    scripted.client.write("GET /second HTTP/1.1\r\nhost: a\r\n\r\n").await;
+    scripted
+        .client
+        .write("GET /second HTTP/1.1\r\nhost: a\r\n\r\n")
+        .await;
     scripted.answer("one").await;
     assert!(scripted.read("\r\n\r\n").await.starts_with("GET /second "));
     scripted.answer("two").await;
-    assert_eq!([scripted.client.answer().await.1, scripted.client.answer().await.1], ["one", "two"]);
+    assert_eq!(
+        [
+            scripted.client.answer().await.1,
+            scripted.client.answer().await.1
+        ],
+        ["one", "two"]
+    );
     scripted.end(1).await;
 }
 
@@ -142,11 +181,20 @@ async fn bytes_after_an_answer_are_never_taken_for_the_next() {
 async fn an_upgrade_follows_other_exchanges() {
     let mut scripted = Scripted::start().await;
     scripted.get("/").await;
-    scripted.write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n").await;
+    scripted
+        .write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n")
+        .await;
     scripted.client.until("0\r\n\r\n").await;
-    scripted.client.write("GET / HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n").await;
+    scripted
+        .client
+        .write("GET / HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n")
+        .await;
     scripted.read("\r\n\r\n").await;
-    scripted.write("HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\nhello").await;
+    scripted
+        .write(
+            "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\nhello",
+        )
+        .await;
     assert_eq!(status(&scripted.client.until("hello").await), 101);
     scripted.client.write("again").await;
     assert_eq!(scripted.read("again").await, "again");

@@ -80,7 +80,10 @@ pub(crate) const CASES: &[Case] = &[
         name: "HTTP/1.0 needs no host, and gets no chunks",
         rule: "RFC 9112 6.1",
         client: &[("GET / HTTP/1.0\r\n\r\n", OK_END)],
-        instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n")],
+        instance: &[(
+            HEAD_END,
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+        )],
         instance_sees: &["host: "],
         client_sees: &[" 200 ok\r\n", "\r\n\r\nok"],
         client_does_not_see: &["chunked"],
@@ -97,14 +100,20 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "Max-Forwards is counted down",
         rule: "RFC 9110 7.6.2",
-        client: &[("OPTIONS / HTTP/1.1\r\nhost: a\r\nmax-forwards: 3\r\n\r\n", OK_END)],
+        client: &[(
+            "OPTIONS / HTTP/1.1\r\nhost: a\r\nmax-forwards: 3\r\n\r\n",
+            OK_END,
+        )],
         instance_sees: &["max-forwards: 2\r\n"],
         ..DEFAULT
     },
     Case {
         name: "a request that may not be forwarded further ends here",
         rule: "RFC 9110 7.6.2",
-        client: &[("OPTIONS / HTTP/1.1\r\nhost: a\r\nmax-forwards: 0\r\n\r\n", HEAD_END)],
+        client: &[(
+            "OPTIONS / HTTP/1.1\r\nhost: a\r\nmax-forwards: 0\r\n\r\n",
+            HEAD_END,
+        )],
         instance: &[],
         ..DEFAULT
     },
@@ -113,12 +122,14 @@ pub(crate) const CASES: &[Case] = &[
         name: "headers of one hop are removed",
         rule: "RFC 9110 7.6.1",
         client: &[(
-            "GET / HTTP/1.1\r\nhost: a\r\nconnection: x-hop, keep-alive\r\nx-hop: 1\r\nkeep-alive: 5\r\nx-end: 2\r\n\r\n",
+            "GET / HTTP/1.1\r\nhost: a\r\nconnection: x-hop, keep-alive\r\nx-hop: \
+             1\r\nkeep-alive: 5\r\nx-end: 2\r\n\r\n",
             OK_END,
         )],
         instance: &[(
             HEAD_END,
-            "HTTP/1.1 200 OK\r\nconnection: x-back\r\nx-back: 1\r\nkeep-alive: 5\r\nx-end: 3\r\ncontent-length: 2\r\n\r\nok",
+            "HTTP/1.1 200 OK\r\nconnection: x-back\r\nx-back: 1\r\nkeep-alive: 5\r\nx-end: \
+             3\r\ncontent-length: 2\r\n\r\nok",
         )],
         instance_sees: &["x-end: 2"],
         instance_does_not_see: &["x-hop", "keep-alive: 5"],
@@ -129,7 +140,10 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "an instance that closes its connection does not close the client's",
         rule: "RFC 9110 7.6.1",
-        instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\nok")],
+        instance: &[(
+            HEAD_END,
+            "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\nok",
+        )],
         client_does_not_see: &["connection: close"],
         stays_open: false,
         ..DEFAULT
@@ -137,7 +151,10 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "TE says that it concerns one hop",
         rule: "RFC 9110 10.1.4",
-        client: &[("GET / HTTP/1.1\r\nhost: a\r\nte: trailers, gzip\r\nconnection: te\r\n\r\n", OK_END)],
+        client: &[(
+            "GET / HTTP/1.1\r\nhost: a\r\nte: trailers, gzip\r\nconnection: te\r\n\r\n",
+            OK_END,
+        )],
         instance_sees: &["te: trailers\r\n", "connection: te\r\n"],
         instance_does_not_see: &["gzip"],
         ..DEFAULT
@@ -146,7 +163,8 @@ pub(crate) const CASES: &[Case] = &[
         name: "an upgrade of the HTTP version is not forwarded",
         rule: "RFC 9110 7.8",
         client: &[(
-            "GET / HTTP/1.1\r\nhost: a\r\nconnection: upgrade, http2-settings\r\nupgrade: h2c\r\nhttp2-settings: AAMAAABk\r\n\r\n",
+            "GET / HTTP/1.1\r\nhost: a\r\nconnection: upgrade, http2-settings\r\nupgrade: \
+             h2c\r\nhttp2-settings: AAMAAABk\r\n\r\n",
             OK_END,
         )],
         instance_does_not_see: &["upgrade", "http2-settings"],
@@ -156,11 +174,17 @@ pub(crate) const CASES: &[Case] = &[
         name: "an upgrade to another protocol joins the connections",
         rule: "RFC 9110 7.8",
         client: &[
-            ("GET / HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\nfirst", "echoed"),
+            (
+                "GET / HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\nfirst",
+                "echoed",
+            ),
             ("second", "again"),
         ],
         instance: &[
-            (HEAD_END, "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n"),
+            (
+                HEAD_END,
+                "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n",
+            ),
             ("first", "echoed"),
             ("second", "again"),
         ],
@@ -172,7 +196,10 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "a length of zero is kept",
         rule: "RFC 9110 8.6",
-        client: &[("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n", OK_END)],
+        client: &[(
+            "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n",
+            OK_END,
+        )],
         instance_sees: &["content-length: 0\r\n"],
         ..DEFAULT
     },
@@ -180,7 +207,8 @@ pub(crate) const CASES: &[Case] = &[
         name: "a length beside chunks is removed, and the connection ends",
         rule: "RFC 9112 6.1",
         client: &[(
-            "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 3\r\ntransfer-encoding: chunked\r\n\r\n2;ext=1\r\nab\r\n0\r\n\r\n",
+            "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 3\r\ntransfer-encoding: \
+             chunked\r\n\r\n2;ext=1\r\nab\r\n0\r\n\r\n",
             OK_END,
         )],
         instance: &[("0\r\n\r\n", OK)],
@@ -193,7 +221,10 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "two different lengths are refused",
         rule: "RFC 9112 6.3",
-        client: &[("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab", HEAD_END)],
+        client: &[(
+            "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab",
+            HEAD_END,
+        )],
         instance: &[],
         client_sees: &["http/1.1 400 "],
         ..DEFAULT
@@ -202,21 +233,33 @@ pub(crate) const CASES: &[Case] = &[
         name: "a transfer coding that is not decoded is refused",
         rule: "RFC 9112 6.1",
         client: &[(
-            "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: gzip, chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n",
+            "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: gzip, \
+             chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n",
             HEAD_END,
         )],
         instance: &[],
         client_sees: &["http/1.1 501 "],
-        says: &["x-callboard-error: unsupported\r\n", "calling web: ", "gzip, chunked"],
+        says: &[
+            "x-callboard-error: unsupported\r\n",
+            "calling web: ",
+            "gzip, chunked",
+        ],
         ..DEFAULT
     },
     Case {
         name: "a transfer coding that was not asked for is refused",
         rule: "RFC 9112 7.4",
         client: &[(GET, HEAD_END)],
-        instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\ntransfer-encoding: gzip, chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n")],
+        instance: &[(
+            HEAD_END,
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: gzip, chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+        )],
         client_sees: &["http/1.1 502 "],
-        says: &["x-callboard-error: bad-answer\r\n", "calling web: ", "gzip, chunked"],
+        says: &[
+            "x-callboard-error: bad-answer\r\n",
+            "calling web: ",
+            "gzip, chunked",
+        ],
         ..DEFAULT
     },
     Case {
@@ -232,7 +275,10 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "a malformed chunk is the client's fault",
         rule: "RFC 9112 7.1",
-        client: &[("POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\nzz\r\n", HEAD_END)],
+        client: &[(
+            "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\nzz\r\n",
+            HEAD_END,
+        )],
         instance: &[("never", "")],
         client_sees: &["http/1.1 400 "],
         says: &["calling web: "],
@@ -250,7 +296,10 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "a response that is cut off arrives cut off",
         rule: "RFC 9112 8",
-        instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nhalf")],
+        instance: &[(
+            HEAD_END,
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nhalf",
+        )],
         client: &[(GET, "half")],
         client_does_not_see: &["0\r\n\r\n"],
         stays_open: false,
@@ -269,7 +318,10 @@ pub(crate) const CASES: &[Case] = &[
         name: "304 has the length of the body that it does not have",
         rule: "RFC 9110 8.6",
         client: &[(GET, HEAD_END)],
-        instance: &[(HEAD_END, "HTTP/1.1 304 Not Modified\r\netag: \"1\"\r\ncontent-length: 99\r\n\r\n")],
+        instance: &[(
+            HEAD_END,
+            "HTTP/1.1 304 Not Modified\r\netag: \"1\"\r\ncontent-length: 99\r\n\r\n",
+        )],
         client_sees: &["http/1.1 304 ", "etag: \"1\"\r\n"],
         ..DEFAULT
     },
@@ -278,7 +330,8 @@ pub(crate) const CASES: &[Case] = &[
         name: "trailers of a request arrive",
         rule: "RFC 9110 6.5",
         client: &[(
-            "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\ntrailer: x-sum\r\n\r\n2\r\nab\r\n0\r\nx-sum: 7\r\n\r\n",
+            "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\ntrailer: \
+             x-sum\r\n\r\n2\r\nab\r\n0\r\nx-sum: 7\r\n\r\n",
             OK_END,
         )],
         instance: &[("x-sum: 7\r\n\r\n", OK)],
@@ -287,10 +340,14 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "trailers of a response arrive where they are wanted",
         rule: "RFC 9110 6.5.1",
-        client: &[("GET / HTTP/1.1\r\nhost: a\r\nte: trailers\r\nconnection: te\r\n\r\n", "x-sum: 7\r\n\r\n")],
+        client: &[(
+            "GET / HTTP/1.1\r\nhost: a\r\nte: trailers\r\nconnection: te\r\n\r\n",
+            "x-sum: 7\r\n\r\n",
+        )],
         instance: &[(
             HEAD_END,
-            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\ntrailer: x-sum\r\n\r\n2\r\nok\r\n0\r\nx-sum: 7\r\n\r\n",
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\ntrailer: \
+             x-sum\r\n\r\n2\r\nok\r\n0\r\nx-sum: 7\r\n\r\n",
         )],
         ..DEFAULT
     },
@@ -299,7 +356,13 @@ pub(crate) const CASES: &[Case] = &[
         name: "early hints arrive before the response",
         rule: "RFC 9110 15.2",
         client: &[(GET, "link: </a.css>\r\n\r\n"), ("", OK_END)],
-        instance: &[(HEAD_END, "HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n"), ("", OK)],
+        instance: &[
+            (
+                HEAD_END,
+                "HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n",
+            ),
+            ("", OK),
+        ],
         client_sees: &["http/1.1 103 ", "link: </a.css>\r\n\r\nhttp/1.1 200 ok\r\n"],
         ..DEFAULT
     },
@@ -316,18 +379,30 @@ pub(crate) const CASES: &[Case] = &[
         name: "a body is sent when the instance asks for it",
         rule: "RFC 9110 10.1.1",
         client: &[
-            ("PUT / HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\nexpect: 100-continue\r\n\r\n", "100 continue\r\n\r\n"),
+            (
+                "PUT / HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\nexpect: 100-continue\r\n\r\n",
+                "100 continue\r\n\r\n",
+            ),
             ("body", OK_END),
         ],
-        instance: &[("expect: 100-continue\r\n", "HTTP/1.1 100 Continue\r\n\r\n"), ("\r\n\r\nbody", OK)],
+        instance: &[
+            ("expect: 100-continue\r\n", "HTTP/1.1 100 Continue\r\n\r\n"),
+            ("\r\n\r\nbody", OK),
+        ],
         client_sees: &["http/1.1 100 continue\r\n\r\nhttp/1.1 200 ok\r\n"],
         ..DEFAULT
     },
     Case {
         name: "a body that the instance refuses is not asked for",
         rule: "RFC 9110 10.1.1",
-        client: &[("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\nexpect: 100-continue\r\n\r\n", "no")],
-        instance: &[(HEAD_END, "HTTP/1.1 413 Content Too Large\r\ncontent-length: 2\r\n\r\nno")],
+        client: &[(
+            "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\nexpect: 100-continue\r\n\r\n",
+            "no",
+        )],
+        instance: &[(
+            HEAD_END,
+            "HTTP/1.1 413 Content Too Large\r\ncontent-length: 2\r\n\r\nno",
+        )],
         client_sees: &["http/1.1 413 ", "connection: close\r\n"],
         client_does_not_see: &["100 continue"],
         client_reads_to_end: true,
@@ -337,7 +412,10 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "equal headers stay separate and in order",
         rule: "RFC 9110 5.3",
-        instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\nset-cookie: a=1\r\nset-cookie: b=2\r\ncontent-length: 2\r\n\r\nok")],
+        instance: &[(
+            HEAD_END,
+            "HTTP/1.1 200 OK\r\nset-cookie: a=1\r\nset-cookie: b=2\r\ncontent-length: 2\r\n\r\nok",
+        )],
         client_sees: &["set-cookie: a=1\r\nset-cookie: b=2\r\n"],
         ..DEFAULT
     },

@@ -1,12 +1,13 @@
-//! Uses the crate `rs-consul`: keys, a lock with two contenders, registration, and watching nodes. Prints a line per
-//! step. Usage: `callboard-interop-rs-consul http://127.0.0.1:8500 TOKEN`.
+//! Uses the crate `rs-consul`: keys, a lock with two contenders, registration, and watching nodes.
+//! Prints a line per step. Usage: `callboard-interop-rs-consul http://127.0.0.1:8500 TOKEN`.
 
 use std::time::Duration;
 
 use rs_consul::{
-    Config, Consul, ConsulError, CreateOrUpdateKeyRequest, DeleteKeyRequest, DeregisterEntityPayload, GetNodesRequest,
-    GetServiceNodesRequest, LockRequest, LockWatchRequest, QueryOptions, ReadKeyRequest, RegisterEntityCheck,
-    RegisterEntityPayload, RegisterEntityService,
+    Config, Consul, ConsulError, CreateOrUpdateKeyRequest, DeleteKeyRequest,
+    DeregisterEntityPayload, GetNodesRequest, GetServiceNodesRequest, LockRequest,
+    LockWatchRequest, QueryOptions, ReadKeyRequest, RegisterEntityCheck, RegisterEntityPayload,
+    RegisterEntityService,
 };
 
 const USAGE: &str = "usage: callboard-interop-rs-consul <address of a control node> <token>";
@@ -15,8 +16,17 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 #[tokio::main]
 async fn main() -> Outcome {
-    let [_, address, token] = std::env::args().collect::<Vec<_>>().try_into().map_err(|_| USAGE)?;
-    let client = || Consul::new(Config { address: address.clone(), token: Some(token.clone()), ..Config::default() });
+    let [_, address, token] = std::env::args()
+        .collect::<Vec<_>>()
+        .try_into()
+        .map_err(|_| USAGE)?;
+    let client = || {
+        Consul::new(Config {
+            address: address.clone(),
+            token: Some(token.clone()),
+            ..Config::default()
+        })
+    };
     let consul = client();
     keys(&consul).await?;
     println!("keys");
@@ -30,34 +40,74 @@ async fn main() -> Outcome {
 }
 
 async fn keys(consul: &Consul) -> Outcome {
-    let write = |key, check_and_set| CreateOrUpdateKeyRequest { key, check_and_set, ..Default::default() };
-    assert!(consul.create_or_update_key(write("rust/a", None), b"1".to_vec()).await?.0);
-    assert!(!consul.create_or_update_key(write("rust/a", Some(0)), b"2".to_vec()).await?.0, "the key exists");
-    let read = ReadKeyRequest { key: "rust/a", ..Default::default() };
+    let write = |key, check_and_set| CreateOrUpdateKeyRequest {
+        key,
+        check_and_set,
+        ..Default::default()
+    };
+    assert!(
+        consul
+            .create_or_update_key(write("rust/a", None), b"1".to_vec())
+            .await?
+            .0
+    );
+    assert!(
+        !consul
+            .create_or_update_key(write("rust/a", Some(0)), b"2".to_vec())
+            .await?
+            .0,
+        "the key exists"
+    );
+    let read = ReadKeyRequest {
+        key: "rust/a",
+        ..Default::default()
+    };
     let found = consul.read_key(read.clone()).await?;
     assert_eq!(found.response[0].value.as_deref(), Some("1"));
     assert!(found.index > 0, "the response contains an index");
     // A blocking query for the next change.
-    let next = ReadKeyRequest { index: Some(found.index), wait: Duration::from_secs(30), ..read };
+    let next = ReadKeyRequest {
+        index: Some(found.index),
+        wait: Duration::from_secs(30),
+        ..read
+    };
     let cas = Some(i64::try_from(found.index)?);
-    let (changed, written) =
-        tokio::join!(consul.read_key(next), consul.create_or_update_key(write("rust/a", cas), b"3".to_vec()));
+    let (changed, written) = tokio::join!(
+        consul.read_key(next),
+        consul.create_or_update_key(write("rust/a", cas), b"3".to_vec())
+    );
     assert!(written?.0);
     assert_eq!(changed?.response[0].value.as_deref(), Some("3"));
-    assert!(consul.delete_key(DeleteKeyRequest { key: "rust/", recurse: true, ..Default::default() }).await?);
+    assert!(
+        consul
+            .delete_key(DeleteKeyRequest {
+                key: "rust/",
+                recurse: true,
+                ..Default::default()
+            })
+            .await?
+    );
     Ok(())
 }
 
 async fn lock(one: &Consul, other: &Consul) -> Outcome {
-    let request = LockRequest { key: "rust/lock", lock_delay: Duration::ZERO, ..Default::default() };
+    let request = LockRequest {
+        key: "rust/lock",
+        lock_delay: Duration::ZERO,
+        ..Default::default()
+    };
     let held = one.get_lock(request, b"one").await?;
     let index = match other.get_lock(request, b"other").await {
         Err(ConsulError::LockAcquisitionFailure(index)) => index,
         Err(error) => return Err(error.into()),
         Ok(_) => return Err("the lock has two holders".into()),
     };
-    let watch =
-        LockWatchRequest { key: "rust/lock", index: Some(index), wait: Duration::from_secs(30), ..Default::default() };
+    let watch = LockWatchRequest {
+        key: "rust/lock",
+        index: Some(index),
+        wait: Duration::from_secs(30),
+        ..Default::default()
+    };
     // Dropping the lock releases it with a blocking request.
     let released = tokio::task::block_in_place(|| drop(held));
     let seen = other.watch_lock(watch).await?;
@@ -87,27 +137,61 @@ async fn registration(consul: &Consul) -> Outcome {
         .Checks(vec![check])
         .build();
     consul.register_entity(&entity).await?;
-    let mut names = consul.get_all_registered_service_names(None).await?.response;
+    let mut names = consul
+        .get_all_registered_service_names(None)
+        .await?
+        .response;
     names.sort();
     assert_eq!(names, ["consul", "rust"]);
-    let asked = GetServiceNodesRequest { service: "rust", passing: true, ..Default::default() };
+    let asked = GetServiceNodesRequest {
+        service: "rust",
+        passing: true,
+        ..Default::default()
+    };
     let found = consul.get_service_nodes(asked, None).await?.response;
-    assert_eq!((found[0].service.id.as_str(), found[0].service.tags.as_slice()), ("rust-1", &["v1".to_owned()][..]));
+    assert_eq!(
+        (
+            found[0].service.id.as_str(),
+            found[0].service.tags.as_slice()
+        ),
+        ("rust-1", &["v1".to_owned()][..])
+    );
     let places = consul.get_service_addresses_and_ports("rust", None).await?;
     assert_eq!(places, [("10.0.0.7".to_owned(), 8080)]);
     Ok(())
 }
 
-/// Watches the instances of a service while its node is deregistered. The crate's list of nodes does not support
-/// blocking queries; its list of the nodes of a service does.
+/// Watches the instances of a service while its node is deregistered. The crate's list of nodes
+/// does not support blocking queries; its list of the nodes of a service does.
 async fn nodes(consul: &Consul, other: Consul) -> Outcome {
-    let names = |nodes: &[rs_consul::CatalogNode]| nodes.iter().map(|node| node.node.clone()).collect::<Vec<_>>();
-    let all = consul.get_nodes(GetNodesRequest::default(), None).await?.response;
-    let servers: &[&str] = if std::env::var_os("CALLBOARD_TEST_AT_AGENT").is_some() { &["server"] } else { &[] };
+    let names = |nodes: &[rs_consul::CatalogNode]| {
+        nodes
+            .iter()
+            .map(|node| node.node.clone())
+            .collect::<Vec<_>>()
+    };
+    let all = consul
+        .get_nodes(GetNodesRequest::default(), None)
+        .await?
+        .response;
+    let servers: &[&str] = if std::env::var_os("CALLBOARD_TEST_AT_AGENT").is_some() {
+        &["server"]
+    } else {
+        &[]
+    };
     assert_eq!(names(&all), [&["n1", "outside"], servers].concat());
-    let filtered = GetNodesRequest { filter: Some("Node==outside"), near: Some("n1") };
-    assert_eq!(names(&consul.get_nodes(filtered, None).await?.response), ["outside"]);
-    let service = GetServiceNodesRequest { service: "rust", ..Default::default() };
+    let filtered = GetNodesRequest {
+        filter: Some("Node==outside"),
+        near: Some("n1"),
+    };
+    assert_eq!(
+        names(&consul.get_nodes(filtered, None).await?.response),
+        ["outside"]
+    );
+    let service = GetServiceNodesRequest {
+        service: "rust",
+        ..Default::default()
+    };
     let before = consul.get_service_nodes(service.clone(), None).await?;
     let options = QueryOptions {
         index: Some(before.index),
@@ -115,11 +199,27 @@ async fn nodes(consul: &Consul, other: Consul) -> Outcome {
         timeout: Some(Duration::from_secs(40)),
         ..Default::default()
     };
-    let gone = DeregisterEntityPayload::builder().Node("outside".to_owned()).build();
-    let (after, left) = tokio::join!(consul.get_service_nodes(service, Some(options)), other.deregister_entity(&gone));
+    let gone = DeregisterEntityPayload::builder()
+        .Node("outside".to_owned())
+        .build();
+    let (after, left) = tokio::join!(
+        consul.get_service_nodes(service, Some(options)),
+        other.deregister_entity(&gone)
+    );
     left?;
     let after = after?;
-    assert!(after.index > before.index && after.response.is_empty(), "{after:?}");
-    assert_eq!(names(&consul.get_nodes(GetNodesRequest::default(), None).await?.response), [&["n1"], servers].concat());
+    assert!(
+        after.index > before.index && after.response.is_empty(),
+        "{after:?}"
+    );
+    assert_eq!(
+        names(
+            &consul
+                .get_nodes(GetNodesRequest::default(), None)
+                .await?
+                .response
+        ),
+        [&["n1"], servers].concat()
+    );
     Ok(())
 }

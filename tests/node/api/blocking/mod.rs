@@ -1,9 +1,10 @@
 //! Compares blocking queries with a model, for every endpoint that supports them.
 //!
-//! From the writes alone, the model predicts whose index rises and which queries end. With one writer and a client on
-//! each endpoint, no change may be missed, and no query may end without one. With several writers, an index must never
-//! fall, one index must stand for one body, and every client must receive the last change. A test compares the list of
-//! endpoints with the API description.
+//! From the writes alone, the model predicts whose index rises and which queries end. With one
+//! writer and a client on each endpoint, no change may be missed, and no query may end without one.
+//! With several writers, an index must never fall, one index must stand for one body, and every
+//! client must receive the last change. A test compares the list of endpoints with the API
+//! description.
 
 mod model;
 mod page;
@@ -62,10 +63,22 @@ const ENDPOINTS: &[(&str, Source)] = &[
     ("/v1/internal/ui/catalog-overview", Source::Everything),
     ("/v1/internal/ui/node/m0", Source::EverythingOn(0)),
     ("/v1/connect/intentions", Source::Intentions),
-    ("/v1/connect/intentions/match?by=destination&name=s1", Source::Intentions),
-    ("/v1/connect/intentions/match?by=source&name=s0", Source::Intentions),
-    ("/v1/connect/intentions/exact?source=s0&destination=s1", Source::Intention(0)),
-    ("/v1/connect/intentions/00000000-0000-4000-8000-000000000000", Source::NoIntention),
+    (
+        "/v1/connect/intentions/match?by=destination&name=s1",
+        Source::Intentions,
+    ),
+    (
+        "/v1/connect/intentions/match?by=source&name=s0",
+        Source::Intentions,
+    ),
+    (
+        "/v1/connect/intentions/exact?source=s0&destination=s1",
+        Source::Intention(0),
+    ),
+    (
+        "/v1/connect/intentions/00000000-0000-4000-8000-000000000000",
+        Source::NoIntention,
+    ),
     ("/v1/config/service-intentions", Source::Intentions),
     ("/v1/config/service-intentions/s1", Source::IntentionEntry),
     ("/v1/catalog/gateway-services/g", Source::GatewayServices),
@@ -73,8 +86,14 @@ const ENDPOINTS: &[(&str, Source)] = &[
     ("/v1/discovery-chain/s0", Source::Chain),
     ("/v1/connect/ca/roots", Source::Roots),
     ("/v1/agent/connect/ca/roots", Source::Roots),
-    ("/v1/session/info/00000000-0000-4000-8000-000000000000", Source::NoSession),
-    ("/v1/query/00000000-0000-4000-8000-000000000000", Source::NoQuery),
+    (
+        "/v1/session/info/00000000-0000-4000-8000-000000000000",
+        Source::NoSession,
+    ),
+    (
+        "/v1/query/00000000-0000-4000-8000-000000000000",
+        Source::NoQuery,
+    ),
     ("/v1/event/list", Source::Other),
     ("/v1/operator/usage", Source::NodesAndServices),
     ("/v1/coordinate/nodes", Source::Coordinates),
@@ -88,7 +107,10 @@ const ACL_ENDPOINTS: &[(&str, Source)] = &[
     ("/v1/acl/policy/{policy}", Source::Policies),
     ("/v1/acl/roles", Source::Roles),
     ("/v1/acl/role/name/r", Source::Role),
-    ("/v1/acl/role/00000000-0000-4000-8000-000000000000", Source::NoRole),
+    (
+        "/v1/acl/role/00000000-0000-4000-8000-000000000000",
+        Source::NoRole,
+    ),
     ("/v1/acl/tokens", Source::Tokens),
     ("/v1/acl/token/self", Source::Tokens),
     ("/v1/acl/token/{token}", Source::Tokens),
@@ -117,16 +139,36 @@ impl World {
         let mut flags = vec!["-hcl", "disable_coordinates = true", "-hcl", connections];
         flags.extend(acl.then_some(["-hcl", &settings]).into_iter().flatten());
         let node = Node::dev_with(&flags);
-        let mut world = World { node, acl, model: Model::default(), endpoints: Vec::new() };
-        // Before its first write, a table follows other index rules, which another test covers. So write to every table once.
+        let mut world = World {
+            node,
+            acl,
+            model: Model::default(),
+            endpoints: Vec::new(),
+        };
+        // Before its first write, a table follows other index rules, which another test covers. So
+        // write to every table once.
         let mut first = vec![
-            Write::Node { node: 0, address: 1 },
-            Write::Instance { node: 0, service: 0, port: 1 },
-            Write::Instance { node: 0, service: 1, port: 1 },
+            Write::Node {
+                node: 0,
+                address: 1,
+            },
+            Write::Instance {
+                node: 0,
+                service: 0,
+                port: 1,
+            },
+            Write::Instance {
+                node: 0,
+                service: 1,
+                port: 1,
+            },
             Write::Coordinate { node: 0, x: 1 },
             Write::DropNode { node: 0 },
             Write::Key { key: 0, value: 0 },
-            Write::Intention { source: 0, action: 0 },
+            Write::Intention {
+                source: 0,
+                action: 0,
+            },
             Write::Gateway { service: 0 },
             Write::CaKeys { keys: 0 },
         ];
@@ -164,13 +206,31 @@ impl World {
             let http = &self.node.http;
             let own = send(http, "GET", "/v1/acl/token/self", "").ok().json();
             ids.extend([
-                ("{policy}", id_by_name(http, "policy", "p").expect("the policy exists")),
-                ("{token}", own["AccessorID"].as_str().expect("the token has an id").to_owned()),
-                ("{rule}", binding_rule_id(http).expect("the binding rule exists")),
+                (
+                    "{policy}",
+                    id_by_name(http, "policy", "p").expect("the policy exists"),
+                ),
+                (
+                    "{token}",
+                    own["AccessorID"]
+                        .as_str()
+                        .expect("the token has an id")
+                        .to_owned(),
+                ),
+                (
+                    "{rule}",
+                    binding_rule_id(http).expect("the binding rule exists"),
+                ),
             ]);
         }
-        let filled = |path: &str| ids.iter().fold(path.to_owned(), |path, (place, id)| path.replace(place, id));
-        self.supported().into_iter().map(|(path, source)| (filled(path), source)).collect()
+        let filled = |path: &str| {
+            ids.iter()
+                .fold(path.to_owned(), |path, (place, id)| path.replace(place, id))
+        };
+        self.supported()
+            .into_iter()
+            .map(|(path, source)| (filled(path), source))
+            .collect()
     }
 }
 
@@ -184,16 +244,28 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
         let separator = if path.contains('?') { '&' } else { '?' };
         let query = format!("{path}{separator}index={index}&wait={}s", WAIT.as_secs());
         let token = [("X-Consul-Token", MANAGEMENT)];
-        let send = |connection: Connection| connection.timeout(WAIT)?.request_with(&token, "GET", &query, b"");
+        let send = |connection: Connection| {
+            connection
+                .timeout(WAIT)?
+                .request_with(&token, "GET", &query, b"")
+        };
         let reply = match Connection::open(http.address).and_then(send) {
             Ok(reply) => reply,
             // The test has ended and stopped the node.
             Err(_) if stop.load(Ordering::Relaxed) => return,
             Err(error) => panic!("{path}: {error}"),
         };
-        assert!(matches!(reply.status, 200 | 404), "{path}: {} {}", reply.status, reply.text());
+        assert!(
+            matches!(reply.status, 200 | 404),
+            "{path}: {} {}",
+            reply.status,
+            reply.text()
+        );
         let (before, now) = (index, reply.index());
-        assert!(now >= before, "{path}: the index fell from {before} to {now}");
+        assert!(
+            now >= before,
+            "{path}: the index fell from {before} to {now}"
+        );
         index = now;
         if now > before && updates.send((now, reply.text())).is_err() {
             return;
@@ -201,7 +273,8 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
     }
 }
 
-/// Stops the followers and the node when dropped. After a failed assertion the scope would otherwise wait for them.
+/// Stops the followers and the node when dropped. After a failed assertion the scope would
+/// otherwise wait for them.
 struct StopOnDrop<'a> {
     stop: &'a AtomicBool,
     node: &'a mut Node,
@@ -248,14 +321,20 @@ fn random_writes(world: &mut World) {
 struct Effect {
     /// Queries that ended.
     woken: BTreeSet<usize>,
-    /// Endpoints whose index rose although the queried object still does not exist, so that the query did not end.
+    /// Endpoints whose index rose although the queried object still does not exist, so that the
+    /// query did not end.
     index_only: BTreeSet<usize>,
 }
 
-/// Applies each write after a blocking query waits on every endpoint, and compares the result with the model. Returns the
-/// effect of each write.
+/// Applies each write after a blocking query waits on every endpoint, and compares the result with
+/// the model. Returns the effect of each write.
 fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect> {
-    let World { node, model, endpoints, .. } = world;
+    let World {
+        node,
+        model,
+        endpoints,
+        ..
+    } = world;
     let http = node.http;
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -271,7 +350,10 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
             })
             .collect();
         let waiting = u32::try_from(endpoints.len()).expect("few");
-        let mut states: Vec<(u64, String)> = endpoints.iter().map(|(path, _)| endpoint_state(&http, path)).collect();
+        let mut states: Vec<(u64, String)> = endpoints
+            .iter()
+            .map(|(path, _)| endpoint_state(&http, path))
+            .collect();
         let mut effects = Vec::new();
         for (step, next) in writes.iter().enumerate() {
             // All queries wait before the next write, so this write alone decides which ones end.
@@ -281,7 +363,9 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
             model.apply(*next);
             let context = format!("{history}, step {step}, {next:?}");
             let mut effect = Effect::default();
-            for (place, ((path, source, updates), state)) in followers.iter().zip(&mut states).enumerate() {
+            for (place, ((path, source, updates), state)) in
+                followers.iter().zip(&mut states).enumerate()
+            {
                 let now = endpoint_state(&http, path);
                 let rises = model.index(*source) > before.index(*source);
                 assert_eq!(
@@ -291,14 +375,28 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
                     state.0,
                     now.0
                 );
-                assert!(now.0 >= state.0, "{context}: {path}: the index fell from {} to {}", state.0, now.0);
-                assert!(rises || now.1 == state.1, "{context}: {path}: the body changed, but not the index");
+                assert!(
+                    now.0 >= state.0,
+                    "{context}: {path}: the index fell from {} to {}",
+                    state.0,
+                    now.0
+                );
+                assert!(
+                    rises || now.1 == state.1,
+                    "{context}: {path}: the body changed, but not the index"
+                );
                 let wakes = rises && !(before.is_absent(*source) && model.is_absent(*source));
                 if wakes {
                     match updates.recv_timeout(UPDATE_LIMIT) {
-                        Ok(update) => assert_eq!(update, now, "{context}: {path}: another response"),
-                        Err(RecvTimeoutError::Timeout) => panic!("{context}: {path}: the query did not end"),
-                        Err(RecvTimeoutError::Disconnected) => panic!("{context}: the follower of {path} ended"),
+                        Ok(update) => {
+                            assert_eq!(update, now, "{context}: {path}: another response")
+                        }
+                        Err(RecvTimeoutError::Timeout) => {
+                            panic!("{context}: {path}: the query did not end")
+                        }
+                        Err(RecvTimeoutError::Disconnected) => {
+                            panic!("{context}: the follower of {path} ended")
+                        }
                     }
                     effect.woken.insert(place);
                 } else if rises {
@@ -307,7 +405,11 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
                 *state = now;
             }
             for (path, _, updates) in &followers {
-                assert_eq!(drain(updates), [], "{context}: {path}: the query ended without a change");
+                assert_eq!(
+                    drain(updates),
+                    [],
+                    "{context}: {path}: the query ended without a change"
+                );
             }
             effects.push(effect);
         }
@@ -327,7 +429,12 @@ fn with_access_control_and_many_writers_all_clients_see_the_same_history() {
 }
 
 fn many_writers(world: &mut World) {
-    let World { node, acl, endpoints, .. } = world;
+    let World {
+        node,
+        acl,
+        endpoints,
+        ..
+    } = world;
     let (acl, endpoints) = (*acl, &*endpoints);
     let http = node.http;
     let stop = AtomicBool::new(false);
@@ -354,7 +461,9 @@ fn many_writers(world: &mut World) {
                 })
             })
             .collect();
-        writers.into_iter().for_each(|writer| writer.join().expect("the thread does not panic"));
+        writers
+            .into_iter()
+            .for_each(|writer| writer.join().expect("the thread does not panic"));
         write_last(&http, acl);
         let mut all = Vec::new();
         for (path, updates) in followers {
@@ -363,9 +472,12 @@ fn many_writers(world: &mut World) {
             // Every client receives the last change.
             while history.last() != Some(&last) {
                 let update = updates.recv_timeout(UPDATE_LIMIT);
-                history.push(
-                    update.unwrap_or_else(|_| panic!("seed {seed}: {path} missed {last:?} after {:?}", history.last())),
-                );
+                history.push(update.unwrap_or_else(|_| {
+                    panic!(
+                        "seed {seed}: {path} missed {last:?} after {:?}",
+                        history.last()
+                    )
+                }));
             }
             all.push((path, history));
         }
@@ -373,22 +485,41 @@ fn many_writers(world: &mut World) {
     });
     let mut contents: BTreeMap<(&str, u64), &String> = BTreeMap::new();
     for (path, history) in &histories {
-        assert!(history.is_sorted_by(|one, next| one.0 < next.0), "seed {seed}: {path}: an index was repeated");
+        assert!(
+            history.is_sorted_by(|one, next| one.0 < next.0),
+            "seed {seed}: {path}: an index was repeated"
+        );
         for (index, body) in history {
             let known = contents.entry((path, *index)).or_insert(body);
-            assert_eq!(*known, body, "seed {seed}: {path}: two bodies with index {index}");
+            assert_eq!(
+                *known, body,
+                "seed {seed}: {path}: two bodies with index {index}"
+            );
         }
     }
 }
 
-const PEERS: &str = "nothing ends the query, because there are no peers: this suite, `consul_clients`";
+const PEERS: &str =
+    "nothing ends the query, because there are no peers: this suite, `consul_clients`";
 
 /// Endpoints that depend on data which these writes do not change, and the test that covers them.
 const COVERED_ELSEWHERE: [(&str, &str); 8] = [
-    ("/v1/agent/connect/ca/leaf/{service}", "new root certificates end the query: suite `e2e`, `mesh`"),
-    ("/v1/changes", "a later row ends the query: this suite, `recent_changes`"),
-    ("/v1/changes/topics", "a change ends the query: this suite, `recent_changes`"),
-    ("/v1/event/list", "an event ends the query; its index is not ordered: this suite, `entries_and_events`"),
+    (
+        "/v1/agent/connect/ca/leaf/{service}",
+        "new root certificates end the query: suite `e2e`, `mesh`",
+    ),
+    (
+        "/v1/changes",
+        "a later row ends the query: this suite, `recent_changes`",
+    ),
+    (
+        "/v1/changes/topics",
+        "a change ends the query: this suite, `recent_changes`",
+    ),
+    (
+        "/v1/event/list",
+        "an event ends the query; its index is not ordered: this suite, `entries_and_events`",
+    ),
     ("/v1/exported-services", PEERS),
     ("/v1/imported-services", PEERS),
     ("/v1/internal/ui/exported-services", PEERS),
@@ -403,9 +534,17 @@ fn the_lists_contain_every_endpoint_with_blocking_queries() {
         let text = operations["get"]["parameters"].to_string();
         text.contains("\"index\"") || text.contains("/index\"")
     };
-    let described: BTreeSet<&str> =
-        paths.iter().filter(|(_, operations)| blocks(operations)).map(|(path, _)| path.as_str()).collect();
-    let followed = world.endpoints.iter().filter_map(|(path, _)| description::template(&paths, path));
-    let known: BTreeSet<&str> = followed.chain(COVERED_ELSEWHERE.map(|(path, _)| path)).collect();
+    let described: BTreeSet<&str> = paths
+        .iter()
+        .filter(|(_, operations)| blocks(operations))
+        .map(|(path, _)| path.as_str())
+        .collect();
+    let followed = world
+        .endpoints
+        .iter()
+        .filter_map(|(path, _)| description::template(&paths, path));
+    let known: BTreeSet<&str> = followed
+        .chain(COVERED_ELSEWHERE.map(|(path, _)| path))
+        .collect();
     assert_eq!(described, known, "in the API description, and in the lists");
 }

@@ -59,7 +59,10 @@ pub(super) enum Source {
 impl Source {
     /// Whether it is a single object that is never created, so that its queries never end.
     pub(super) fn is_never_created(self) -> bool {
-        matches!(self, Source::NoRole | Source::NoSession | Source::NoQuery | Source::NoIntention)
+        matches!(
+            self,
+            Source::NoRole | Source::NoSession | Source::NoQuery | Source::NoIntention
+        )
     }
 }
 
@@ -134,7 +137,11 @@ impl Model {
                     }
                 }
             }
-            Write::Instance { node, service, port } => {
+            Write::Instance {
+                node,
+                service,
+                port,
+            } => {
                 self.create_node(node);
                 if self.instances.insert((node, service), port) != Some(port) {
                     self.services_at = now;
@@ -173,7 +180,11 @@ impl Model {
                 }
             }
             Write::Defaults { service, protocol } => {
-                if self.defaults.get(&service).is_none_or(|(before, _)| *before != protocol) {
+                if self
+                    .defaults
+                    .get(&service)
+                    .is_none_or(|(before, _)| *before != protocol)
+                {
                     self.defaults.insert(service, (protocol, now));
                     self.defaults_at = now;
                 }
@@ -193,18 +204,29 @@ impl Model {
                     self.intentions_at = now;
                 }
             }
-            Write::Gateway { service } => update(&mut self.gateway_service, service, &mut self.gateways_at, now),
+            Write::Gateway { service } => update(
+                &mut self.gateway_service,
+                service,
+                &mut self.gateways_at,
+                now,
+            ),
             Write::CaKeys { keys } => update(&mut self.ca_keys, keys, &mut self.roots_at, now),
             Write::Policy { rules } => update(&mut self.policy, rules, &mut self.policies_at, now),
-            Write::Role { description } => update(&mut self.role, description, &mut self.roles_at, now),
+            Write::Role { description } => {
+                update(&mut self.role, description, &mut self.roles_at, now)
+            }
             Write::DropRole => {
                 if self.role.take().is_some() {
                     self.roles_at = now;
                 }
             }
             Write::Token => self.tokens_at = now,
-            Write::Method { description } => update(&mut self.method, description, &mut self.methods_at, now),
-            Write::Rule { description } => update(&mut self.rule, description, &mut self.rules_at, now),
+            Write::Method { description } => {
+                update(&mut self.method, description, &mut self.methods_at, now)
+            }
+            Write::Rule { description } => {
+                update(&mut self.rule, description, &mut self.rules_at, now)
+            }
             Write::Coordinate { node, x } if self.nodes.contains_key(&node) => {
                 if self.coordinates.insert(node, x) != Some(x) {
                     self.coordinates_at = now;
@@ -223,7 +245,11 @@ impl Model {
     }
 
     fn set_key(&mut self, key: u8, value: u8) {
-        if self.keys.get(&key).is_none_or(|(before, _)| *before != value) {
+        if self
+            .keys
+            .get(&key)
+            .is_none_or(|(before, _)| *before != value)
+        {
             self.keys.insert(key, (value, self.now));
             self.keys_at = self.now;
         }
@@ -245,9 +271,15 @@ impl Model {
     }
 
     fn touch_services_on(&mut self, node: u8) {
-        let hosted: Vec<u8> =
-            self.instances.keys().filter(|(on, _)| *on == node).map(|(_, service)| *service).collect();
-        hosted.into_iter().for_each(|service| self.touch_service(service));
+        let hosted: Vec<u8> = self
+            .instances
+            .keys()
+            .filter(|(on, _)| *on == node)
+            .map(|(_, service)| *service)
+            .collect();
+        hosted
+            .into_iter()
+            .for_each(|service| self.touch_service(service));
     }
 
     fn touch_service(&mut self, service: u8) {
@@ -275,7 +307,10 @@ impl Model {
             Source::Sessions => self.sessions_at,
             Source::Queries => self.queries_at,
             Source::Config => self.defaults_at,
-            Source::ConfigOf(service) => self.defaults.get(&service).map_or(self.defaults_at, |(_, at)| *at),
+            Source::ConfigOf(service) => self
+                .defaults
+                .get(&service)
+                .map_or(self.defaults_at, |(_, at)| *at),
             Source::Everything | Source::EverythingOn(_) => tables,
             Source::Coordinates | Source::CoordinateOf(_) => self.coordinates_at,
             Source::Intentions | Source::Intention(_) | Source::NoIntention => self.intentions_at,
@@ -306,10 +341,12 @@ impl Model {
             Source::Intention(source) => !self.intentions.contains_key(&source),
             Source::IntentionEntry => self.intentions.is_empty(),
             Source::Role => self.role.is_none(),
-            // A wait on a prefix without keys ends with a change below the part of it that other keys share.
+            // A wait on a prefix without keys ends with a change below the part of it that other
+            // keys share.
             Source::Prefix | Source::OtherPrefix => false,
             _ if source.is_never_created() => true,
-            // Its index also rises when another service loses its last instance, which does not end this query.
+            // Its index also rises when another service loses its last instance, which does not end
+            // this query.
             Source::Service(service) => !self.service_at.contains_key(&service),
             _ => false,
         }

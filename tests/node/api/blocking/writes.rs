@@ -95,7 +95,10 @@ impl Write {
     /// Whether it needs a node with access control.
     pub(super) fn needs_acl(self) -> bool {
         use Write::{DropRole, Method, Policy, Role, Rule, Token};
-        matches!(self, Policy { .. } | Role { .. } | DropRole | Token | Method { .. } | Rule { .. })
+        matches!(
+            self,
+            Policy { .. } | Role { .. } | DropRole | Token | Method { .. } | Rule { .. }
+        )
     }
 }
 
@@ -105,7 +108,8 @@ const ACTIONS: [&str; 2] = ["allow", "deny"];
 
 /// Sends a request with the management token.
 pub(super) fn send(http: &Http, method: &str, path: &str, body: &str) -> Reply {
-    http.request_as(Some(MANAGEMENT), method, path, body.as_bytes()).expect("the node responds")
+    http.request_as(Some(MANAGEMENT), method, path, body.as_bytes())
+        .expect("the node responds")
 }
 
 /// A random write that the node supports.
@@ -121,24 +125,52 @@ pub(super) fn random(dice: &mut fastrand::Rng, acl: bool) -> Write {
 fn any(dice: &mut fastrand::Rng) -> Write {
     let (node, service, key) = (dice.u8(0..2), dice.u8(0..2), dice.u8(0..3));
     match dice.u8(0..32) {
-        0..2 => Write::Node { node, address: dice.u8(1..4) },
+        0..2 => Write::Node {
+            node,
+            address: dice.u8(1..4),
+        },
         2 => Write::DropNode { node },
-        3..6 => Write::Instance { node, service, port: dice.u8(1..3) },
+        3..6 => Write::Instance {
+            node,
+            service,
+            port: dice.u8(1..3),
+        },
         6..8 => Write::DropInstance { node, service },
-        8..11 => Write::Check { node, of: dice.bool().then_some(service), status: dice.u8(0..3) },
-        11..14 => Write::Key { key, value: dice.u8(0..3) },
+        8..11 => Write::Check {
+            node,
+            of: dice.bool().then_some(service),
+            status: dice.u8(0..3),
+        },
+        11..14 => Write::Key {
+            key,
+            value: dice.u8(0..3),
+        },
         14 => Write::DropKey { key },
         15 => Write::Session { node },
         16 => Write::Query { name: key, service },
-        17 => Write::Defaults { service, protocol: dice.u8(0..2) },
+        17 => Write::Defaults {
+            service,
+            protocol: dice.u8(0..2),
+        },
         18 => Write::DropDefaults { service },
-        19 => Write::Txn { value: dice.u8(0..3) },
-        20..22 => Write::Intention { source: service, action: dice.u8(0..2) },
+        19 => Write::Txn {
+            value: dice.u8(0..3),
+        },
+        20..22 => Write::Intention {
+            source: service,
+            action: dice.u8(0..2),
+        },
         22 => Write::DropIntention { source: service },
         23 => Write::Gateway { service },
-        24 => Write::CaKeys { keys: dice.u8(0..2) },
-        25 => Write::Policy { rules: dice.u8(0..2) },
-        26 => Write::Role { description: dice.u8(0..2) },
+        24 => Write::CaKeys {
+            keys: dice.u8(0..2),
+        },
+        25 => Write::Policy {
+            rules: dice.u8(0..2),
+        },
+        26 => Write::Role {
+            description: dice.u8(0..2),
+        },
         27 => {
             if dice.bool() {
                 Write::DropRole
@@ -146,9 +178,16 @@ fn any(dice: &mut fastrand::Rng) -> Write {
                 Write::Token
             }
         }
-        28 | 29 => Write::Coordinate { node, x: dice.u8(0..3) },
-        30 => Write::Method { description: dice.u8(0..2) },
-        _ => Write::Rule { description: dice.u8(0..2) },
+        28 | 29 => Write::Coordinate {
+            node,
+            x: dice.u8(0..3),
+        },
+        30 => Write::Method {
+            description: dice.u8(0..2),
+        },
+        _ => Write::Rule {
+            description: dice.u8(0..2),
+        },
     }
 }
 
@@ -162,28 +201,40 @@ pub(super) fn write(http: &Http, write: Write) {
             "/v1/catalog/register",
             &json!({"Node": format!("m{node}"), "Address": format!("10.0.0.{address}")}),
         ),
-        Write::DropNode { node } => put_json("/v1/catalog/deregister", &json!({"Node": format!("m{node}")})),
-        Write::Instance { node, service, port } => {
+        Write::DropNode { node } => put_json(
+            "/v1/catalog/deregister",
+            &json!({"Node": format!("m{node}")}),
+        ),
+        Write::Instance {
+            node,
+            service,
+            port,
+        } => {
             let mut body = node_body(node);
             body["Service"] = json!({"Service": format!("s{service}"), "ID": format!("i{service}"), "Port": port});
             put_json("/v1/catalog/register", &body)
         }
-        Write::DropInstance { node, service } => {
-            put_json("/v1/catalog/deregister", &json!({"Node": format!("m{node}"), "ServiceID": format!("i{service}")}))
-        }
+        Write::DropInstance { node, service } => put_json(
+            "/v1/catalog/deregister",
+            &json!({"Node": format!("m{node}"), "ServiceID": format!("i{service}")}),
+        ),
         Write::Check { node, of, status } => {
             let mut body = node_body(node);
             let service_id = of.map_or_else(String::new, |service| format!("i{service}"));
             let id = format!("c{}", of.map_or(9, u8::from));
-            body["Check"] =
-                json!({"CheckID": id, "Name": id, "ServiceID": service_id, "Status": STATUSES[usize::from(status)]});
+            body["Check"] = json!({"CheckID": id, "Name": id, "ServiceID": service_id, "Status": STATUSES[usize::from(status)]});
             put_json("/v1/catalog/register", &body)
         }
         Write::Key { key, value } => request("PUT", &format!("/v1/kv/k/{key}"), &value.to_string()),
         Write::DropKey { key } => request("DELETE", &format!("/v1/kv/k/{key}"), ""),
-        Write::Session { node } => put_json("/v1/session/create", &json!({"Node": format!("m{node}"), "Checks": []})),
+        Write::Session { node } => put_json(
+            "/v1/session/create",
+            &json!({"Node": format!("m{node}"), "Checks": []}),
+        ),
         Write::Query { name, service } => {
-            let body = json!({"Name": format!("q{name}"), "Service": {"Service": format!("s{service}")}}).to_string();
+            let body =
+                json!({"Name": format!("q{name}"), "Service": {"Service": format!("s{service}")}})
+                    .to_string();
             request("POST", "/v1/query", &body)
         }
         Write::Defaults { service, protocol } => put_json(
@@ -193,10 +244,17 @@ pub(super) fn write(http: &Http, write: Write) {
                 "Protocol": PROTOCOLS[usize::from(protocol)],
             }),
         ),
-        Write::DropDefaults { service } => request("DELETE", &format!("/v1/config/service-defaults/s{service}"), ""),
+        Write::DropDefaults { service } => request(
+            "DELETE",
+            &format!("/v1/config/service-defaults/s{service}"),
+            "",
+        ),
         Write::Coordinate { node, x } => {
             let coordinate = json!({"Vec": [x, 0, 0, 0, 0, 0, 0, 0], "Error": 1, "Adjustment": 0, "Height": 0.001});
-            put_json("/v1/coordinate/update", &json!({"Node": format!("m{node}"), "Coord": coordinate}))
+            put_json(
+                "/v1/coordinate/update",
+                &json!({"Node": format!("m{node}"), "Coord": coordinate}),
+            )
         }
         Write::Txn { value } => {
             let set = |key: u8| json!({"KV": {"Verb": "set", "Key": format!("k/{key}"), "Value": LETTERS[usize::from(value)]}});
@@ -206,9 +264,11 @@ pub(super) fn write(http: &Http, write: Write) {
             &format!("/v1/connect/intentions/exact?source=s{source}&destination=s1"),
             &json!({"Action": ACTIONS[usize::from(action)]}),
         ),
-        Write::DropIntention { source } => {
-            request("DELETE", &format!("/v1/connect/intentions/exact?source=s{source}&destination=s1"), "")
-        }
+        Write::DropIntention { source } => request(
+            "DELETE",
+            &format!("/v1/connect/intentions/exact?source=s{source}&destination=s1"),
+            "",
+        ),
         Write::Gateway { service } => put_json(
             "/v1/config",
             &json!({"Kind": "terminating-gateway", "Name": "g", "Services": [{"Name": format!("s{service}")}]}),
@@ -221,9 +281,11 @@ pub(super) fn write(http: &Http, write: Write) {
             let rules = format!("key_prefix \"{rules}\" {{ policy = \"read\" }}");
             put_named(http, "policy", &json!({"Name": "p", "Rules": rules}))
         }
-        Write::Role { description } => {
-            put_named(http, "role", &json!({"Name": "r", "Description": description.to_string()}))
-        }
+        Write::Role { description } => put_named(
+            http,
+            "role",
+            &json!({"Name": "r", "Description": description.to_string()}),
+        ),
         Write::DropRole => match id_by_name(http, "role", "r") {
             Some(id) => request("DELETE", &format!("/v1/acl/role/{id}"), ""),
             None => return,
@@ -251,7 +313,12 @@ pub(super) fn write(http: &Http, write: Write) {
     };
     // Another writer may have deleted the object, or created one with the same name.
     let conflict = write.needs_acl() && matches!(reply.status, 403 | 404);
-    assert!(conflict || matches!(reply.status, 200 | 500), "{write:?}: {} {}", reply.status, reply.text());
+    assert!(
+        conflict || matches!(reply.status, 200 | 500),
+        "{write:?}: {} {}",
+        reply.status,
+        reply.text()
+    );
 }
 
 /// The digits 0, 1 and 2 in base64.
@@ -260,14 +327,17 @@ const LETTERS: [&str; 3] = ["MA==", "MQ==", "Mg=="];
 const BITS: [u16; 2] = [256, 384];
 
 /// The key for JWT validation. No test logs in, so the private key does not exist.
-const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\n\
-    MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEEHRsIapBMytZT5OlA9B5b6x8qC4l\n\
-    atYOwbTnkL6p8egy8kuJpdEoxZkT8X5QbyibSayDi6R/XkuHQtPxmQE84g==\n\
-    -----END PUBLIC KEY-----\n";
+const PUBLIC_KEY: &str = "-----BEGIN PUBLIC \
+     KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEEHRsIapBMytZT5OlA9B5b6x8qC4l\n\
+     atYOwbTnkL6p8egy8kuJpdEoxZkT8X5QbyibSayDi6R/XkuHQtPxmQE84g==\n-----END PUBLIC KEY-----\n";
 
 /// Creates or updates an object by its name.
 fn put_named(http: &Http, kind: &str, body: &Value) -> Reply {
-    let path = match id_by_name(http, kind, body["Name"].as_str().expect("the object has a name")) {
+    let path = match id_by_name(
+        http,
+        kind,
+        body["Name"].as_str().expect("the object has a name"),
+    ) {
         Some(id) => format!("/v1/acl/{kind}/{id}"),
         None => format!("/v1/acl/{kind}"),
     };
@@ -277,12 +347,19 @@ fn put_named(http: &Http, kind: &str, body: &Value) -> Reply {
 /// The id of the object with this name.
 pub(super) fn id_by_name(http: &Http, kind: &str, name: &str) -> Option<String> {
     let reply = send(http, "GET", &format!("/v1/acl/{kind}/name/{name}"), "");
-    (reply.status == 200).then(|| reply.json()["ID"].as_str().expect("the object has an id").to_owned())
+    (reply.status == 200).then(|| {
+        reply.json()["ID"]
+            .as_str()
+            .expect("the object has an id")
+            .to_owned()
+    })
 }
 
 /// The id of the only binding rule.
 pub(super) fn binding_rule_id(http: &Http) -> Option<String> {
-    send(http, "GET", "/v1/acl/binding-rules", "").json()[0]["ID"].as_str().map(str::to_owned)
+    send(http, "GET", "/v1/acl/binding-rules", "").json()[0]["ID"]
+        .as_str()
+        .map(str::to_owned)
 }
 
 /// Changes the data of every endpoint once more.
@@ -290,16 +367,43 @@ pub(super) fn write_last(http: &Http, acl: bool) {
     for node in 0..2 {
         let last = [
             Write::Node { node, address: 9 },
-            Write::Instance { node, service: node, port: 9 },
-            Write::Check { node, of: Some(node), status: 1 },
-            Write::Check { node, of: Some(node), status: 2 },
+            Write::Instance {
+                node,
+                service: node,
+                port: 9,
+            },
+            Write::Check {
+                node,
+                of: Some(node),
+                status: 1,
+            },
+            Write::Check {
+                node,
+                of: Some(node),
+                status: 2,
+            },
             Write::Session { node },
             Write::Coordinate { node, x: 9 },
-            Write::Defaults { service: node, protocol: 0 },
-            Write::Defaults { service: node, protocol: 1 },
-            Write::Key { key: node, value: 8 },
-            Write::Intention { source: node, action: 0 },
-            Write::Intention { source: node, action: 1 },
+            Write::Defaults {
+                service: node,
+                protocol: 0,
+            },
+            Write::Defaults {
+                service: node,
+                protocol: 1,
+            },
+            Write::Key {
+                key: node,
+                value: 8,
+            },
+            Write::Intention {
+                source: node,
+                action: 0,
+            },
+            Write::Intention {
+                source: node,
+                action: 1,
+            },
             Write::Gateway { service: node },
             Write::CaKeys { keys: node },
             Write::Policy { rules: node },
@@ -308,12 +412,23 @@ pub(super) fn write_last(http: &Http, acl: bool) {
             Write::Method { description: node },
             Write::Rule { description: node },
         ];
-        last.into_iter().filter(|last| acl || !last.needs_acl()).for_each(|last| write(http, last));
+        last.into_iter()
+            .filter(|last| acl || !last.needs_acl())
+            .for_each(|last| write(http, last));
     }
-    write(http, Write::Query { name: 9, service: 0 });
+    write(
+        http,
+        Write::Query {
+            name: 9,
+            service: 0,
+        },
+    );
     for (path, body) in [
         ("/v1/kv/other/x", json!("end")),
-        ("/v1/config", json!({"Kind": "service-resolver", "Name": "end"})),
+        (
+            "/v1/config",
+            json!({"Kind": "service-resolver", "Name": "end"}),
+        ),
         ("/v1/event/fire/end", json!("end")),
     ] {
         let _ = send(http, "PUT", path, &body.to_string()).ok();

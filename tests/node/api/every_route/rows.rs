@@ -1,4 +1,5 @@
-//! A request for each operation with a structured response, in an order in which each finds what it needs.
+//! A request for each operation with a structured response, in an order in which each finds what it
+//! needs.
 
 use super::Wait::{self, Hash, Index, Never};
 
@@ -59,10 +60,10 @@ const METHOD: &str = r#"{"Name": "m", "Type": "oidc", "MaxTokenTTL": "50m"}"#;
 const RULE: &str = r#"{"AuthMethod": "m", "BindType": "service", "BindName": "x"}"#;
 const QUERY: &str = r#"{"Name": "q", "Service": {"Service": "web"}, "DNS": {"TTL": "20s"}}"#;
 const INTENTION: &str = r#"{"SourceName": "a", "DestinationName": "web", "Action": "deny"}"#;
-const CALLER: &str =
-    r#"{"Target": "web", "ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/a", "ClientCertSerial": "1"}"#;
+const CALLER: &str = r#"{"Target": "web", "ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/a", "ClientCertSerial": "1"}"#;
 
-/// Method, path, body, and how Consul lets a caller wait for a change. `{ID}` is the id in the latest response that had one.
+/// Method, path, body, and how Consul lets a caller wait for a change. `{ID}` is the id in the
+/// latest response that had one.
 pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("PUT", "/v1/acl/auth-method", METHOD, Never),
     ("PUT", "/v1/acl/auth-method/m", METHOD, Never),
@@ -73,25 +74,55 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/acl/binding-rule/{ID}", "", Index),
     ("GET", "/v1/acl/binding-rules", "", Index),
     ("PUT", "/v1/acl/policy", r#"{"Name": "p"}"#, Never),
-    ("PUT", "/v1/acl/policy/{ID}", r#"{"Name": "p", "Description": "d"}"#, Never),
+    (
+        "PUT",
+        "/v1/acl/policy/{ID}",
+        r#"{"Name": "p", "Description": "d"}"#,
+        Never,
+    ),
     ("GET", "/v1/acl/policy/{ID}", "", Index),
     ("GET", "/v1/acl/policy/name/p", "", Index),
     ("GET", "/v1/acl/policies", "", Index),
     ("PUT", "/v1/acl/role", r#"{"Name": "r"}"#, Never),
-    ("PUT", "/v1/acl/role/{ID}", r#"{"Name": "r", "Description": "d"}"#, Never),
+    (
+        "PUT",
+        "/v1/acl/role/{ID}",
+        r#"{"Name": "r", "Description": "d"}"#,
+        Never,
+    ),
     ("GET", "/v1/acl/role/{ID}", "", Index),
     ("GET", "/v1/acl/role/name/r", "", Index),
     ("GET", "/v1/acl/roles", "", Index),
     ("PUT", "/v1/acl/token", r#"{"ExpirationTTL": "2h"}"#, Never),
-    ("PUT", "/v1/acl/token/{ID}", r#"{"Description": "d"}"#, Never),
+    (
+        "PUT",
+        "/v1/acl/token/{ID}",
+        r#"{"Description": "d"}"#,
+        Never,
+    ),
     ("GET", "/v1/acl/token/{ID}", "", Index),
     ("GET", "/v1/acl/token/self", "", Index),
     ("GET", "/v1/acl/tokens", "", Index),
     ("GET", "/v1/acl/replication", "", Never),
     ("GET", "/v1/acl/templated-policies", "", Never),
-    ("GET", "/v1/acl/templated-policy/name/builtin/service", "", Never),
-    ("POST", "/v1/acl/templated-policy/preview/builtin/service", r#"{"Name": "x"}"#, Never),
-    ("POST", "/v1/internal/acl/authorize", r#"[{"Resource": "key", "Access": "read"}]"#, Never),
+    (
+        "GET",
+        "/v1/acl/templated-policy/name/builtin/service",
+        "",
+        Never,
+    ),
+    (
+        "POST",
+        "/v1/acl/templated-policy/preview/builtin/service",
+        r#"{"Name": "x"}"#,
+        Never,
+    ),
+    (
+        "POST",
+        "/v1/internal/acl/authorize",
+        r#"[{"Resource": "key", "Access": "read"}]"#,
+        Never,
+    ),
     ("GET", "/v1/agent/checks", "", Never),
     ("GET", "/v1/agent/health/service/id/web", "", Never),
     ("GET", "/v1/agent/health/service/name/web", "", Never),
@@ -111,11 +142,31 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("PUT", "/v1/connect/intentions/{ID}", INTENTION, Never),
     ("GET", "/v1/connect/intentions/{ID}", "", Index),
     ("GET", "/v1/connect/intentions", "", Index),
-    ("GET", "/v1/connect/intentions/check?source=a&destination=web", "", Never),
-    ("GET", "/v1/connect/intentions/exact?source=a&destination=web", "", Index),
-    ("GET", "/v1/connect/intentions/match?by=destination&name=web", "", Index),
+    (
+        "GET",
+        "/v1/connect/intentions/check?source=a&destination=web",
+        "",
+        Never,
+    ),
+    (
+        "GET",
+        "/v1/connect/intentions/exact?source=a&destination=web",
+        "",
+        Index,
+    ),
+    (
+        "GET",
+        "/v1/connect/intentions/match?by=destination&name=web",
+        "",
+        Index,
+    ),
     ("GET", "/v1/discovery-chain/web", "", Index),
-    ("POST", "/v1/discovery-chain/web", r#"{"OverrideConnectTimeout": "8s"}"#, Index),
+    (
+        "POST",
+        "/v1/discovery-chain/web",
+        r#"{"OverrideConnectTimeout": "8s"}"#,
+        Index,
+    ),
     ("GET", "/v1/catalog/connect/web", "", Index),
     ("GET", "/v1/catalog/datacenters", "", Never),
     ("GET", "/v1/catalog/gateway-services/in", "", Index),
@@ -135,10 +186,25 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/coordinate/datacenters", "", Never),
     ("GET", "/v1/coordinate/node/n1", "", Index),
     ("GET", "/v1/coordinate/nodes", "", Index),
-    ("PUT", "/v1/decisions/maintenance/n2?instance=far", "", Never),
-    ("PUT", "/v1/decisions/weight/n2?instance=far&passing=2", "", Never),
+    (
+        "PUT",
+        "/v1/decisions/maintenance/n2?instance=far",
+        "",
+        Never,
+    ),
+    (
+        "PUT",
+        "/v1/decisions/weight/n2?instance=far&passing=2",
+        "",
+        Never,
+    ),
     ("GET", "/v1/decisions", "", Never),
-    ("DELETE", "/v1/decisions/maintenance/n2?instance=far", "", Never),
+    (
+        "DELETE",
+        "/v1/decisions/maintenance/n2?instance=far",
+        "",
+        Never,
+    ),
     ("DELETE", "/v1/decisions/weight/n2?instance=far", "", Never),
     ("PUT", "/v1/event/fire/e", "", Never),
     ("GET", "/v1/event/list", "", Index),
@@ -150,7 +216,12 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
             "Endpoints": [{"ID": "web", "Node": "n1", "Calls": 5, "Ejected": "connect"}]}]}"#,
         Never,
     ),
-    ("PUT", "/v1/catalog/register", r#"{"Node": "n9", "Address": "10.0.0.9", "Service": {"Service": "cart"}}"#, Never),
+    (
+        "PUT",
+        "/v1/catalog/register",
+        r#"{"Node": "n9", "Address": "10.0.0.9", "Service": {"Service": "cart"}}"#,
+        Never,
+    ),
     ("PUT", "/v1/release/cart", r#"{"Version": "2"}"#, Never),
     ("GET", "/v1/release/cart", "", Never),
     ("DELETE", "/v1/release/cart", "", Never),
@@ -194,7 +265,12 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/query/{ID}", "", Index),
     ("GET", "/v1/query/{ID}/execute", "", Never),
     ("GET", "/v1/query", "", Index),
-    ("PUT", "/v1/session/create", r#"{"LockDelay": "11s", "TTL": "40s"}"#, Never),
+    (
+        "PUT",
+        "/v1/session/create",
+        r#"{"LockDelay": "11s", "TTL": "40s"}"#,
+        Never,
+    ),
     ("PUT", "/v1/session/renew/{ID}", "", Never),
     ("GET", "/v1/session/info/{ID}", "", Index),
     ("GET", "/v1/session/list", "", Index),
@@ -206,13 +282,30 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/status/leader", "", Never),
     ("GET", "/v1/status/peers", "", Never),
     ("GET", "/v1/status/ready", "", Never),
-    ("PUT", "/v1/txn", r#"[{"Check": {"Verb": "get", "Check": {"Node": "n2", "CheckID": "c"}}}]"#, Never),
+    (
+        "PUT",
+        "/v1/txn",
+        r#"[{"Check": {"Verb": "get", "Check": {"Node": "n2", "CheckID": "c"}}}]"#,
+        Never,
+    ),
 ];
 
 /// Operations that the test cannot send, and why their responses are covered all the same.
 pub(super) const LEFT_OUT: &[(&str, &str)] = &[
-    ("PUT /v1/acl/bootstrap", "works once; answers with a token, as PUT /v1/acl/token"),
-    ("POST /v1/acl/login", "needs a signed identity; answers with a token, as PUT /v1/acl/token"),
-    ("PUT /v1/snapshot/check", "needs an archive; answers with lists of names"),
-    ("POST /v1/operator/raft/transfer-leader", "needs a second server; answers with a boolean field"),
+    (
+        "PUT /v1/acl/bootstrap",
+        "works once; answers with a token, as PUT /v1/acl/token",
+    ),
+    (
+        "POST /v1/acl/login",
+        "needs a signed identity; answers with a token, as PUT /v1/acl/token",
+    ),
+    (
+        "PUT /v1/snapshot/check",
+        "needs an archive; answers with lists of names",
+    ),
+    (
+        "POST /v1/operator/raft/transfer-leader",
+        "needs a second server; answers with a boolean field",
+    ),
 ];

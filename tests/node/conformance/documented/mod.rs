@@ -1,9 +1,11 @@
-//! The HTTP API that Consul 1.22 documents, compared with a control node: every operation, query parameter and request field.
+//! The HTTP API that Consul 1.22 documents, compared with a control node: every operation, query
+//! parameter and request field.
 //!
-//! The facts are in `../data`: `operations.txt` has the operations with their parameters and bodies, `objects.txt` the fields
-//! of the bodies and their types. `samples.txt` has valid values where a type does not suffice, and `answers.txt` says why a
-//! field is refused or has no effect; `parameters.txt` does so for parameters, and `missing.txt` for operations. `operations`, `parameters` and `fields` send the requests and write the
-//! page `fields.md`.
+//! The facts are in `../data`: `operations.txt` has the operations with their parameters and
+//! bodies, `objects.txt` the fields of the bodies and their types. `samples.txt` has valid values
+//! where a type does not suffice, and `answers.txt` says why a field is refused or has no effect;
+//! `parameters.txt` does so for parameters, and `missing.txt` for operations. `operations`,
+//! `parameters` and `fields` send the requests and write the page `fields.md`.
 
 mod effects;
 mod fields;
@@ -27,7 +29,8 @@ fn data(name: &str) -> String {
 
 /// The lines of a file of facts, without comments.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
+    text.lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// A node with access control and the objects of `setup.txt`, and a client with all rights.
@@ -40,8 +43,13 @@ fn node() -> (Node, Http) {
     let http = node.http.with_token(MANAGEMENT);
     for line in lines(&data("setup.txt")) {
         let mut words = line.splitn(3, ' ');
-        let (method, path) = (words.next().expect("a method"), words.next().expect("a path"));
-        let reply = http.request(method, path, words.next().unwrap_or_default().as_bytes()).expect("the node answers");
+        let (method, path) = (
+            words.next().expect("a method"),
+            words.next().expect("a path"),
+        );
+        let reply = http
+            .request(method, path, words.next().unwrap_or_default().as_bytes())
+            .expect("the node answers");
         assert_eq!(reply.status, 200, "{line}: {}", reply.text());
     }
     (node, http)
@@ -67,10 +75,22 @@ impl Operation {
 fn operations() -> Vec<Operation> {
     let parse = |line: &str| {
         let mut words = line.split(' ').map(str::to_owned);
-        let (method, path) = (words.next().expect("a method"), words.next().expect("a path"));
-        let (parameters, bodies): (Vec<String>, Vec<String>) = words.partition(|word| word.starts_with('?'));
-        let parameters = parameters.into_iter().map(|name| name.trim_start_matches('?').to_owned()).collect();
-        Operation { method, path, parameters, bodies }
+        let (method, path) = (
+            words.next().expect("a method"),
+            words.next().expect("a path"),
+        );
+        let (parameters, bodies): (Vec<String>, Vec<String>) =
+            words.partition(|word| word.starts_with('?'));
+        let parameters = parameters
+            .into_iter()
+            .map(|name| name.trim_start_matches('?').to_owned())
+            .collect();
+        Operation {
+            method,
+            path,
+            parameters,
+            bodies,
+        }
     };
     lines(&data("operations.txt")).map(parse).collect()
 }
@@ -82,8 +102,15 @@ type Objects = BTreeMap<String, Vec<(String, String)>>;
 fn objects() -> Objects {
     let parse = |line: &str| {
         let (name, fields) = line.split_once(": ").expect("an object has fields");
-        let fields = fields.split(' ').map(|field| field.split_once('=').expect("a field has a type"));
-        (name.to_owned(), fields.map(|(field, kind)| (field.to_owned(), kind.to_owned())).collect())
+        let fields = fields
+            .split(' ')
+            .map(|field| field.split_once('=').expect("a field has a type"));
+        (
+            name.to_owned(),
+            fields
+                .map(|(field, kind)| (field.to_owned(), kind.to_owned()))
+                .collect(),
+        )
     };
     lines(&data("objects.txt")).map(parse).collect()
 }
@@ -122,7 +149,10 @@ impl Answers {
             };
             (about.to_owned(), answer)
         };
-        Self { all: lines(&data("answers.txt")).map(parse).collect(), used: BTreeSet::new() }
+        Self {
+            all: lines(&data("answers.txt")).map(parse).collect(),
+            used: BTreeSet::new(),
+        }
     }
 
     /// The answer about one of the names, the first that is known.
@@ -135,7 +165,9 @@ impl Answers {
     /// The answers that nothing asked for.
     fn unused(&self) -> Vec<String> {
         let unused = self.all.keys().filter(|name| !self.used.contains(*name));
-        unused.map(|name| format!("{name}: in answers.txt, but needless")).collect()
+        unused
+            .map(|name| format!("{name}: in answers.txt, but needless"))
+            .collect()
     }
 }
 
@@ -145,29 +177,47 @@ fn source_of(test: &str) -> Option<String> {
         let before = text
             .split_once(&format!("fn {test}("))
             .map(|(before, _)| before.trim_end().trim_end_matches("async").trim_end());
-        let before = before.and_then(|before| before.lines().rfind(|line| !line.contains("#[ignore")));
-        before.is_some_and(|before| before.ends_with("test]") || before.starts_with("#[tokio::test("))
+        let before =
+            before.and_then(|before| before.lines().rfind(|line| !line.contains("#[ignore")));
+        before
+            .is_some_and(|before| before.ends_with("test]") || before.starts_with("#[tokio::test("))
     };
     fn find(folder: &Path, declares: &dyn Fn(&str) -> bool) -> Option<String> {
-        let entries = std::fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
-        entries.filter(|path| !path.ends_with("target")).find_map(|path| match path.is_dir() {
-            true => find(&path, declares),
-            false if path.extension().is_some_and(|extension| extension == "rs") => {
-                let text = std::fs::read_to_string(&path).ok().filter(|text| declares(text))?;
-                let included = text.split("include_str!(\"").skip(1).filter_map(|rest| rest.split('"').next());
-                let included: String =
-                    included.filter_map(|name| std::fs::read_to_string(folder.join(name)).ok()).collect();
-                Some(text + &included)
-            }
-            false => None,
-        })
+        let entries = std::fs::read_dir(folder)
+            .ok()?
+            .flatten()
+            .map(|entry| entry.path());
+        entries
+            .filter(|path| !path.ends_with("target"))
+            .find_map(|path| match path.is_dir() {
+                true => find(&path, declares),
+                false if path.extension().is_some_and(|extension| extension == "rs") => {
+                    let text = std::fs::read_to_string(&path)
+                        .ok()
+                        .filter(|text| declares(text))?;
+                    let included = text
+                        .split("include_str!(\"")
+                        .skip(1)
+                        .filter_map(|rest| rest.split('"').next());
+                    let included: String = included
+                        .filter_map(|name| std::fs::read_to_string(folder.join(name)).ok())
+                        .collect();
+                    Some(text + &included)
+                }
+                false => None,
+            })
     }
-    ["tests", "sdk", "control", "proto"].iter().find_map(|folder| find(&workspace().join(folder), &declares))
+    ["tests", "sdk", "control", "proto"]
+        .iter()
+        .find_map(|folder| find(&workspace().join(folder), &declares))
 }
 
 /// The letters and digits of a name, which may be written with other case and in several words.
 fn letters(name: &str) -> String {
-    name.chars().filter(|letter| letter.is_alphanumeric()).map(|letter| letter.to_ascii_lowercase()).collect()
+    name.chars()
+        .filter(|letter| letter.is_alphanumeric())
+        .map(|letter| letter.to_ascii_lowercase())
+        .collect()
 }
 
 /// Whether the test with this name exists in a file that mentions the field.

@@ -1,4 +1,5 @@
-//! Valid request bodies with one field set, built from the types of the fields and from `samples.txt`.
+//! Valid request bodies with one field set, built from the types of the fields and from
+//! `samples.txt`.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +20,24 @@ fn element(kind: &str) -> &str {
     kind.trim_matches(['[', ']', '{', '}'])
 }
 
-/// The way to each field of an object that has no fields of its own. An object is not entered again below itself.
+/// The way to each field of an object that has no fields of its own. An object is not entered again
+/// below itself.
 pub(super) fn leaves(objects: &Objects, object: &str) -> Vec<Vec<Step>> {
     fn walk(objects: &Objects, object: &str, way: &mut Vec<Step>, found: &mut Vec<Vec<Step>>) {
-        let fields = objects.get(object).unwrap_or_else(|| panic!("objects.txt has no {object}"));
+        let fields = objects
+            .get(object)
+            .unwrap_or_else(|| panic!("objects.txt has no {object}"));
         for (field, kind) in fields {
-            way.push(Step { object: object.to_owned(), field: field.clone(), kind: kind.clone() });
+            way.push(Step {
+                object: object.to_owned(),
+                field: field.clone(),
+                kind: kind.clone(),
+            });
             let below = element(kind);
             match objects.contains_key(below) {
-                true if way.iter().all(|step| step.object != below) => walk(objects, below, way, found),
+                true if way.iter().all(|step| step.object != below) => {
+                    walk(objects, below, way, found)
+                }
                 true => {}
                 false => found.push(way.clone()),
             }
@@ -39,7 +49,8 @@ pub(super) fn leaves(objects: &Objects, object: &str) -> Vec<Vec<Step>> {
     found
 }
 
-/// The valid objects of `samples.txt`: by the name of the object, or of the object and the field that it shows.
+/// The valid objects of `samples.txt`: by the name of the object, or of the object and the field
+/// that it shows.
 pub(super) struct Samples(BTreeMap<String, String>);
 
 impl Samples {
@@ -51,12 +62,18 @@ impl Samples {
         Self(lines(&data("samples.txt")).map(parse).collect())
     }
 
-    /// The object that shows a field, or a valid one without it. `%` stands for the number of the request.
+    /// The object that shows a field, or a valid one without it. `%` stands for the number of the
+    /// request.
     fn object(&self, object: &str, field: &str, number: usize) -> Map<String, Value> {
-        let text = self.0.get(&format!("{object}.{field}")).or_else(|| self.0.get(object)).map_or("{}", String::as_str);
+        let text = self
+            .0
+            .get(&format!("{object}.{field}"))
+            .or_else(|| self.0.get(object))
+            .map_or("{}", String::as_str);
         let text = text.replace("%uuid", &format!("00000000-0000-4000-8000-{number:012}"));
         let text = text.replace('%', &number.to_string());
-        serde_json::from_str(&text).unwrap_or_else(|error| panic!("sample of {object}.{field}: {error}: {text}"))
+        serde_json::from_str(&text)
+            .unwrap_or_else(|error| panic!("sample of {object}.{field}: {error}: {text}"))
     }
 
     /// A valid object without further fields.
@@ -72,7 +89,9 @@ impl Samples {
             let mut object = self.object(&step.object, &step.field, number);
             match inner.take() {
                 None => {
-                    let field = object.entry(step.field.clone()).or_insert_with(|| any(&step.kind));
+                    let field = object
+                        .entry(step.field.clone())
+                        .or_insert_with(|| any(&step.kind));
                     value = field.clone();
                 }
                 Some(below) => {
@@ -110,7 +129,9 @@ fn any(kind: &str) -> Value {
 
 /// Removes the last field of a way from a body.
 pub(super) fn without(body: &mut Value, way: &[Step]) {
-    let Some((step, below)) = way.split_first() else { return };
+    let Some((step, below)) = way.split_first() else {
+        return;
+    };
     let Value::Object(fields) = body else { return };
     if below.is_empty() {
         fields.remove(&step.field);

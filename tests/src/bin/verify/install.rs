@@ -1,6 +1,8 @@
-//! Installs Debian packages on the machine, and [tools](callboard_tests::tools) in the user's cache directory.
+//! Installs Debian packages on the machine, and [tools](callboard_tests::tools) in the user's cache
+//! directory.
 //!
-//! A failed installation is an error in continuous integration; elsewhere, the tests that need it are reported as ignored.
+//! A failed installation is an error in continuous integration; elsewhere, the tests that need it
+//! are reported as ignored.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -23,19 +25,37 @@ pub(crate) type Package = (&'static str, &'static str);
 pub(crate) fn all(packages: &[Package], tools: &[Tool]) -> Outcome {
     // The tools may need programs of the Debian packages.
     let first = debian(packages);
-    let tools = tools.iter().filter(|tool| tool.toolchain().is_none_or(in_path));
-    let problems: Vec<String> = std::iter::once(first).chain(tools.map(tool)).filter_map(Result::err).collect();
-    if problems.is_empty() { Ok(()) } else { Err(missing(problems.join("\n"))) }
+    let tools = tools
+        .iter()
+        .filter(|tool| tool.toolchain().is_none_or(in_path));
+    let problems: Vec<String> = std::iter::once(first)
+        .chain(tools.map(tool))
+        .filter_map(Result::err)
+        .collect();
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(missing(problems.join("\n")))
+    }
 }
 
-/// Returns the path of a cargo subcommand: the user's own, or that of the first source from which it can be installed.
+/// Returns the path of a cargo subcommand: the user's own, or that of the first source from which
+/// it can be installed.
 pub(crate) fn cargo_tool(name: &'static str, sources: &[Source]) -> Result<PathBuf, String> {
     let tools = || sources.iter().map(|source| Tool::new(name, *source));
-    if let Some(program) = needs::find(name).or_else(|| Some(tools().find(Tool::is_installed)?.program())) {
+    if let Some(program) =
+        needs::find(name).or_else(|| Some(tools().find(Tool::is_installed)?.program()))
+    {
         return Ok(program);
     }
-    let installed = tools().find(|wanted| tool(wanted).inspect_err(|problem| println!("   {problem}")).is_ok());
-    installed.map(|tool| tool.program()).ok_or_else(|| format!("{name} could not be installed"))
+    let installed = tools().find(|wanted| {
+        tool(wanted)
+            .inspect_err(|problem| println!("   {problem}"))
+            .is_ok()
+    });
+    installed
+        .map(|tool| tool.program())
+        .ok_or_else(|| format!("{name} could not be installed"))
 }
 
 /// Installs a tool unless it is installed.
@@ -61,26 +81,45 @@ pub(crate) fn tool(tool: &Tool) -> Result<(), String> {
 fn install(tool: &Tool, directory: &Path) -> Result<(), String> {
     let go = |project: &str, packages: &str| {
         let mut go = Command::new("go");
-        go.current_dir(workspace().join(project)).env("GOBIN", directory.join("bin"));
+        go.current_dir(workspace().join(project))
+            .env("GOBIN", directory.join("bin"));
         run(go.args(["install", packages]))
     };
     let maven = |project: &str, goal: &str, output: &str| {
         let output = format!("-D{output}={}", directory.display());
-        run(Command::new("mvn").current_dir(workspace().join(project)).args(["-q", "-B", goal, &output]))
+        run(Command::new("mvn")
+            .current_dir(workspace().join(project))
+            .args(["-q", "-B", goal, &output]))
     };
     match tool.source {
         Source::Conda(version) => run(Command::new("micromamba")
-            .args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
+            .args([
+                "create",
+                "--quiet",
+                "--yes",
+                "--override-channels",
+                "--channel",
+                "conda-forge",
+                "--prefix",
+            ])
             .arg(directory)
             .arg(format!("{}={version}", tool.name))),
-        Source::Crate(version) => run(cargo_install(directory).args(["--version", version, tool.name])),
+        Source::Crate(version) => {
+            run(cargo_install(directory).args(["--version", version, tool.name]))
+        }
         Source::Python(packages) => {
-            // Patroni runs as another user, which may have no access to a Python in a home directory.
+            // Patroni runs as another user, which may have no access to a Python in a home
+            // directory.
             let system = "/usr/bin/python3";
-            let python =
-                if tool.name == tools::PATRONI.name && Path::new(system).is_file() { system } else { "python3" };
+            let python = if tool.name == tools::PATRONI.name && Path::new(system).is_file() {
+                system
+            } else {
+                "python3"
+            };
             run(Command::new(python).args(["-m", "venv"]).arg(directory))?;
-            run(Command::new(directory.join("bin/pip")).args(["install", "--quiet"]).args(packages))
+            run(Command::new(directory.join("bin/pip"))
+                .args(["install", "--quiet"])
+                .args(packages))
         }
         Source::Npm(packages) => run(Command::new("npm")
             .args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"])
@@ -89,17 +128,30 @@ fn install(tool: &Tool, directory: &Path) -> Result<(), String> {
         Source::GoModule(path, version) => go(".", &format!("{path}@{version}")),
         Source::GoProject(project) => go(project, "./..."),
         Source::MavenProject(project) => maven(project, "package", "output"),
-        Source::MavenLibraries(project) => maven(project, "dependency:copy-dependencies", "outputDirectory"),
+        Source::MavenLibraries(project) => {
+            maven(project, "dependency:copy-dependencies", "outputDirectory")
+        }
         Source::CargoProject(project) => run(cargo_install(directory).args(["--path", project])),
         Source::Commit(commit) => release(commit, directory),
     }
 }
 
-/// Compiling these programs takes far longer than running them, so they are not optimized, whatever their own profiles say.
+/// Compiling these programs takes far longer than running them, so they are not optimized, whatever
+/// their own profiles say.
 fn unoptimized(subcommand: &str) -> Command {
-    let mut command = cargo(&[subcommand, "--quiet", "--locked", "--profile", "dev", "--target-dir", TARGET]);
+    let mut command = cargo(&[
+        subcommand,
+        "--quiet",
+        "--locked",
+        "--profile",
+        "dev",
+        "--target-dir",
+        TARGET,
+    ]);
     command.args(["--config", "profile.dev.package.'*'.opt-level=0"]);
-    command.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
+    command
+        .env("CARGO_PROFILE_DEV_DEBUG", "0")
+        .env("CARGO_INCREMENTAL", "0");
     command
 }
 
@@ -109,34 +161,64 @@ fn cargo_install(directory: &Path) -> Command {
     command
 }
 
-/// Builds the control node and the sidecar of a commit of this repository, together so that they share their libraries.
+/// Builds the control node and the sidecar of a commit of this repository, together so that they
+/// share their libraries.
 fn release(commit: &str, directory: &Path) -> Result<(), String> {
-    let sources = tempfile::tempdir().map_err(|error| format!("creating a temporary directory: {error}"))?;
+    let sources =
+        tempfile::tempdir().map_err(|error| format!("creating a temporary directory: {error}"))?;
     let archive = sources.path().join("sources.tar");
-    run(Command::new("git").current_dir(workspace()).args(["archive", commit, "--output"]).arg(&archive))?;
-    // The releases share a target directory. `-m` gives the files the current time, so that cargo sees them as changed.
-    run(Command::new("tar").current_dir(&sources).arg("-xmf").arg(&archive))?;
-    let packages = ["--package", "callboard-control", "--package", "callboard-sidecar"];
-    run(unoptimized("build").args(packages).arg("--manifest-path").arg(sources.path().join("Cargo.toml")))?;
-    let (built, installed) = (workspace().join(TARGET).join("debug"), directory.join("bin"));
+    run(Command::new("git")
+        .current_dir(workspace())
+        .args(["archive", commit, "--output"])
+        .arg(&archive))?;
+    // The releases share a target directory. `-m` gives the files the current time, so that cargo
+    // sees them as changed.
+    run(Command::new("tar")
+        .current_dir(&sources)
+        .arg("-xmf")
+        .arg(&archive))?;
+    let packages = [
+        "--package",
+        "callboard-control",
+        "--package",
+        "callboard-sidecar",
+    ];
+    run(unoptimized("build")
+        .args(packages)
+        .arg("--manifest-path")
+        .arg(sources.path().join("Cargo.toml")))?;
+    let (built, installed) = (
+        workspace().join(TARGET).join("debug"),
+        directory.join("bin"),
+    );
     let copy = |program| fs::copy(built.join(program), installed.join(program)).map(drop);
     fs::create_dir(&installed)
-        .and_then(|()| ["callboard", "callboard-sidecar"].into_iter().try_for_each(copy))
+        .and_then(|()| {
+            ["callboard", "callboard-sidecar"]
+                .into_iter()
+                .try_for_each(copy)
+        })
         .map_err(|error| format!("copying the programs of {commit}: {error}"))
 }
 
 /// Installs the Debian package of each program that is missing.
 fn debian(programs: &[Package]) -> Result<(), String> {
-    let missing: Vec<&str> =
-        programs.iter().filter(|(program, _)| !in_path(program)).map(|(_, package)| *package).collect();
+    let missing: Vec<&str> = programs
+        .iter()
+        .filter(|(program, _)| !in_path(program))
+        .map(|(_, package)| *package)
+        .collect();
     if missing.is_empty() {
         return Ok(());
     }
     if !needs::is_root() || !in_path("apt-get") {
-        return Err(format!("missing Debian packages, which only root can install: {}", missing.join(" ")));
+        return Err(format!(
+            "missing Debian packages, which only root can install: {}",
+            missing.join(" ")
+        ));
     }
-    // Packages may enable system services; the suites start their own Redis, Prometheus and VictoriaMetrics on
-    // loopback.
+    // Packages may enable system services; the suites start their own Redis, Prometheus and
+    // VictoriaMetrics on loopback.
     run(Command::new("apt-get").args(["update", "-q"]))?;
     let mut install = Command::new("apt-get");
     install

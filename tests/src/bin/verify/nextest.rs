@@ -1,4 +1,5 @@
-//! Runs tests with cargo-nextest, which compiles first and then schedules them as `.config/nextest.toml` says.
+//! Runs tests with cargo-nextest, which compiles first and then schedules them as
+//! `.config/nextest.toml` says.
 //!
 //! A test that ends with an unmet need is reported as ignored, with the reason. No test is retried.
 
@@ -25,7 +26,8 @@ const SLOWEST: usize = 20;
 
 const VERSION: &str = "0.9.132";
 
-/// How the control node and the sidecar are built. The tests are always those that `cargo test` builds.
+/// How the control node and the sidecar are built. The tests are always those that `cargo test`
+/// builds.
 #[derive(Clone, Copy)]
 pub(crate) enum Build {
     Debug,
@@ -38,21 +40,43 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
     let directory = match build {
         Build::Debug => "debug",
         Build::Release => {
-            // One after the other, so that they have the features and share the build of `cargo install`.
+            // One after the other, so that they have the features and share the build of `cargo
+            // install`.
             for package in ["callboard-control", "callboard-sidecar"] {
-                step::run(&mut cargo(&["build", "--quiet", "--release", "--package", package]))?;
+                step::run(&mut cargo(&[
+                    "build",
+                    "--quiet",
+                    "--release",
+                    "--package",
+                    package,
+                ]))?;
             }
             "release"
         }
     };
-    let mut command =
-        cargo_by(&install::cargo_tool("cargo-nextest", &[Source::Conda(VERSION), Source::Crate(VERSION)])?);
-    command.args(["nextest", "run", "--workspace", "--cargo-quiet", "--filterset", filter]);
+    let mut command = cargo_by(&install::cargo_tool(
+        "cargo-nextest",
+        &[Source::Conda(VERSION), Source::Crate(VERSION)],
+    )?);
+    command.args([
+        "nextest",
+        "run",
+        "--workspace",
+        "--cargo-quiet",
+        "--filterset",
+        filter,
+    ]);
     command
         .args(["--message-format", "libtest-json", "--color", "never"])
         .env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1");
     let own = std::env::current_exe().expect("the path of this binary is known");
-    command.env(BIN_DIR_VARIABLE, own.ancestors().nth(2).expect("the binary is in a target directory").join(directory));
+    command.env(
+        BIN_DIR_VARIABLE,
+        own.ancestors()
+            .nth(2)
+            .expect("the binary is in a target directory")
+            .join(directory),
+    );
     Ok(command)
 }
 
@@ -61,23 +85,41 @@ pub(crate) fn run(command: &mut Command) -> Outcome {
     let output = step::output(command)?;
     let log = String::from_utf8_lossy(&output.stderr);
     let tally = Tally::of(&String::from_utf8_lossy(&output.stdout), needs::strict());
-    log.lines().map(str::trim).filter(|line| line.starts_with("figure:")).for_each(|line| println!("   {line}"));
+    log.lines()
+        .map(str::trim)
+        .filter(|line| line.starts_with("figure:"))
+        .for_each(|line| println!("   {line}"));
     println!("   slowest tests:");
-    tally.slowest.iter().for_each(|(seconds, name)| println!("   {seconds:>8.1} s  {name}"));
+    tally
+        .slowest
+        .iter()
+        .for_each(|(seconds, name)| println!("   {seconds:>8.1} s  {name}"));
     for (reason, names) in &tally.ignored {
         println!("   ignored, needs {reason}:");
         names.iter().for_each(|name| println!("      {name}"));
     }
     let ignored: usize = tally.ignored.values().map(Vec::len).sum();
-    println!("   {} passed, {} failed, {ignored} ignored", tally.passed, tally.failed.len());
+    println!(
+        "   {} passed, {} failed, {ignored} ignored",
+        tally.passed,
+        tally.failed.len()
+    );
     if !tally.failed.is_empty() {
         return Err(Stop::Failed(tally.failed.join("\n")));
     }
-    let is_explained = output.status.success() || (output.status.code() == Some(TESTS_FAILED) && ignored > 0);
+    let is_explained =
+        output.status.success() || (output.status.code() == Some(TESTS_FAILED) && ignored > 0);
     if !is_explained {
-        return Err(Stop::Failed(format!("{command:?} ended with {}\n{log}", output.status)));
+        return Err(Stop::Failed(format!(
+            "{command:?} ended with {}\n{log}",
+            output.status
+        )));
     }
-    if tally.passed == 0 { Err(Stop::Skipped("no test can run on this machine".to_owned())) } else { Ok(()) }
+    if tally.passed == 0 {
+        Err(Stop::Skipped("no test can run on this machine".to_owned()))
+    } else {
+        Ok(())
+    }
 }
 
 /// The results of a run.
@@ -93,7 +135,8 @@ struct Tally {
 }
 
 impl Tally {
-    /// Reads nextest's events, one JSON object a line. With `is_strict`, a need that could be installed is a failure.
+    /// Reads nextest's events, one JSON object a line. With `is_strict`, a need that could be
+    /// installed is a failure.
     fn of(events: &str, is_strict: bool) -> Tally {
         let mut tally = Tally::default();
         for line in events.lines() {
@@ -103,7 +146,8 @@ impl Tally {
             };
             let text = |field: &str| event[field].as_str().unwrap_or_default();
             let unmet = text("stdout").lines().find_map(|line| {
-                line.strip_prefix(UNAVAILABLE).or_else(|| line.strip_prefix(MISSING).filter(|_| !is_strict))
+                line.strip_prefix(UNAVAILABLE)
+                    .or_else(|| line.strip_prefix(MISSING).filter(|_| !is_strict))
             });
             if let ("test", Some(seconds)) = (text("type"), event["exec_time"].as_f64()) {
                 tally.slowest.push((seconds, text("name").to_owned()));
@@ -111,10 +155,19 @@ impl Tally {
             match (text("type"), text("event"), unmet) {
                 ("test", "ok", _) => tally.passed += 1,
                 ("test", "failed", Some(need)) => {
-                    tally.ignored.entry(need.to_owned()).or_default().push(text("name").to_owned());
+                    tally
+                        .ignored
+                        .entry(need.to_owned())
+                        .or_default()
+                        .push(text("name").to_owned());
                 }
                 ("test", "failed", None) => {
-                    tally.failed.push(format!("FAILED {} {}\n{}", text("name"), text("reason"), text("stdout")));
+                    tally.failed.push(format!(
+                        "FAILED {} {}\n{}",
+                        text("name"),
+                        text("reason"),
+                        text("stdout")
+                    ));
                 }
                 _ => {}
             }
@@ -156,8 +209,17 @@ mod tests {
         let event = |kind: &str, seconds: u32| {
             json!({"type": kind, "event": "ok", "name": "a", "exec_time": seconds}).to_string()
         };
-        let events: Vec<String> = (1..=30).map(|seconds| event("test", seconds)).chain([event("suite", 99)]).collect();
+        let events: Vec<String> = (1..=30)
+            .map(|seconds| event("test", seconds))
+            .chain([event("suite", 99)])
+            .collect();
         let slowest = Tally::of(&events.join("\n"), true).slowest;
-        assert!(slowest.iter().map(|(seconds, _)| *seconds).eq((11..=30).rev().map(f64::from)), "{slowest:?}");
+        assert!(
+            slowest
+                .iter()
+                .map(|(seconds, _)| *seconds)
+                .eq((11..=30).rev().map(f64::from)),
+            "{slowest:?}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Compares the public interface of the libraries with each release: programs written for a release must still compile.
+//! Compares the public interface of the libraries with each release: programs written for a release
+//! must still compile.
 
 use callboard_tests::binaries::{RELEASES, workspace};
 use callboard_tests::cargo::cargo_by;
@@ -7,8 +8,8 @@ use callboard_tests::tools::Source;
 use crate::install;
 use crate::step::{Outcome, all, missing, run};
 
-/// Reported changes that break no program, each as the start of its line and the reason. Only for items that were moved or
-/// hidden from the documentation.
+/// Reported changes that break no program, each as the start of its line and the reason. Only for
+/// items that were moved or hidden from the documentation.
 const HARMLESS: [(&str, &str); 1] = [(
     "type Follower is no longer ",
     "hidden items have no auto traits in the output of rustdoc; the type still has them",
@@ -16,25 +17,46 @@ const HARMLESS: [(&str, &str); 1] = [(
 
 /// Runs cargo-semver-checks for the libraries that applications use.
 pub(crate) fn check() -> Outcome {
-    let binary = install::cargo_tool("cargo-semver-checks", &[Source::Crate("0.51.0")]).map_err(missing)?;
+    let binary =
+        install::cargo_tool("cargo-semver-checks", &[Source::Crate("0.51.0")]).map_err(missing)?;
     all(RELEASES.map(|commit| {
         let mut command = cargo_by(&binary);
-        command.args(["semver-checks", "--package", "callboard", "--package", "callboard-proto"]);
+        command.args([
+            "semver-checks",
+            "--package",
+            "callboard",
+            "--package",
+            "callboard-proto",
+        ]);
         command.args(["--baseline-rev", commit, "--release-type", "minor"]);
         command.env("CARGO_TARGET_DIR", workspace().join("target/semver"));
-        run(&mut command).or_else(|output| if is_harmless(&output) { Ok(()) } else { Err(output) })
+        run(&mut command).or_else(|output| {
+            if is_harmless(&output) {
+                Ok(())
+            } else {
+                Err(output)
+            }
+        })
     }))
 }
 
-/// Whether the output of a failed run reports changes, and only those in [`HARMLESS`]. They are listed after `Failed in:`,
-/// indented by two spaces.
+/// Whether the output of a failed run reports changes, and only those in [`HARMLESS`]. They are
+/// listed after `Failed in:`, indented by two spaces.
 fn is_harmless(output: &str) -> bool {
     let mut changes = output
         .split("\nFailed in:\n")
         .skip(1)
-        .flat_map(|list| list.lines().take_while(|line| line.starts_with("  ") && !line.starts_with("   ")))
+        .flat_map(|list| {
+            list.lines()
+                .take_while(|line| line.starts_with("  ") && !line.starts_with("   "))
+        })
         .peekable();
-    changes.peek().is_some() && changes.all(|line| HARMLESS.iter().any(|(change, _)| line.trim().starts_with(change)))
+    changes.peek().is_some()
+        && changes.all(|line| {
+            HARMLESS
+                .iter()
+                .any(|(change, _)| line.trim().starts_with(change))
+        })
 }
 
 #[cfg(test)]
@@ -43,11 +65,22 @@ mod tests {
 
     #[test]
     fn only_listed_changes_are_harmless() {
-        let output = |lines: &str| format!("--- failure x ---\n\nFailed in:\n{lines}     Summary 1 check failed");
+        let output = |lines: &str| {
+            format!("--- failure x ---\n\nFailed in:\n{lines}     Summary 1 check failed")
+        };
         let listed = "  type Follower is no longer Send, in /sdk/src/balance/picker.rs:51\n";
         assert!(is_harmless(&output(listed)));
-        assert!(!is_harmless(&output(&format!("{listed}  struct callboard::Client, previously in client.rs:1\n"))));
-        assert!(!is_harmless(&format!("{}{}", output(listed), output("  struct callboard::Client\n"))));
-        assert!(!is_harmless("error: failed to build rustdoc"), "a run without a result");
+        assert!(!is_harmless(&output(&format!(
+            "{listed}  struct callboard::Client, previously in client.rs:1\n"
+        ))));
+        assert!(!is_harmless(&format!(
+            "{}{}",
+            output(listed),
+            output("  struct callboard::Client\n")
+        )));
+        assert!(
+            !is_harmless("error: failed to build rustdoc"),
+            "a run without a result"
+        );
     }
 }

@@ -38,25 +38,43 @@ impl From<String> for Stop {
 
 /// Stops a step whose tool is missing. That is a failure in continuous integration.
 pub(crate) fn missing(problem: String) -> Stop {
-    if needs::strict() { Stop::Failed(problem) } else { Stop::Skipped(problem) }
+    if needs::strict() {
+        Stop::Failed(problem)
+    } else {
+        Stop::Skipped(problem)
+    }
 }
 
 /// Runs all parts of a step, also after one has failed.
 pub(crate) fn all(parts: impl IntoIterator<Item = Result<(), String>>) -> Outcome {
     let failures: Vec<String> = parts.into_iter().filter_map(Result::err).collect();
-    if failures.is_empty() { Ok(()) } else { Err(Stop::Failed(failures.join("\n"))) }
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(Stop::Failed(failures.join("\n")))
+    }
 }
 
 /// Runs a command, and returns its output as the error if it fails.
 pub(crate) fn run(command: &mut Command) -> Result<(), String> {
-    let Output { status, stdout, stderr } = output(command)?;
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = output(command)?;
     if status.success() {
         return Ok(());
     }
-    Err(format!("{command:?} ended with {status}\n{}", String::from_utf8_lossy(&[stdout, stderr].concat())))
+    Err(format!(
+        "{command:?} ended with {status}\n{}",
+        String::from_utf8_lossy(&[stdout, stderr].concat())
+    ))
 }
 
 /// Runs a command, whatever its exit status.
 pub(crate) fn output(command: &mut Command) -> Result<Output, String> {
-    command.stdin(Stdio::null()).output().map_err(|error| format!("starting {command:?} failed: {error}"))
+    command
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| format!("starting {command:?} failed: {error}"))
 }

@@ -1,4 +1,5 @@
-//! The steps of `cargo verify`, the cheap ones first. No build runs beside a test that depends on time.
+//! The steps of `cargo verify`, the cheap ones first. No build runs beside a test that depends on
+//! time.
 
 use std::process::Command;
 
@@ -14,20 +15,49 @@ use crate::step::{Outcome, Step, Stop, missing, run};
 /// All steps, in order.
 pub(crate) const STEPS: &[Step] = &[
     Step::new("fmt", "the sources are formatted", fmt),
-    Step::new("package", "every package contains its sources, readme and licences", package),
-    Step::new("deny", "licences, sources and advisories of the dependencies", deny),
-    Step::new("doc", "the documentation of the SDK builds without warnings", || {
-        doc(&["--package", "callboard", "--package", "callboard-proto", "--all-features"])
-    }),
+    Step::new(
+        "package",
+        "every package contains its sources, readme and licences",
+        package,
+    ),
+    Step::new(
+        "deny",
+        "licences, sources and advisories of the dependencies",
+        deny,
+    ),
+    Step::new(
+        "doc",
+        "the documentation of the SDK builds without warnings",
+        || {
+            doc(&[
+                "--package",
+                "callboard",
+                "--package",
+                "callboard-proto",
+                "--all-features",
+            ])
+        },
+    ),
     Step::new("clippy", "clippy reports no warning", clippy),
     INSTALL,
-    Step::new("at-agent", "clients at a client agent instead of a server", at_agent),
-    Step::new("suites", "the tests that need other software, root or more time", suites),
+    Step::new(
+        "at-agent",
+        "clients at a client agent instead of a server",
+        at_agent,
+    ),
+    Step::new(
+        "suites",
+        "the tests that need other software, root or more time",
+        suites,
+    ),
 ];
 
 /// The step that installs what the suites use.
-pub(crate) const INSTALL: Step =
-    Step::new("install", "installs the software that the suites use", || install::all(PACKAGES, TOOLS));
+pub(crate) const INSTALL: Step = Step::new(
+    "install",
+    "installs the software that the suites use",
+    || install::all(PACKAGES, TOOLS),
+);
 
 const PACKAGES: &[Package] = &[
     ("ip", "iproute2"),
@@ -60,9 +90,20 @@ const TOOLS: &[Tool] = &[
 /// Runs all tests of a test binary or of one of its top modules, apart from the long ones.
 pub(crate) fn suite(name: &str) -> Outcome {
     // Nextest refuses a `binary` expression that matches no binary.
-    let is_binary = workspace().join("tests").join(name).join("main.rs").is_file();
-    let named = if is_binary { format!("binary(={name})") } else { format!("kind(test) and test(/^{name}::/)") };
-    nextest::run(nextest::command(Build::Debug, &format!("{named} and not {LONG}"))?.arg("--run-ignored=all"))
+    let is_binary = workspace()
+        .join("tests")
+        .join(name)
+        .join("main.rs")
+        .is_file();
+    let named = if is_binary {
+        format!("binary(={name})")
+    } else {
+        format!("kind(test) and test(/^{name}::/)")
+    };
+    nextest::run(
+        nextest::command(Build::Debug, &format!("{named} and not {LONG}"))?
+            .arg("--run-ignored=all"),
+    )
 }
 
 fn suites() -> Outcome {
@@ -71,9 +112,13 @@ fn suites() -> Outcome {
 
 /// Runs the quick clients that do not expect their node to be alone in its cluster.
 fn at_agent() -> Outcome {
-    let filter =
-        "binary(=interop) and test(/^(go::the_go_client|intro::|javascript::the_watch|tools::curl_uses_the_api)/)";
-    nextest::run(nextest::command(Build::Debug, filter)?.arg("--run-ignored=all").env(AT_AGENT_VARIABLE, "1"))
+    let filter = "binary(=interop) and \
+         test(/^(go::the_go_client|intro::|javascript::the_watch|tools::curl_uses_the_api)/)";
+    nextest::run(
+        nextest::command(Build::Debug, filter)?
+            .arg("--run-ignored=all")
+            .env(AT_AGENT_VARIABLE, "1"),
+    )
 }
 
 fn fmt() -> Outcome {
@@ -81,30 +126,54 @@ fn fmt() -> Outcome {
 }
 
 fn clippy() -> Outcome {
-    Ok(run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--keep-going", "--", "-D", "warnings"]))?)
+    Ok(run(&mut cargo(&[
+        "clippy",
+        "--quiet",
+        "--workspace",
+        "--all-targets",
+        "--keep-going",
+        "--",
+        "-D",
+        "warnings",
+    ]))?)
 }
 
 /// Builds the documentation of the packages that the arguments select.
 pub(crate) fn doc(packages: &[&str]) -> Outcome {
-    Ok(run(cargo(&["doc", "--quiet", "--no-deps", "--lib"]).args(packages).env("RUSTDOCFLAGS", "-D warnings"))?)
+    Ok(run(cargo(&["doc", "--quiet", "--no-deps", "--lib"])
+        .args(packages)
+        .env("RUSTDOCFLAGS", "-D warnings"))?)
 }
 
 /// Only assembles the packages. `cargo verify long quickstart` compiles those of the SDK.
 fn package() -> Outcome {
-    Ok(run(&mut cargo(&["package", "--quiet", "--workspace", "--no-verify", "--allow-dirty"]))?)
+    Ok(run(&mut cargo(&[
+        "package",
+        "--quiet",
+        "--workspace",
+        "--no-verify",
+        "--allow-dirty",
+    ]))?)
 }
 
 /// Advisories are skipped when their database cannot be downloaded; everything else is required.
 fn deny() -> Outcome {
-    let binary =
-        install::cargo_tool("cargo-deny", &[Source::Conda("0.19.0"), Source::Crate("0.20.2")]).map_err(missing)?;
+    let binary = install::cargo_tool(
+        "cargo-deny",
+        &[Source::Conda("0.19.0"), Source::Crate("0.20.2")],
+    )
+    .map_err(missing)?;
     let check = |what: &[&str]| {
-        run(Command::new(&binary).current_dir(workspace()).args(["--all-features", "check"]).args(what))
+        run(Command::new(&binary)
+            .current_dir(workspace())
+            .args(["--all-features", "check"])
+            .args(what))
     };
     check(&["licenses", "bans", "sources"])?;
     match check(&["advisories"]) {
         Err(output) if output.contains("failed to fetch advisory database") => Err(Stop::Skipped(
-            "licences, bans and sources passed; the advisory database cannot be downloaded".to_owned(),
+            "licences, bans and sources passed; the advisory database cannot be downloaded"
+                .to_owned(),
         )),
         result => Ok(result?),
     }

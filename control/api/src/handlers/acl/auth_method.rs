@@ -1,4 +1,5 @@
-//! `/v1/acl/auth-method…` and `/v1/acl/binding-rule…`: how users log in, and which permissions a login gets.
+//! `/v1/acl/auth-method…` and `/v1/acl/binding-rule…`: how users log in, and which permissions a
+//! login gets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,28 +29,44 @@ use crate::route::{Bridged, Mark, Route, delete, put, query};
 const NAME_MAX: usize = 128;
 /// The accepted types of auth methods.
 const KINDS: [&str; 4] = ["aws-iam", "jwt", "kubernetes", "oidc"];
-const WHICH: &[Parameter] = &[parameter("authmethod", "Return only rules of this auth method", Value::Text)];
+const WHICH: &[Parameter] = &[parameter(
+    "authmethod",
+    "Return only rules of this auth method",
+    Value::Text,
+)];
 
 pub(crate) const ROUTES: &[Route] = &[
-    query("/v1/acl/auth-methods", "List auth methods without their settings", methods)
-        .with(&[READ, FILTER])
-        .returns(schema_of::<Vec<AuthMethod>>())
-        .marked(Mark::AccessControl),
-    put("/v1/acl/auth-method", "Create an auth method", |call| Box::pin(create_method(call)))
-        .accepts(schema_of::<AuthMethod>())
-        .returns(schema_of::<AuthMethod>())
-        .manages_access(),
+    query(
+        "/v1/acl/auth-methods",
+        "List auth methods without their settings",
+        methods,
+    )
+    .with(&[READ, FILTER])
+    .returns(schema_of::<Vec<AuthMethod>>())
+    .marked(Mark::AccessControl),
+    put("/v1/acl/auth-method", "Create an auth method", |call| {
+        Box::pin(create_method(call))
+    })
+    .accepts(schema_of::<AuthMethod>())
+    .returns(schema_of::<AuthMethod>())
+    .manages_access(),
     query("/v1/acl/auth-method/{name}", "Read an auth method", method)
         .with(&[READ])
         .returns(schema_of::<AuthMethod>())
         .marked(Mark::AccessControl),
-    put("/v1/acl/auth-method/{name}", "Update an auth method", |call| Box::pin(change_method(call)))
-        .accepts(schema_of::<AuthMethod>())
-        .returns(schema_of::<AuthMethod>())
-        .manages_access(),
-    delete("/v1/acl/auth-method/{name}", "Delete an auth method with its binding rules and tokens", |call| {
-        Box::pin(remove_method(call))
-    })
+    put(
+        "/v1/acl/auth-method/{name}",
+        "Update an auth method",
+        |call| Box::pin(change_method(call)),
+    )
+    .accepts(schema_of::<AuthMethod>())
+    .returns(schema_of::<AuthMethod>())
+    .manages_access(),
+    delete(
+        "/v1/acl/auth-method/{name}",
+        "Delete an auth method with its binding rules and tokens",
+        |call| Box::pin(remove_method(call)),
+    )
     .returns(schema_of::<bool>())
     .manages_access(),
     query("/v1/acl/binding-rules", "List binding rules", rules)
@@ -57,22 +74,32 @@ pub(crate) const ROUTES: &[Route] = &[
         .with(&[READ, FILTER, WHICH])
         .returns(schema_of::<Vec<BindingRule>>())
         .marked(Mark::AccessControl),
-    put("/v1/acl/binding-rule", "Create a binding rule", |call| Box::pin(create_rule(call)))
-        .accepts(schema_of::<BindingRule>())
-        .returns(schema_of::<BindingRule>())
-        .manages_access(),
+    put("/v1/acl/binding-rule", "Create a binding rule", |call| {
+        Box::pin(create_rule(call))
+    })
+    .accepts(schema_of::<BindingRule>())
+    .returns(schema_of::<BindingRule>())
+    .manages_access(),
     query("/v1/acl/binding-rule/{id}", "Read a binding rule", rule)
         .bridged(Bridged::Forwarded)
         .with(&[READ])
         .returns(schema_of::<BindingRule>())
         .marked(Mark::AccessControl),
-    put("/v1/acl/binding-rule/{id}", "Update a binding rule", |call| Box::pin(change_rule(call)))
-        .accepts(schema_of::<BindingRule>())
-        .returns(schema_of::<BindingRule>())
-        .manages_access(),
-    delete("/v1/acl/binding-rule/{id}", "Delete a binding rule", |call| Box::pin(remove_rule(call)))
-        .returns(schema_of::<bool>())
-        .manages_access(),
+    put(
+        "/v1/acl/binding-rule/{id}",
+        "Update a binding rule",
+        |call| Box::pin(change_rule(call)),
+    )
+    .accepts(schema_of::<BindingRule>())
+    .returns(schema_of::<BindingRule>())
+    .manages_access(),
+    delete(
+        "/v1/acl/binding-rule/{id}",
+        "Delete a binding rule",
+        |call| Box::pin(remove_rule(call)),
+    )
+    .returns(schema_of::<bool>())
+    .manages_access(),
 ];
 
 fn shown_method(row: &AuthMethodRow) -> AuthMethod {
@@ -98,14 +125,19 @@ fn shown_rule(row: &BindingRuleRow) -> BindingRule {
         selector: row.selector.to_string(),
         bind_type: row.bind_type.to_string(),
         bind_name: row.bind_name.to_string(),
-        bind_vars: (!row.bind_variable.is_empty()).then(|| BindVars { name: row.bind_variable.to_string() }),
+        bind_vars: (!row.bind_variable.is_empty()).then(|| BindVars {
+            name: row.bind_variable.to_string(),
+        }),
         create_index: row.created,
         modify_index: row.modified,
     }
 }
 
 fn methods(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
-    let listed = |row: &Arc<AuthMethodRow>| AuthMethod { config: None, ..shown_method(row) };
+    let listed = |row: &Arc<AuthMethodRow>| AuthMethod {
+        config: None,
+        ..shown_method(row)
+    };
     rows::<AuthMethods, _>(&options, AclTopic::AuthMethods, move |registry, _| {
         registry.acl_auth_methods().map(listed).collect()
     })
@@ -113,24 +145,40 @@ fn methods(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
 
 fn method(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name: Text = call.argument("Missing auth method name")?.into();
-    let shown = move |registry: &Registry| registry.acl_auth_method(&name).map(|row| shown_method(row));
-    Ok(row(AclTopic::AuthMethods, shown, (StatusCode::NOT_FOUND, "Auth method not found")))
+    let shown =
+        move |registry: &Registry| registry.acl_auth_method(&name).map(|row| shown_method(row));
+    Ok(row(
+        AclTopic::AuthMethods,
+        shown,
+        (StatusCode::NOT_FOUND, "Auth method not found"),
+    ))
 }
 
 fn rules(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let of = call.params.filled("authmethod").map(str::to_owned);
-    let wanted =
-        move |row: &&Arc<BindingRuleRow>| of.as_ref().is_none_or(|method| row.auth_method.eq_ignore_ascii_case(method));
+    let wanted = move |row: &&Arc<BindingRuleRow>| {
+        of.as_ref()
+            .is_none_or(|method| row.auth_method.eq_ignore_ascii_case(method))
+    };
     let shown = move |registry: &Registry, _: &Access| {
-        registry.acl_binding_rules().filter(&wanted).map(|row| shown_rule(row)).collect()
+        registry
+            .acl_binding_rules()
+            .filter(&wanted)
+            .map(|row| shown_rule(row))
+            .collect()
     };
     rows::<BindingRules, BindingRule>(&options, AclTopic::BindingRules, shown)
 }
 
 fn rule(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id: Text = call.argument("Missing binding rule ID")?.into();
-    let shown = move |registry: &Registry| registry.acl_binding_rule(&id).map(|row| shown_rule(row));
-    Ok(row(AclTopic::BindingRules, shown, (StatusCode::NOT_FOUND, "Binding rule not found")))
+    let shown =
+        move |registry: &Registry| registry.acl_binding_rule(&id).map(|row| shown_rule(row));
+    Ok(row(
+        AclTopic::BindingRules,
+        shown,
+        (StatusCode::NOT_FOUND, "Binding rule not found"),
+    ))
 }
 
 async fn create_method(call: &mut Call<'_>) -> Result<Response, Failure> {
@@ -142,16 +190,25 @@ async fn change_method(call: &mut Call<'_>) -> Result<Response, Failure> {
     let name = call.argument("Missing auth method name")?.to_owned();
     let request: AuthMethod = call.acl_body("AuthMethod").await?;
     if !request.name.is_empty() && request.name != name {
-        return Err(Failure::BadRequest("AuthMethod name in URL and payload do not match".to_owned()));
+        return Err(Failure::BadRequest(
+            "AuthMethod name in URL and payload do not match".to_owned(),
+        ));
     }
     put_method(call, AuthMethod { name, ..request }, Write::Update).await
 }
 
-async fn put_method(call: &Call<'_>, request: AuthMethod, write: Write) -> Result<Response, Failure> {
+async fn put_method(
+    call: &Call<'_>,
+    request: AuthMethod,
+    write: Write,
+) -> Result<Response, Failure> {
     let name = name("Auth Method", &request.name, NAME_MAX)?;
     if !KINDS.contains(&request.kind.as_str()) {
-        let text =
-            format!("Invalid Auth Method: Type {:?} is invalid; accepted: {}", clip(&request.kind), KINDS.join(", "));
+        let text = format!(
+            "Invalid Auth Method: Type {:?} is invalid; accepted: {}",
+            clip(&request.kind),
+            KINDS.join(", ")
+        );
         return Err(Failure::Refused(text));
     }
     if !["", "local", "global"].contains(&request.token_locality.as_str()) {
@@ -163,7 +220,8 @@ async fn put_method(call: &Call<'_>, request: AuthMethod, write: Write) -> Resul
     }
     let config = request.config.unwrap_or_default();
     if request.kind == "jwt" {
-        login::check(&config).map_err(|error| Failure::Refused(format!("Invalid Auth Method: {error}")))?;
+        login::check(&config)
+            .map_err(|error| Failure::Refused(format!("Invalid Auth Method: {error}")))?;
     }
     let config = serde_json::Value::Object(config).to_string();
     let method = Box::new(AuthMethodRow {
@@ -171,43 +229,69 @@ async fn put_method(call: &Call<'_>, request: AuthMethod, write: Write) -> Resul
         kind: request.kind.into(),
         display_name: description(&request.display_name)?,
         description: description(&request.description)?,
-        token_ttl_max: request.token_ttl_max.and_then(|ttl| ttl.positive()).unwrap_or(Duration::ZERO),
+        token_ttl_max: request
+            .token_ttl_max
+            .and_then(|ttl| ttl.positive())
+            .unwrap_or(Duration::ZERO),
         locality: request.token_locality.into(),
         config: config.into(),
         created: Index::ZERO,
         modified: Index::ZERO,
     });
-    call.api.cluster.propose(Command::Acl(AclCommand::AuthMethodPut { method, write })).await?;
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::AuthMethodPut { method, write }))
+        .await?;
     let registry = call.api.cluster.registry();
-    let row = registry.acl_auth_method(&name).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let row = registry
+        .acl_auth_method(&name)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
     Ok(json(&shown_method(row), call.pretty()))
 }
 
 async fn remove_method(call: &Call<'_>) -> Result<Response, Failure> {
     let name = call.argument("Missing auth method name")?.into();
-    call.api.cluster.propose(Command::Acl(AclCommand::AuthMethodDelete { name })).await?;
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::AuthMethodDelete { name }))
+        .await?;
     Ok(json(&true, call.pretty()))
 }
 
 async fn create_rule(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: BindingRule = call.acl_body("BindingRule").await?;
     if !request.id.is_empty() {
-        return Err(Failure::BadRequest("Cannot specify the ID when creating a new binding rule".to_owned()));
+        return Err(Failure::BadRequest(
+            "Cannot specify the ID when creating a new binding rule".to_owned(),
+        ));
     }
-    put_rule(call, uuid::Uuid::new_v4().to_string().into(), request, Write::Create).await
+    put_rule(
+        call,
+        uuid::Uuid::new_v4().to_string().into(),
+        request,
+        Write::Create,
+    )
+    .await
 }
 
 async fn change_rule(call: &mut Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing binding rule ID")?.into();
     let request: BindingRule = call.acl_body("BindingRule").await?;
     if !request.id.is_empty() && *request.id != *id {
-        return Err(Failure::BadRequest("BindingRule ID in URL and payload do not match".to_owned()));
+        return Err(Failure::BadRequest(
+            "BindingRule ID in URL and payload do not match".to_owned(),
+        ));
     }
     uuid("binding rule ID", &id)?;
     put_rule(call, id, request, Write::Update).await
 }
 
-async fn put_rule(call: &Call<'_>, id: Text, request: BindingRule, write: Write) -> Result<Response, Failure> {
+async fn put_rule(
+    call: &Call<'_>,
+    id: Text,
+    request: BindingRule,
+    write: Write,
+) -> Result<Response, Failure> {
     let rule = BindingRuleRow {
         id: id.clone(),
         description: description(&request.description)?,
@@ -219,16 +303,28 @@ async fn put_rule(call: &Call<'_>, id: Text, request: BindingRule, write: Write)
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    login::check_rule(&rule).map_err(|error| Failure::Refused(format!("Invalid Binding Rule: {error}")))?;
-    call.api.cluster.propose(Command::Acl(AclCommand::BindingRulePut { rule: Box::new(rule), write })).await?;
+    login::check_rule(&rule)
+        .map_err(|error| Failure::Refused(format!("Invalid Binding Rule: {error}")))?;
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::BindingRulePut {
+            rule: Box::new(rule),
+            write,
+        }))
+        .await?;
     let registry = call.api.cluster.registry();
-    let row = registry.acl_binding_rule(&id).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let row = registry
+        .acl_binding_rule(&id)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
     Ok(json(&shown_rule(row), call.pretty()))
 }
 
 async fn remove_rule(call: &Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing binding rule ID")?.into();
     uuid("binding rule ID", &id)?;
-    call.api.cluster.propose(Command::Acl(AclCommand::BindingRuleDelete { id })).await?;
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::BindingRuleDelete { id }))
+        .await?;
     Ok(json(&true, call.pretty()))
 }

@@ -1,4 +1,5 @@
-//! `/v1/acl/replication` and `/v1/internal/acl/authorize`: replication status, and permission checks for a token.
+//! `/v1/acl/replication` and `/v1/internal/acl/authorize`: replication status, and permission
+//! checks for a token.
 
 use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::acl::{Level, Resource};
@@ -15,12 +16,18 @@ use crate::route::{Mark, Route, get, post, ready};
 const QUESTIONS_MAX: usize = 1024;
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/acl/replication", "Show the status of ACL replication", |call| ready(replication(call)))
-        .returns(Body::Object(REPLICATION))
-        .marked(Mark::AccessControl),
-    post("/v1/internal/acl/authorize", "Check several permissions of the caller's token", |call| {
-        Box::pin(authorize(call))
-    })
+    get(
+        "/v1/acl/replication",
+        "Show the status of ACL replication",
+        |call| ready(replication(call)),
+    )
+    .returns(Body::Object(REPLICATION))
+    .marked(Mark::AccessControl),
+    post(
+        "/v1/internal/acl/authorize",
+        "Check several permissions of the caller's token",
+        |call| Box::pin(authorize(call)),
+    )
     .with(&[WHOSE])
     .accepts(schema_of::<Vec<Authorization>>())
     .returns(schema_of::<Vec<Authorization>>())
@@ -46,8 +53,18 @@ const REPLICATION: &[Member] = &[
 fn replication(call: &Call<'_>) -> Result<Response, Failure> {
     let is_on = call.api.replication.is_secondary();
     let state = call.api.replication.status();
-    let (source, kind) = if is_on { (call.api.links.primary(), "tokens") } else { Default::default() };
-    let index = call.api.links.primary_row().filter(|_| is_on).unwrap_or_default().replicated;
+    let (source, kind) = if is_on {
+        (call.api.links.primary(), "tokens")
+    } else {
+        Default::default()
+    };
+    let index = call
+        .api
+        .links
+        .primary_row()
+        .filter(|_| is_on)
+        .unwrap_or_default()
+        .replicated;
     let (failed, reason) = state.failure.unzip();
     let [success, failed] = [state.last_success, failed].map(|time| {
         let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
@@ -67,7 +84,10 @@ fn replication(call: &Call<'_>) -> Result<Response, Failure> {
 async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let mut questions: Vec<Authorization> = call.acl_body("Authorization").await?;
     if questions.len() > QUESTIONS_MAX {
-        let text = format!("{} permission checks given; at most {QUESTIONS_MAX} are accepted", questions.len());
+        let text = format!(
+            "{} permission checks given; at most {QUESTIONS_MAX} are accepted",
+            questions.len()
+        );
         return Err(Failure::BadRequest(text));
     }
     let access = match call.params.filled("accessor") {
@@ -76,16 +96,21 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
             call.permit(Resource::Acl, "", Level::Read)?;
             let registry = call.api.cluster.registry();
             if accessor != ANONYMOUS && registry.acl_token(accessor).is_none() {
-                return Err(Failure::NotFound(format!("Cannot find token {:?}", clip(accessor))));
+                return Err(Failure::NotFound(format!(
+                    "Cannot find token {:?}",
+                    clip(accessor)
+                )));
             }
             call.api.acl.access_of(&registry, accessor)
         }
     };
     for question in &mut questions {
         let resource = Resource::from_word(&question.resource);
-        let resource = resource.ok_or_else(|| Failure::BadRequest(unknown("Resource", &question.resource)))?;
+        let resource =
+            resource.ok_or_else(|| Failure::BadRequest(unknown("Resource", &question.resource)))?;
         let level = Level::from_word(&question.access);
-        let level = level.ok_or_else(|| Failure::BadRequest(unknown("Access", &question.access)))?;
+        let level =
+            level.ok_or_else(|| Failure::BadRequest(unknown("Access", &question.access)))?;
         question.allow = access.may(resource, &question.segment, level);
     }
     Ok(json(&questions, call.pretty()))

@@ -1,4 +1,5 @@
-//! `/v1/acl/bootstrap` and `/v1/agent/token/`: the first management token, and the tokens of this node.
+//! `/v1/acl/bootstrap` and `/v1/agent/token/`: the first management token, and the tokens of this
+//! node.
 
 use callboard_cluster::acl::{Secret, TokenUse, UnknownToken, now, seed};
 use callboard_proto::Index;
@@ -19,16 +20,24 @@ use crate::route::schema::*;
 use crate::route::{Mark, Right, Route, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    put("/v1/acl/bootstrap", "Create the first management token", |call| Box::pin(bootstrap(call)))
-        .accepts(maybe::<BootstrapRequest>())
-        .returns(schema_of::<Token>())
-        .marked(Mark::AccessControl)
-        .marked(Mark::Referring),
-    put("/v1/agent/token/{use}", "Replace a token that this node uses", |call| Box::pin(agent_token(call)))
-        .accepts(schema_of::<AgentTokenRequest>())
-        .of_agent()
-        .marked(Mark::AccessControl)
-        .needs(Right::Agent(Level::Write)),
+    put(
+        "/v1/acl/bootstrap",
+        "Create the first management token",
+        |call| Box::pin(bootstrap(call)),
+    )
+    .accepts(maybe::<BootstrapRequest>())
+    .returns(schema_of::<Token>())
+    .marked(Mark::AccessControl)
+    .marked(Mark::Referring),
+    put(
+        "/v1/agent/token/{use}",
+        "Replace a token that this node uses",
+        |call| Box::pin(agent_token(call)),
+    )
+    .accepts(schema_of::<AgentTokenRequest>())
+    .of_agent()
+    .marked(Mark::AccessControl)
+    .needs(Right::Agent(Level::Write)),
 ];
 
 async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
@@ -46,8 +55,9 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     let secret = match request.bootstrap_secret.as_str() {
         "" => uuid::Uuid::new_v4().to_string(),
         text => {
-            uuid("BootstrapSecret", text)
-                .map_err(|_| Failure::BadRequest("Invalid BootstrapSecret: a UUID is expected".to_owned()))?;
+            uuid("BootstrapSecret", text).map_err(|_| {
+                Failure::BadRequest("Invalid BootstrapSecret: a UUID is expected".to_owned())
+            })?;
             text.to_owned()
         }
     };
@@ -58,13 +68,24 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     if registry.acl_policy(MANAGEMENT).is_none() {
         // The leader has just been elected, and has not written the policy of the token yet.
         let management = settings.initial_management.as_ref();
-        let seed = settings.with_secret(&call.api.cluster, seed::command(management, now()), management).await;
+        let seed = settings
+            .with_secret(
+                &call.api.cluster,
+                seed::command(management, now()),
+                management,
+            )
+            .await;
         call.api.cluster.propose(Command::Acl(seed)).await?;
     }
     let token = seed::management(&secret, "Bootstrap Token (Global Management)", now());
     let accessor = token.accessor.clone();
-    let command = AclCommand::Bootstrap { token: Box::new(token), reset };
-    let command = settings.with_secret(&call.api.cluster, command, Some(&secret)).await;
+    let command = AclCommand::Bootstrap {
+        token: Box::new(token),
+        reset,
+    };
+    let command = settings
+        .with_secret(&call.api.cluster, command, Some(&secret))
+        .await;
     call.api.cluster.propose(Command::Acl(command)).await?;
     if let (Some(_), Some(path)) = (reset, &call.api.acl.settings().reset_file)
         && let Err(error) = std::fs::remove_file(path)
@@ -78,7 +99,13 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     let registry = call.api.cluster.registry();
     let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
     let token = shown(&registry, row, secret.reveal());
-    Ok(json(&Token { id: secret.reveal().to_string(), ..token }, call.pretty()))
+    Ok(json(
+        &Token {
+            id: secret.reveal().to_string(),
+            ..token
+        },
+        call.pretty(),
+    ))
 }
 
 /// The reset index that an operator wrote into the data directory to allow another bootstrap.
@@ -98,21 +125,33 @@ fn reset(call: &Call<'_>) -> Option<Index> {
     };
     let index = text.trim().parse().ok();
     if index.is_none() {
-        warn!(?path, "the ACL bootstrap reset file contains no number; bootstrap not allowed");
+        warn!(
+            ?path,
+            "the ACL bootstrap reset file contains no number; bootstrap not allowed"
+        );
     }
     index
 }
 
 async fn agent_token(call: &mut Call<'_>) -> Result<Response, Failure> {
     let token_use = TokenUse::from_name(call.rest);
-    let token_use = token_use.ok_or_else(|| Failure::NotFound(format!("Token {:?} is unknown", clip(call.rest))))?;
+    let token_use = token_use
+        .ok_or_else(|| Failure::NotFound(format!("Token {:?} is unknown", clip(call.rest))))?;
     let body = call.body(BODY_MAX).await?;
     let request: AgentTokenRequest = call.decode(&body)?;
-    call.api.acl.set_token(token_use, &request.token).map_err(|error| {
-        warn!(error = &error as &dyn std::error::Error, "could not store an agent token");
-        Failure::Refused(
-            "the token is in use until this node stops, but could not be stored in the data directory".to_owned(),
-        )
-    })?;
+    call.api
+        .acl
+        .set_token(token_use, &request.token)
+        .map_err(|error| {
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not store an agent token"
+            );
+            Failure::Refused(
+                "the token is in use until this node stops, but could not be stored in the data \
+                 directory"
+                    .to_owned(),
+            )
+        })?;
     Ok(reply::empty())
 }

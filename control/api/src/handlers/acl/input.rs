@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 
 use callboard_proto::acl::rows::{NodeIdentityRow, ServiceIdentityRow, Sources, TemplatedRow};
 use callboard_proto::acl::templates::Template;
-use callboard_proto::api::acl::{Given, Link, NodeIdentity, ServiceIdentity, TemplateVariables, TemplatedPolicy};
+use callboard_proto::api::acl::{
+    Given, Link, NodeIdentity, ServiceIdentity, TemplateVariables, TemplatedPolicy,
+};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
@@ -27,8 +29,9 @@ impl Call<'_> {
     /// Parses the request body.
     pub(crate) async fn acl_body<T: DeserializeOwned>(&mut self, what: &str) -> Result<T, Failure> {
         let body = self.body(BODY_MAX).await?;
-        decoding(&body, |body| from_slice(body, Unknown::Refuse))
-            .map_err(|error| Failure::BadRequest(format!("{what} decoding failed: {}", error.detail())))
+        decoding(&body, |body| from_slice(body, Unknown::Refuse)).map_err(|error| {
+            Failure::BadRequest(format!("{what} decoding failed: {}", error.detail()))
+        })
     }
 }
 
@@ -36,7 +39,10 @@ impl Call<'_> {
 pub(crate) fn uuid(what: &str, text: &str) -> Result<(), Failure> {
     match text.len() == 36 && uuid::Uuid::try_parse(text).is_ok() {
         true => Ok(()),
-        false => Err(Failure::Refused(format!("Invalid {what} {:?}: a UUID is expected", clip(text)))),
+        false => Err(Failure::Refused(format!(
+            "Invalid {what} {:?}: a UUID is expected",
+            clip(text)
+        ))),
     }
 }
 
@@ -48,7 +54,8 @@ pub(crate) fn name(kind: &str, text: &str, max: usize) -> Result<Text, Failure> 
     }
     if text.len() > max || !text.bytes().all(plain) {
         let text = format!(
-            "Invalid {kind}: invalid Name. Only alphanumeric characters, '-' and '_' are allowed, at most {max} of them"
+            "Invalid {kind}: invalid Name. Only alphanumeric characters, '-' and '_' are allowed, \
+             at most {max} of them"
         );
         return Err(Failure::Refused(text));
     }
@@ -57,7 +64,10 @@ pub(crate) fn name(kind: &str, text: &str, max: usize) -> Result<Text, Failure> 
 
 pub(crate) fn description(text: &str) -> Result<Text, Failure> {
     if text.len() > DESCRIPTION_MAX {
-        let text = format!("Invalid Description: {} bytes; at most {DESCRIPTION_MAX} are accepted", text.len());
+        let text = format!(
+            "Invalid Description: {} bytes; at most {DESCRIPTION_MAX} are accepted",
+            text.len()
+        );
         return Err(Failure::BadRequest(text));
     }
     Ok(text.into())
@@ -65,12 +75,18 @@ pub(crate) fn description(text: &str) -> Result<Text, Failure> {
 
 pub(crate) fn datacenters(names: &[String]) -> Result<Vec<Text>, Failure> {
     bounded("Datacenters", names.len())?;
-    names.iter().map(|name| short("Datacenters", name)).collect()
+    names
+        .iter()
+        .map(|name| short("Datacenters", name))
+        .collect()
 }
 
 fn short(field: &str, text: &str) -> Result<Text, Failure> {
     if text.is_empty() || text.len() > NAME_MAX || text.chars().any(char::is_control) {
-        let text = format!("Invalid {field} {:?}: 1 to {NAME_MAX} printable bytes are accepted", clip(text));
+        let text = format!(
+            "Invalid {field} {:?}: 1 to {NAME_MAX} printable bytes are accepted",
+            clip(text)
+        );
         return Err(Failure::BadRequest(text));
     }
     Ok(text.into())
@@ -79,7 +95,9 @@ fn short(field: &str, text: &str) -> Result<Text, Failure> {
 fn bounded(field: &str, count: usize) -> Result<(), Failure> {
     match count <= LINKS_MAX {
         true => Ok(()),
-        false => Err(Failure::BadRequest(format!("Invalid {field}: {count} given; at most {LINKS_MAX} are accepted"))),
+        false => Err(Failure::BadRequest(format!(
+            "Invalid {field}: {count} given; at most {LINKS_MAX} are accepted"
+        ))),
     }
 }
 
@@ -94,9 +112,17 @@ pub(crate) fn ids<'a>(
     let mut seen = BTreeSet::new();
     let mut ids = Vec::new();
     for link in links {
-        let found = if link.id.is_empty() { by_name(&link.name) } else { by_id(&link.id) };
+        let found = if link.id.is_empty() {
+            by_name(&link.name)
+        } else {
+            by_id(&link.id)
+        };
         let id = found.cloned().ok_or_else(|| {
-            let (what, text) = if link.id.is_empty() { ("name", &link.name) } else { ("ID", &link.id) };
+            let (what, text) = if link.id.is_empty() {
+                ("name", &link.name)
+            } else {
+                ("ID", &link.id)
+            };
             Failure::Refused(format!("No such ACL {kind} with {what} {:?}", clip(text)))
         })?;
         if seen.insert(id.clone()) {
@@ -115,35 +141,57 @@ pub(crate) fn sources(registry: &Registry, given: &Given) -> Result<Sources, Fai
     let by_name = |name: &str| registry.acl_policy_named(name).map(|policy| &policy.id);
     Ok(Sources {
         policies: ids("policy", &given.policies, by_id, by_name)?,
-        services: given.services.iter().map(service).collect::<Result<_, _>>()?,
+        services: given
+            .services
+            .iter()
+            .map(service)
+            .collect::<Result<_, _>>()?,
         nodes: given.nodes.iter().map(node).collect::<Result<_, _>>()?,
-        templated: given.templated.iter().map(templated).collect::<Result<_, _>>()?,
+        templated: given
+            .templated
+            .iter()
+            .map(templated)
+            .collect::<Result<_, _>>()?,
     })
 }
 
 fn service(identity: &ServiceIdentity) -> Result<ServiceIdentityRow, Failure> {
     let service = identity_name("service", &identity.service_name)?;
-    Ok(ServiceIdentityRow { service, datacenters: datacenters(&identity.datacenters)? })
+    Ok(ServiceIdentityRow {
+        service,
+        datacenters: datacenters(&identity.datacenters)?,
+    })
 }
 
 fn node(identity: &NodeIdentity) -> Result<NodeIdentityRow, Failure> {
     if identity.datacenter.is_empty() {
-        let text = format!("Node identity {:?} is missing the datacenter field", clip(&identity.node_name));
+        let text = format!(
+            "Node identity {:?} is missing the datacenter field",
+            clip(&identity.node_name)
+        );
         return Err(Failure::Refused(text));
     }
     let node = identity_name("node", &identity.node_name)?;
-    Ok(NodeIdentityRow { node, datacenter: short("Datacenter", &identity.datacenter)? })
+    Ok(NodeIdentityRow {
+        node,
+        datacenter: short("Datacenter", &identity.datacenter)?,
+    })
 }
 
 /// Validates the name in a service or node identity.
 fn identity_name(kind: &str, text: &str) -> Result<Text, Failure> {
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'_';
-    let ends = |byte: Option<u8>| byte.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let plain = |byte: u8| {
+        byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'_'
+    };
+    let ends = |byte: Option<u8>| {
+        byte.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
+    };
     let fits = text.len() <= NAME_MAX && text.bytes().all(plain) && ends(text.bytes().next());
     match fits && ends(text.bytes().next_back()) {
         true => Ok(text.into()),
         false => Err(Failure::Refused(format!(
-            "{} identity {:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed",
+            "{} identity {:?} has an invalid name. Only lowercase alphanumeric characters, '-' \
+             and '_' are allowed",
             if kind == "node" { "Node" } else { "Service" },
             clip(text)
         ))),
@@ -152,18 +200,32 @@ fn identity_name(kind: &str, text: &str) -> Result<Text, Failure> {
 
 fn templated(given: &TemplatedPolicy) -> Result<TemplatedRow, Failure> {
     let template = Template::from_name(&given.template_name).ok_or_else(|| {
-        Failure::Refused(format!("No such ACL templated policy with Name {:?}", clip(&given.template_name)))
+        Failure::Refused(format!(
+            "No such ACL templated policy with Name {:?}",
+            clip(&given.template_name)
+        ))
     })?;
     let name = template_name(template, given.template_variables.as_ref())?;
-    Ok(TemplatedRow { template: template.as_str().into(), name, datacenters: datacenters(&given.datacenters)? })
+    Ok(TemplatedRow {
+        template: template.as_str().into(),
+        name,
+        datacenters: datacenters(&given.datacenters)?,
+    })
 }
 
 /// Validates the variables of a template.
-pub(crate) fn template_name(template: Template, variables: Option<&TemplateVariables>) -> Result<Text, Failure> {
+pub(crate) fn template_name(
+    template: Template,
+    variables: Option<&TemplateVariables>,
+) -> Result<Text, Failure> {
     let name = variables.map_or("", |variables| variables.name.as_str());
     match template.takes_name() {
         true => identity_name("service", name).map_err(|_| {
-            Failure::BadRequest(format!("Invalid template variables of {}: name {:?}", template.as_str(), clip(name)))
+            Failure::BadRequest(format!(
+                "Invalid template variables of {}: name {:?}",
+                template.as_str(),
+                clip(name)
+            ))
         }),
         false => Ok(Text::default()),
     }

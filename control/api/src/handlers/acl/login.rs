@@ -15,30 +15,48 @@ use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
 use crate::route::{Bridged, Mark, Route, post};
 
-/// The token reviews that run at a time. Anybody may try to log in, and must not flood the API server by that.
+/// The token reviews that run at a time. Anybody may try to log in, and must not flood the API
+/// server by that.
 static REVIEWS: Semaphore = Semaphore::const_new(8);
 /// How long a login waits for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) const ROUTES: &[Route] = &[
-    post("/v1/acl/login", "Log in: exchange a JWT for a token", |call| Box::pin(log_in(call)))
-        .bridged(Bridged::Copied)
-        .accepts(schema_of::<LoginRequest>())
-        .returns(schema_of::<Token>())
-        .marked(Mark::AccessControl)
-        .marked(Mark::Referring),
-    post("/v1/acl/logout", "Log out: delete the token that a login created", |call| Box::pin(log_out(call)))
-        .bridged(Bridged::Copied)
-        .returns(schema_of::<bool>())
-        .marked(Mark::AccessControl)
-        .marked(Mark::Referring),
+    post(
+        "/v1/acl/login",
+        "Log in: exchange a JWT for a token",
+        |call| Box::pin(log_in(call)),
+    )
+    .bridged(Bridged::Copied)
+    .accepts(schema_of::<LoginRequest>())
+    .returns(schema_of::<Token>())
+    .marked(Mark::AccessControl)
+    .marked(Mark::Referring),
+    post(
+        "/v1/acl/logout",
+        "Log out: delete the token that a login created",
+        |call| Box::pin(log_out(call)),
+    )
+    .bridged(Bridged::Copied)
+    .returns(schema_of::<bool>())
+    .marked(Mark::AccessControl)
+    .marked(Mark::Referring),
 ];
 
 async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: LoginRequest = call.acl_body("Login").await?;
-    let method = call.api.cluster.registry().acl_auth_method(&request.auth_method).cloned().ok_or_else(|| {
-        Failure::Forbidden(format!("ACL not found: auth method {:?} not found", clip(&request.auth_method)))
-    })?;
+    let method = call
+        .api
+        .cluster
+        .registry()
+        .acl_auth_method(&request.auth_method)
+        .cloned()
+        .ok_or_else(|| {
+            Failure::Forbidden(format!(
+                "ACL not found: auth method {:?} not found",
+                clip(&request.auth_method)
+            ))
+        })?;
     let claims = match &*method.kind {
         "kubernetes" => review(&method.config, &request.bearer_token).await?,
         _ => login::verify(&method, &request.bearer_token, now())?,
@@ -53,11 +71,23 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
         &secret,
         now(),
     )?;
-    let global = |_| Failure::Refused("TokenLocality global needs an auth method of the primary datacenter".to_owned());
+    let global = |_| {
+        Failure::Refused(
+            "TokenLocality global needs an auth method of the primary datacenter".to_owned(),
+        )
+    };
     call.stay_for(Some(&token)).map_err(global)?;
     let accessor = token.accessor.clone();
-    let command = AclCommand::TokenPut { token: Box::new(token), write: Write::Create };
-    let command = call.api.acl.settings().with_secret(&call.api.cluster, command, Some(&secret)).await;
+    let command = AclCommand::TokenPut {
+        token: Box::new(token),
+        write: Write::Create,
+    };
+    let command = call
+        .api
+        .acl
+        .settings()
+        .with_secret(&call.api.cluster, command, Some(&secret))
+        .await;
     call.api.cluster.propose(Command::Acl(command)).await?;
     let registry = call.api.cluster.registry();
     let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
@@ -66,21 +96,35 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 /// Has Kubernetes verify a token.
 async fn review(config: &str, token: &str) -> Result<login::Claims, Failure> {
-    let invalid = || login::LoginError::Refused("BearerToken is not a valid token of a service account".to_owned());
+    let invalid = || {
+        login::LoginError::Refused(
+            "BearerToken is not a valid token of a service account".to_owned(),
+        )
+    };
     if token.trim().is_empty() || token.len() > login::PROOF_MAX {
         return Err(invalid().into());
     }
-    let busy = |_| Failure::Refused("too many logins are waiting for Kubernetes; try again".to_owned());
-    let _permit = tokio::time::timeout(QUEUE_TIMEOUT, REVIEWS.acquire()).await.map_err(busy)?;
+    let busy =
+        |_| Failure::Refused("too many logins are waiting for Kubernetes; try again".to_owned());
+    let _permit = tokio::time::timeout(QUEUE_TIMEOUT, REVIEWS.acquire())
+        .await
+        .map_err(busy)?;
     let account = async { Kubernetes::of_auth_method(config)?.review(token).await }.await;
-    Ok(account.map_err(|error| Failure::Refused(error.to_string()))?.ok_or_else(invalid)?.into())
+    Ok(account
+        .map_err(|error| Failure::Refused(error.to_string()))?
+        .ok_or_else(invalid)?
+        .into())
 }
 
 impl From<login::LoginError> for Failure {
     fn from(error: login::LoginError) -> Failure {
         match error {
-            login::LoginError::Refused(_) | login::LoginError::NoRule => Failure::Forbidden(error.to_string()),
-            login::LoginError::Unsupported(_) | login::LoginError::Settings(_) => Failure::Refused(error.to_string()),
+            login::LoginError::Refused(_) | login::LoginError::NoRule => {
+                Failure::Forbidden(error.to_string())
+            }
+            login::LoginError::Unsupported(_) | login::LoginError::Settings(_) => {
+                Failure::Refused(error.to_string())
+            }
         }
     }
 }
@@ -89,10 +133,18 @@ async fn log_out(call: &Call<'_>) -> Result<Response, Failure> {
     let access = call.access()?;
     call.stay_for(access.token().map(AsRef::as_ref))?;
     let accessor = match access.token() {
-        Some(token) if call.token.is_some() && !token.auth_method.is_empty() => token.accessor.clone(),
-        _ => return Err(Failure::Forbidden("Permission denied: this token was not created by a login".to_owned())),
+        Some(token) if call.token.is_some() && !token.auth_method.is_empty() => {
+            token.accessor.clone()
+        }
+        _ => {
+            return Err(Failure::Forbidden(
+                "Permission denied: this token was not created by a login".to_owned(),
+            ));
+        }
     };
-    let command = AclCommand::TokensDelete { accessors: vec![accessor] };
+    let command = AclCommand::TokensDelete {
+        accessors: vec![accessor],
+    };
     call.api.cluster.propose(Command::Acl(command)).await?;
     Ok(json(&true, call.pretty()))
 }
@@ -104,7 +156,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_login_is_refused_while_all_reviews_hang() {
         let _hanging = Vec::from_iter(std::iter::from_fn(|| REVIEWS.try_acquire().ok()));
-        let result = tokio::time::timeout(2 * QUEUE_TIMEOUT, review("{}", "token")).await.unwrap();
+        let result = tokio::time::timeout(2 * QUEUE_TIMEOUT, review("{}", "token"))
+            .await
+            .unwrap();
         assert!(result.unwrap_err().to_string().contains("too many logins"));
     }
 }

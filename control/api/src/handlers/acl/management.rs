@@ -1,5 +1,5 @@
-//! Keeps access control manageable: no request may take the policy `global-management` from the last token that has it
-//! and never expires.
+//! Keeps access control manageable: no request may take the policy `global-management` from the
+//! last token that has it and never expires.
 
 use callboard_proto::acl::rows::{MANAGEMENT, Sources, TokenRow};
 use callboard_proto::text::Text;
@@ -17,11 +17,13 @@ fn manages(sources: &Sources, roles: &[Text], role: &impl Fn(&Text) -> bool) -> 
 }
 
 fn role_manages(registry: &Registry, id: &Text) -> bool {
-    registry.acl_role(id).is_some_and(|role| has_policy(&role.sources))
+    registry
+        .acl_role(id)
+        .is_some_and(|role| has_policy(&role.sources))
 }
 
-/// Refuses a change after which no token would have the policy. `remains` tells whether a token with the policy keeps
-/// it.
+/// Refuses a change after which no token would have the policy. `remains` tells whether a token
+/// with the policy keeps it.
 fn check(registry: &Registry, remains: impl Fn(&TokenRow) -> bool) -> Result<(), Failure> {
     let role = |id: &Text| role_manages(registry, id);
     let mut present = registry
@@ -31,7 +33,8 @@ fn check(registry: &Registry, remains: impl Fn(&TokenRow) -> bool) -> Result<(),
     if present.peek().is_none() || present.any(|token| remains(token)) {
         return Ok(());
     }
-    let text = "The last token with the policy global-management cannot lose it; create another one first";
+    let text =
+        "The last token with the policy global-management cannot lose it; create another one first";
     Err(Failure::Refused(text.to_owned()))
 }
 
@@ -43,11 +46,21 @@ pub(crate) fn check_token_deletion(registry: &Registry, accessor: &str) -> Resul
 /// Checks the update of a token.
 pub(crate) fn check_token_update(registry: &Registry, new: &TokenRow) -> Result<(), Failure> {
     let role = |id: &Text| role_manages(registry, id);
-    check(registry, |token| token.accessor != new.accessor || manages(&new.sources, &new.roles, &role))
+    check(registry, |token| {
+        token.accessor != new.accessor || manages(&new.sources, &new.roles, &role)
+    })
 }
 
 /// Checks the update of a role, or its deletion, which counts as an update to no permissions.
 pub(crate) fn check_role(registry: &Registry, id: &Text, new: &Sources) -> Result<(), Failure> {
-    let role = |other: &Text| if other == id { has_policy(new) } else { role_manages(registry, other) };
-    check(registry, |token| manages(&token.sources, &token.roles, &role))
+    let role = |other: &Text| {
+        if other == id {
+            has_policy(new)
+        } else {
+            role_manages(registry, other)
+        }
+    };
+    check(registry, |token| {
+        manages(&token.sources, &token.roles, &role)
+    })
 }

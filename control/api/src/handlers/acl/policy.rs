@@ -30,44 +30,70 @@ use crate::route::{Mark, Right, Route, delete, get, post, put, query, ready};
 const NAME_MAX: usize = 128;
 
 pub(crate) const ROUTES: &[Route] = &[
-    query("/v1/acl/policies", "List policies without their rules", list)
-        .with(&[READ, FILTER])
-        .returns(schema_of::<Vec<Policy>>())
-        .marked(Mark::AccessControl),
-    put("/v1/acl/policy", "Create a policy", |call| Box::pin(create(call)))
-        .at_primary()
-        .with(&[IMPORT])
-        .accepts(schema_of::<PolicyRequest>())
-        .returns(schema_of::<Policy>())
-        .manages_access(),
-    query("/v1/acl/policy/name/{name}", "Read a policy by name", by_name)
-        .with(&[READ])
-        .returns(schema_of::<Policy>())
-        .marked(Mark::AccessControl),
+    query(
+        "/v1/acl/policies",
+        "List policies without their rules",
+        list,
+    )
+    .with(&[READ, FILTER])
+    .returns(schema_of::<Vec<Policy>>())
+    .marked(Mark::AccessControl),
+    put("/v1/acl/policy", "Create a policy", |call| {
+        Box::pin(create(call))
+    })
+    .at_primary()
+    .with(&[IMPORT])
+    .accepts(schema_of::<PolicyRequest>())
+    .returns(schema_of::<Policy>())
+    .manages_access(),
+    query(
+        "/v1/acl/policy/name/{name}",
+        "Read a policy by name",
+        by_name,
+    )
+    .with(&[READ])
+    .returns(schema_of::<Policy>())
+    .marked(Mark::AccessControl),
     query("/v1/acl/policy/{id}", "Read a policy by id", by_id)
         .with(&[READ])
         .returns(schema_of::<Policy>())
         .marked(Mark::AccessControl),
-    put("/v1/acl/policy/{id}", "Update a policy", |call| Box::pin(change(call)))
-        .at_primary()
-        .accepts(schema_of::<PolicyRequest>())
-        .returns(schema_of::<Policy>())
-        .manages_access(),
-    delete("/v1/acl/policy/{id}", "Delete a policy and all links to it", |call| Box::pin(remove(call)))
-        .at_primary()
-        .returns(schema_of::<bool>())
-        .manages_access(),
-    get("/v1/acl/templated-policies", "List policy templates by name", |call| ready(templates(call)))
-        .returns(schema_of::<BTreeMap<String, TemplateShown>>())
-        .marked(Mark::AccessControl)
-        .needs(Right::Global(Resource::Acl, Level::Read)),
-    get("/v1/acl/templated-policy/name/{name}", "Read a policy template", |call| ready(template(call)))
-        .returns(schema_of::<TemplateShown>())
-        .marked(Mark::AccessControl)
-        .needs(Right::Global(Resource::Acl, Level::Read)),
-    post("/v1/acl/templated-policy/preview/{name}", "Show the policy that a template generates", |call| {
-        Box::pin(preview(call))
+    put("/v1/acl/policy/{id}", "Update a policy", |call| {
+        Box::pin(change(call))
     })
+    .at_primary()
+    .accepts(schema_of::<PolicyRequest>())
+    .returns(schema_of::<Policy>())
+    .manages_access(),
+    delete(
+        "/v1/acl/policy/{id}",
+        "Delete a policy and all links to it",
+        |call| Box::pin(remove(call)),
+    )
+    .at_primary()
+    .returns(schema_of::<bool>())
+    .manages_access(),
+    get(
+        "/v1/acl/templated-policies",
+        "List policy templates by name",
+        |call| ready(templates(call)),
+    )
+    .returns(schema_of::<BTreeMap<String, TemplateShown>>())
+    .marked(Mark::AccessControl)
+    .needs(Right::Global(Resource::Acl, Level::Read)),
+    get(
+        "/v1/acl/templated-policy/name/{name}",
+        "Read a policy template",
+        |call| ready(template(call)),
+    )
+    .returns(schema_of::<TemplateShown>())
+    .marked(Mark::AccessControl)
+    .needs(Right::Global(Resource::Acl, Level::Read)),
+    post(
+        "/v1/acl/templated-policy/preview/{name}",
+        "Show the policy that a template generates",
+        |call| Box::pin(preview(call)),
+    )
     .accepts(maybe::<TemplateVariables>())
     .returns(schema_of::<Policy>())
     .marked(Mark::AccessControl)
@@ -77,12 +103,19 @@ pub(crate) const ROUTES: &[Route] = &[
 /// A policy in a list.
 fn listed(row: &PolicyRow) -> Policy {
     let datacenters = (!row.datacenters.is_empty()).then(|| texts(&row.datacenters));
-    Policy { rules: None, datacenters: Some(datacenters), ..shown_policy(row) }
+    Policy {
+        rules: None,
+        datacenters: Some(datacenters),
+        ..shown_policy(row)
+    }
 }
 
 /// The response for a missing policy.
 // Clients look for the last three words.
-const MISSING: Missing = (StatusCode::NOT_FOUND, "Requested policy does not exist: ACL not found");
+const MISSING: Missing = (
+    StatusCode::NOT_FOUND,
+    "Requested policy does not exist: ACL not found",
+);
 
 fn list(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let shown = move |registry: &Registry, _: &Access| {
@@ -96,17 +129,32 @@ fn list(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
 fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id: Text = call.argument("Missing policy ID")?.into();
     uuid("policy ID", &id)?;
-    Ok(row(AclTopic::Policies, move |registry| registry.acl_policy(&id).map(|row| shown_policy(row)), MISSING))
+    Ok(row(
+        AclTopic::Policies,
+        move |registry| registry.acl_policy(&id).map(|row| shown_policy(row)),
+        MISSING,
+    ))
 }
 
 fn by_name(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name: Text = call.argument("Missing policy Name")?.into();
-    Ok(row(AclTopic::Policies, move |registry| registry.acl_policy_named(&name).map(|row| shown_policy(row)), MISSING))
+    Ok(row(
+        AclTopic::Policies,
+        move |registry| {
+            registry
+                .acl_policy_named(&name)
+                .map(|row| shown_policy(row))
+        },
+        MISSING,
+    ))
 }
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: PolicyRequest = call.acl_body("Policy").await?;
-    let id = call.new_id(&request.id, "Cannot specify the ID when creating a new policy")?;
+    let id = call.new_id(
+        &request.id,
+        "Cannot specify the ID when creating a new policy",
+    )?;
     put_policy(call, id.into(), &request, Write::Create).await
 }
 
@@ -114,23 +162,37 @@ async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing policy ID")?.into();
     let request: PolicyRequest = call.acl_body("Policy").await?;
     if !request.id.is_empty() && *request.id != *id {
-        return Err(Failure::BadRequest("Policy ID in URL and payload do not match".to_owned()));
+        return Err(Failure::BadRequest(
+            "Policy ID in URL and payload do not match".to_owned(),
+        ));
     }
     uuid("policy ID", &id)?;
     put_policy(call, id, &request, Write::Update).await
 }
 
-async fn put_policy(call: &mut Call<'_>, id: Text, request: &PolicyRequest, write: Write) -> Result<Response, Failure> {
+async fn put_policy(
+    call: &mut Call<'_>,
+    id: Text,
+    request: &PolicyRequest,
+    write: Write,
+) -> Result<Response, Failure> {
     let read = call.api.heavy(|| RuleSet::read_known(&request.rules)).await;
     let (_, ignored) = read.map_err(|error| Failure::Refused(error.to_string()))?;
     if !ignored.is_empty() && !call.is_upgraded().await {
         return Err(Failure::NeedsUpgrade);
     }
-    call.unknown.extend(ignored.iter().map(|name| format!("Rules.{}", crate::guard::input::clip(name))));
+    call.unknown.extend(
+        ignored
+            .iter()
+            .map(|name| format!("Rules.{}", crate::guard::input::clip(name))),
+    );
     let registry = call.api.cluster.registry();
     let policy = PolicyRow {
         // A built-in policy keeps its name, which is invalid for new policies.
-        name: match registry.acl_policy(&id).filter(|known| *known.name == *request.name) {
+        name: match registry
+            .acl_policy(&id)
+            .filter(|known| *known.name == *request.name)
+        {
             Some(known) => known.name.clone(),
             None => name("Policy", &request.name, NAME_MAX)?,
         },
@@ -143,16 +205,24 @@ async fn put_policy(call: &mut Call<'_>, id: Text, request: &PolicyRequest, writ
         id: id.clone(),
     };
     let policy = Box::new(seed::digested_policy(policy));
-    call.api.cluster.propose(Command::Acl(AclCommand::PolicyPut { policy, write })).await?;
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::PolicyPut { policy, write }))
+        .await?;
     let registry = call.api.cluster.registry();
-    let row = registry.acl_policy(&id).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let row = registry
+        .acl_policy(&id)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
     Ok(json(&shown_policy(row), call.pretty()))
 }
 
 async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing policy ID")?.into();
     uuid("policy ID", &id)?;
-    call.api.cluster.propose(Command::Acl(AclCommand::PolicyDelete { id })).await?;
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::PolicyDelete { id }))
+        .await?;
     Ok(json(&true, call.pretty()))
 }
 
@@ -188,7 +258,13 @@ async fn preview(call: &mut Call<'_>) -> Result<Response, Failure> {
         false => call.decode(&body)?,
     };
     let name = template_name(template, Some(&variables))?;
-    let description = format!("synthetic policy generated from templated policy: {}", template.as_str());
-    let policy = Policy { id: uuid::Uuid::new_v4().to_string(), ..synthetic_policy(template, &name, description) };
+    let description = format!(
+        "synthetic policy generated from templated policy: {}",
+        template.as_str()
+    );
+    let policy = Policy {
+        id: uuid::Uuid::new_v4().to_string(),
+        ..synthetic_policy(template, &name, description)
+    };
     Ok(json(&policy, call.pretty()))
 }

@@ -37,9 +37,10 @@ pub(crate) fn row<T: Serialize>(
     row: impl Fn(&Registry) -> Option<T> + Kept,
     (status, text): Missing,
 ) -> Query {
-    Query::one(vec![Topic::Acl(table)], move |registry, _| row(registry), move || Answer::text(status, text)).needs(
-        Resource::Acl,
-        "",
-        Level::Read,
+    Query::one(
+        vec![Topic::Acl(table)],
+        move |registry, _| row(registry),
+        move || Answer::text(status, text),
     )
+    .needs(Resource::Acl, "", Level::Read)
 }

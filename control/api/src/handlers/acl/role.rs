@@ -25,19 +25,25 @@ use crate::route::{Mark, Route, delete, put, query};
 
 /// The longest name of a role.
 const NAME_MAX: usize = 256;
-const WHICH: &[Parameter] = &[parameter("policy", "Return only roles with this policy id", Value::Text)];
+const WHICH: &[Parameter] = &[parameter(
+    "policy",
+    "Return only roles with this policy id",
+    Value::Text,
+)];
 
 pub(crate) const ROUTES: &[Route] = &[
     query("/v1/acl/roles", "List roles", list)
         .with(&[READ, FILTER, WHICH])
         .returns(schema_of::<Vec<Role>>())
         .marked(Mark::AccessControl),
-    put("/v1/acl/role", "Create a role", |call| Box::pin(create(call)))
-        .at_primary()
-        .with(&[IMPORT])
-        .accepts(schema_of::<RoleRequest>())
-        .returns(schema_of::<Role>())
-        .manages_access(),
+    put("/v1/acl/role", "Create a role", |call| {
+        Box::pin(create(call))
+    })
+    .at_primary()
+    .with(&[IMPORT])
+    .accepts(schema_of::<RoleRequest>())
+    .returns(schema_of::<Role>())
+    .manages_access(),
     query("/v1/acl/role/name/{name}", "Read a role by name", by_name)
         .with(&[READ])
         .returns(schema_of::<Role>())
@@ -46,15 +52,21 @@ pub(crate) const ROUTES: &[Route] = &[
         .with(&[READ])
         .returns(schema_of::<Role>())
         .marked(Mark::AccessControl),
-    put("/v1/acl/role/{id}", "Update a role", |call| Box::pin(change(call)))
-        .at_primary()
-        .accepts(schema_of::<RoleRequest>())
-        .returns(schema_of::<Role>())
-        .manages_access(),
-    delete("/v1/acl/role/{id}", "Delete a role and all links to it", |call| Box::pin(remove(call)))
-        .at_primary()
-        .returns(schema_of::<bool>())
-        .manages_access(),
+    put("/v1/acl/role/{id}", "Update a role", |call| {
+        Box::pin(change(call))
+    })
+    .at_primary()
+    .accepts(schema_of::<RoleRequest>())
+    .returns(schema_of::<Role>())
+    .manages_access(),
+    delete(
+        "/v1/acl/role/{id}",
+        "Delete a role and all links to it",
+        |call| Box::pin(remove(call)),
+    )
+    .at_primary()
+    .returns(schema_of::<bool>())
+    .manages_access(),
 ];
 
 /// The response for a missing role.
@@ -64,9 +76,15 @@ fn list(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let policy = call.params.filled("policy").map(str::to_owned);
     let shown = move |registry: &Registry, _: &Access| {
         let wanted = |row: &&Arc<RoleRow>| {
-            policy.as_ref().is_none_or(|id| row.sources.policies.iter().any(|linked| **linked == **id))
+            policy
+                .as_ref()
+                .is_none_or(|id| row.sources.policies.iter().any(|linked| **linked == **id))
         };
-        let mut roles: Vec<Role> = registry.acl_roles().filter(wanted).map(|row| shown_role(registry, row)).collect();
+        let mut roles: Vec<Role> = registry
+            .acl_roles()
+            .filter(wanted)
+            .map(|row| shown_role(registry, row))
+            .collect();
         roles.sort_by(|one, other| one.name.cmp(&other.name));
         roles
     };
@@ -75,19 +93,27 @@ fn list(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
 
 fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id: Text = call.argument("Missing role ID")?.into();
-    let shown = move |registry: &Registry| registry.acl_role(&id).map(|row| shown_role(registry, row));
+    let shown =
+        move |registry: &Registry| registry.acl_role(&id).map(|row| shown_role(registry, row));
     Ok(row(AclTopic::Roles, shown, MISSING))
 }
 
 fn by_name(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name: Text = call.argument("Missing role Name")?.into();
-    let shown = move |registry: &Registry| registry.acl_role_named(&name).map(|row| shown_role(registry, row));
+    let shown = move |registry: &Registry| {
+        registry
+            .acl_role_named(&name)
+            .map(|row| shown_role(registry, row))
+    };
     Ok(row(AclTopic::Roles, shown, MISSING))
 }
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: RoleRequest = call.acl_body("Role").await?;
-    let id = call.new_id(&request.id, "Cannot specify the ID when creating a new role")?;
+    let id = call.new_id(
+        &request.id,
+        "Cannot specify the ID when creating a new role",
+    )?;
     put_role(call, id.into(), request, Write::Create).await
 }
 
@@ -95,13 +121,20 @@ async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing role ID")?.into();
     let request: RoleRequest = call.acl_body("Role").await?;
     if !request.id.is_empty() && *request.id != *id {
-        return Err(Failure::BadRequest("Role ID in URL and payload do not match".to_owned()));
+        return Err(Failure::BadRequest(
+            "Role ID in URL and payload do not match".to_owned(),
+        ));
     }
     uuid("role ID", &id)?;
     put_role(call, id, request, Write::Update).await
 }
 
-async fn put_role(call: &Call<'_>, id: Text, request: RoleRequest, write: Write) -> Result<Response, Failure> {
+async fn put_role(
+    call: &Call<'_>,
+    id: Text,
+    request: RoleRequest,
+    write: Write,
+) -> Result<Response, Failure> {
     let registry = call.api.cluster.registry();
     let given = Given {
         policies: request.policies,
@@ -116,10 +149,23 @@ async fn put_role(call: &Call<'_>, id: Text, request: RoleRequest, write: Write)
     let hash = digest(&(&name, &description, &sources));
     let created = Index::ZERO;
     let modified = Index::ZERO;
-    let role = Box::new(RoleRow { id: id.clone(), name, description, sources, hash, created, modified });
-    call.api.cluster.propose(Command::Acl(AclCommand::RolePut { role, write })).await?;
+    let role = Box::new(RoleRow {
+        id: id.clone(),
+        name,
+        description,
+        sources,
+        hash,
+        created,
+        modified,
+    });
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::RolePut { role, write }))
+        .await?;
     let registry = call.api.cluster.registry();
-    let row = registry.acl_role(&id).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let row = registry
+        .acl_role(&id)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
     Ok(json(&shown_role(&registry, row), call.pretty()))
 }
 
@@ -127,6 +173,9 @@ async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
     let id: Text = call.argument("Missing role ID")?.into();
     uuid("role ID", &id)?;
     check_role(&call.api.cluster.registry(), &id, &Sources::default())?;
-    call.api.cluster.propose(Command::Acl(AclCommand::RoleDelete { id })).await?;
+    call.api
+        .cluster
+        .propose(Command::Acl(AclCommand::RoleDelete { id }))
+        .await?;
     Ok(json(&true, call.pretty()))
 }

@@ -4,8 +4,8 @@ use callboard_cluster::acl::digest;
 use callboard_proto::acl::rows::{PolicyRow, RoleRow, Sources, TokenRow};
 use callboard_proto::acl::templates::{Template, hcl};
 use callboard_proto::api::acl::{
-    Expanded, Given, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplateVariables, TemplatedPolicy, Token,
-    timestamp,
+    Expanded, Given, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplateVariables,
+    TemplatedPolicy, Token, timestamp,
 };
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
@@ -14,25 +14,41 @@ use crate::api::Api;
 
 /// The permissions of a token or role.
 pub(crate) fn given(registry: &Registry, sources: &Sources) -> Given {
-    let policies = sources.policies.iter().filter_map(|id| registry.acl_policy(id));
+    let policies = sources
+        .policies
+        .iter()
+        .filter_map(|id| registry.acl_policy(id));
     Given {
-        policies: policies.map(|policy| Link { id: policy.id.to_string(), name: policy.name.to_string() }).collect(),
+        policies: policies
+            .map(|policy| Link {
+                id: policy.id.to_string(),
+                name: policy.name.to_string(),
+            })
+            .collect(),
         services: sources
             .services
             .iter()
-            .map(|row| ServiceIdentity { service_name: row.service.to_string(), datacenters: texts(&row.datacenters) })
+            .map(|row| ServiceIdentity {
+                service_name: row.service.to_string(),
+                datacenters: texts(&row.datacenters),
+            })
             .collect(),
         nodes: sources
             .nodes
             .iter()
-            .map(|row| NodeIdentity { node_name: row.node.to_string(), datacenter: row.datacenter.to_string() })
+            .map(|row| NodeIdentity {
+                node_name: row.node.to_string(),
+                datacenter: row.datacenter.to_string(),
+            })
             .collect(),
         templated: sources
             .templated
             .iter()
             .map(|row| TemplatedPolicy {
                 template_name: row.template.to_string(),
-                template_variables: (!row.name.is_empty()).then(|| TemplateVariables { name: row.name.to_string() }),
+                template_variables: (!row.name.is_empty()).then(|| TemplateVariables {
+                    name: row.name.to_string(),
+                }),
                 datacenters: texts(&row.datacenters),
                 ..TemplatedPolicy::default()
             })
@@ -60,7 +76,12 @@ pub(crate) fn shown_policy(row: &PolicyRow) -> Policy {
 
 /// A role.
 pub(crate) fn shown_role(registry: &Registry, row: &RoleRow) -> Role {
-    let Given { policies, services, nodes, templated } = given(registry, &row.sources);
+    let Given {
+        policies,
+        services,
+        nodes,
+        templated,
+    } = given(registry, &row.sources);
     Role {
         id: row.id.to_string(),
         name: row.name.to_string(),
@@ -77,7 +98,12 @@ pub(crate) fn shown_role(registry: &Registry, row: &RoleRow) -> Role {
 
 /// A token.
 pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token {
-    let Given { policies, services, nodes, templated } = given(registry, &row.sources);
+    let Given {
+        policies,
+        services,
+        nodes,
+        templated,
+    } = given(registry, &row.sources);
     let roles = row.roles.iter().filter_map(|id| registry.acl_role(id));
     Token {
         id: String::new(),
@@ -85,7 +111,12 @@ pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token 
         secret_id: secret.to_owned(),
         description: row.description.to_string(),
         policies,
-        roles: roles.map(|role| Link { id: role.id.to_string(), name: role.name.to_string() }).collect(),
+        roles: roles
+            .map(|role| Link {
+                id: role.id.to_string(),
+                name: role.name.to_string(),
+            })
+            .collect(),
         service_identities: services,
         node_identities: nodes,
         templated_policies: templated,
@@ -104,7 +135,12 @@ pub(crate) fn shown(registry: &Registry, row: &TokenRow, secret: &str) -> Token 
 /// The policy that a template stands for.
 pub(crate) fn synthetic_policy(template: Template, name: &str, description: String) -> Policy {
     let hash = digest(&(template.as_str(), name));
-    let id: String = hash.chars().filter(char::is_ascii_alphanumeric).take(16).collect::<String>().to_lowercase();
+    let id: String = hash
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .take(16)
+        .collect::<String>()
+        .to_lowercase();
     Policy {
         name: format!("synthetic-policy-{id}"),
         id,
@@ -123,38 +159,63 @@ fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
     };
     let services = sources.services.iter().map(|row| {
         let description = format!("synthetic policy for service identity {:?}", row.service);
-        within(synthetic_policy(Template::Service, &row.service, description), &row.datacenters)
+        within(
+            synthetic_policy(Template::Service, &row.service, description),
+            &row.datacenters,
+        )
     });
     let nodes = sources.nodes.iter().map(|row| {
         let description = format!("synthetic policy for node identity {:?}", row.node);
-        within(synthetic_policy(Template::Node, &row.node, description), std::slice::from_ref(&row.datacenter))
+        within(
+            synthetic_policy(Template::Node, &row.node, description),
+            std::slice::from_ref(&row.datacenter),
+        )
     });
     let templated = sources.templated.iter().filter_map(|row| {
-        let description = format!("synthetic policy generated from templated policy: {}", row.template);
+        let description = format!(
+            "synthetic policy generated from templated policy: {}",
+            row.template
+        );
         let template = Template::from_name(&row.template)?;
-        Some(within(synthetic_policy(template, &row.name, description), &row.datacenters))
+        Some(within(
+            synthetic_policy(template, &row.name, description),
+            &row.datacenters,
+        ))
     });
     services.chain(nodes).chain(templated).collect()
 }
 
 /// A token with its policies and roles in full.
 pub(crate) fn expanded(api: &Api, registry: &Registry, row: &TokenRow, secret: &str) -> Token {
-    let roles: Vec<_> = row.roles.iter().filter_map(|id| registry.acl_role(id)).collect();
+    let roles: Vec<_> = row
+        .roles
+        .iter()
+        .filter_map(|id| registry.acl_role(id))
+        .collect();
     let of_roles = roles.iter().flat_map(|role| role.sources.policies.iter());
     let mut policies: Vec<&Text> = row.sources.policies.iter().chain(of_roles).collect();
     policies.sort();
     policies.dedup();
-    let policies = policies.into_iter().filter_map(|id| registry.acl_policy(id)).map(|policy| shown_policy(policy));
+    let policies = policies
+        .into_iter()
+        .filter_map(|id| registry.acl_policy(id))
+        .map(|policy| shown_policy(policy));
     let sources = roles.iter().map(|role| &role.sources).chain([&row.sources]);
     let mut synthetic: Vec<Policy> = sources.flat_map(synthetic_policies).collect();
     synthetic.sort_by(|one, other| one.id.cmp(&other.id));
     synthetic.dedup_by(|one, other| one.id == other.id && one.datacenters == other.datacenters);
     let expanded = Expanded {
         expanded_policies: policies.chain(synthetic).collect(),
-        expanded_roles: roles.into_iter().map(|role| shown_role(registry, role)).collect(),
+        expanded_roles: roles
+            .into_iter()
+            .map(|role| shown_role(registry, role))
+            .collect(),
         agent_default_policy: api.acl.fallback().as_str().to_owned(),
         agent_down_policy: "extend-cache".to_owned(),
         resolved_by_agent: api.identity.node_name.to_string(),
     };
-    Token { expanded: Some(expanded), ..shown(registry, row, secret) }
+    Token {
+        expanded: Some(expanded),
+        ..shown(registry, row, secret)
+    }
 }

@@ -21,24 +21,42 @@ use crate::route::{Mark, Route, delete, put, query};
 
 /// Selects tokens.
 const WHICH: &[Parameter] = &[
-    parameter("policy", "Return only tokens with this policy id", Value::Text),
+    parameter(
+        "policy",
+        "Return only tokens with this policy id",
+        Value::Text,
+    ),
     parameter("role", "Return only tokens with this role id", Value::Text),
-    parameter("authmethod", "Return only tokens created by logins with this auth method", Value::Text),
-    parameter("servicename", "Return only tokens with an identity of this service", Value::Text),
+    parameter(
+        "authmethod",
+        "Return only tokens created by logins with this auth method",
+        Value::Text,
+    ),
+    parameter(
+        "servicename",
+        "Return only tokens with an identity of this service",
+        Value::Text,
+    ),
 ];
 
-const EXPANDED: &[Parameter] = &[parameter("expanded", "Include the linked policies and roles in full", Value::Flag)];
+const EXPANDED: &[Parameter] = &[parameter(
+    "expanded",
+    "Include the linked policies and roles in full",
+    Value::Flag,
+)];
 
 pub(crate) const ROUTES: &[Route] = &[
     query("/v1/acl/tokens", "List tokens", list)
         .with(&[READ, FILTER, WHICH])
         .returns(schema_of::<Vec<Token>>())
         .marked(Mark::AccessControl),
-    put("/v1/acl/token", "Create a token", |call| Box::pin(create(call)))
-        .with(&[IMPORT])
-        .accepts(schema_of::<TokenRequest>())
-        .returns(schema_of::<Token>())
-        .manages_access(),
+    put("/v1/acl/token", "Create a token", |call| {
+        Box::pin(create(call))
+    })
+    .with(&[IMPORT])
+    .accepts(schema_of::<TokenRequest>())
+    .returns(schema_of::<Token>())
+    .manages_access(),
     query("/v1/acl/token/self", "Read the caller's own token", own)
         .with(&[READ, EXPANDED])
         .returns(schema_of::<Token>())
@@ -48,15 +66,21 @@ pub(crate) const ROUTES: &[Route] = &[
         .returns(schema_of::<Token>())
         .marked(Mark::AccessControl)
         .marked(Mark::Accessor),
-    put("/v1/acl/token/{accessor}", "Update a token; with /clone at the end, copy it", |call| Box::pin(change(call)))
-        .accepts(maybe::<TokenRequest>())
-        .returns(schema_of::<Token>())
-        .manages_access()
-        .marked(Mark::Accessor),
-    delete("/v1/acl/token/{accessor}", "Delete a token", |call| Box::pin(remove(call)))
-        .returns(schema_of::<bool>())
-        .manages_access()
-        .marked(Mark::Accessor),
+    put(
+        "/v1/acl/token/{accessor}",
+        "Update a token; with /clone at the end, copy it",
+        |call| Box::pin(change(call)),
+    )
+    .accepts(maybe::<TokenRequest>())
+    .returns(schema_of::<Token>())
+    .manages_access()
+    .marked(Mark::Accessor),
+    delete("/v1/acl/token/{accessor}", "Delete a token", |call| {
+        Box::pin(remove(call))
+    })
+    .returns(schema_of::<bool>())
+    .manages_access()
+    .marked(Mark::Accessor),
 ];
 
 /// What the listed tokens must have.
@@ -73,7 +97,11 @@ impl Tokens {
         let role = |id: &String| row.roles.iter().any(|linked| **linked == **id);
         let method = |name: &String| row.auth_method.eq_ignore_ascii_case(name);
         let service = |name: &String| {
-            let roles = row.roles.iter().filter_map(|id| registry.acl_role(id)).map(|role| &role.sources);
+            let roles = row
+                .roles
+                .iter()
+                .filter_map(|id| registry.acl_role(id))
+                .map(|role| &role.sources);
             std::iter::once(&row.sources)
                 .chain(roles)
                 .any(|sources| sources.services.iter().any(|row| *row.service == **name))
@@ -96,8 +124,14 @@ fn list(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let acl = call.api.acl.clone();
     rows::<shapes::Tokens, _>(&options, AclTopic::Tokens, move |registry, access| {
         let secret = |row: &TokenRow| acl.settings().shown_secret(registry, access, row);
-        let rows = registry.acl_tokens().filter(|row| tokens.wants(registry, row));
-        rows.map(|row| Token { legacy: Some(false), ..shown(registry, row, secret(row)) }).collect()
+        let rows = registry
+            .acl_tokens()
+            .filter(|row| tokens.wants(registry, row));
+        rows.map(|row| Token {
+            legacy: Some(false),
+            ..shown(registry, row, secret(row))
+        })
+        .collect()
     })
 }
 
@@ -107,15 +141,23 @@ fn token(call: &Call<'_>, own: Option<Secret>) -> Result<Query, Failure> {
     let accessor = Text::from(call.rest);
     let is_expanded = call.params.has("expanded");
     let find = move |registry: &Registry, access: &Access| {
-        let row =
-            own.as_ref().map_or_else(|| registry.acl_token(&accessor), |own| registry.acl_token_of(&own.hash()))?;
+        let row = own.as_ref().map_or_else(
+            || registry.acl_token(&accessor),
+            |own| registry.acl_token_of(&own.hash()),
+        )?;
         let secret = match &own {
             None => api.acl.settings().shown_secret(registry, access, row),
             Some(secret) => secret.reveal(),
         };
-        Some(if is_expanded { expanded(&api, registry, row, secret) } else { shown(registry, row, secret) })
+        Some(if is_expanded {
+            expanded(&api, registry, row, secret)
+        } else {
+            shown(registry, row, secret)
+        })
     };
-    Ok(Query::one(vec![Topic::Acl(AclTopic::Tokens)], find, || Answer::text(StatusCode::FORBIDDEN, "ACL not found")))
+    Ok(Query::one(vec![Topic::Acl(AclTopic::Tokens)], find, || {
+        Answer::text(StatusCode::FORBIDDEN, "ACL not found")
+    }))
 }
 
 fn one(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
@@ -124,5 +166,12 @@ fn one(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
 }
 
 fn own(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
-    token(call, Some(call.token.clone().ok_or(callboard_cluster::acl::UnknownToken)?))
+    token(
+        call,
+        Some(
+            call.token
+                .clone()
+                .ok_or(callboard_cluster::acl::UnknownToken)?,
+        ),
+    )
 }

@@ -17,7 +17,8 @@ use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 
 /// The default limits for the lifetime of a token.
-const EXPIRATION: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 60 * 60));
+const EXPIRATION: (Duration, Duration) =
+    (Duration::from_secs(60), Duration::from_secs(24 * 60 * 60));
 /// The prefix of ids reserved for built-in tokens.
 const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
 
@@ -30,15 +31,24 @@ fn secret(text: &str) -> Result<Secret, Failure> {
     uuid("Token SecretID", text)
         .map_err(|_| Failure::Refused("Invalid Token SecretID: a UUID is expected".to_owned()))?;
     match text.starts_with(RESERVED) {
-        true => Err(Failure::Refused("Invalid Token SecretID: UUIDs with this beginning are reserved".to_owned())),
+        true => Err(Failure::Refused(
+            "Invalid Token SecretID: UUIDs with this beginning are reserved".to_owned(),
+        )),
         false => Ok(Secret::new(text)),
     }
 }
 
 /// The expiration time of a new token.
-fn expires(call: &Call<'_>, request: &TokenRequest, now: Duration) -> Result<Option<Duration>, Failure> {
+fn expires(
+    call: &Call<'_>,
+    request: &TokenRequest,
+    now: Duration,
+) -> Result<Option<Duration>, Failure> {
     let ttl = request.expiration_ttl.and_then(|ttl| ttl.positive());
-    let time = request.expiration_time.as_deref().filter(|text| !text.is_empty() && !text.starts_with("0001-01-01"));
+    let time = request
+        .expiration_time
+        .as_deref()
+        .filter(|text| !text.is_empty() && !text.starts_with("0001-01-01"));
     let ends = match (ttl, time) {
         (None, None) => return Ok(None),
         (Some(_), Some(_)) => {
@@ -48,7 +58,9 @@ fn expires(call: &Call<'_>, request: &TokenRequest, now: Duration) -> Result<Opt
         (Some(ttl), None) => now.saturating_add(ttl),
         (None, Some(text)) => parse_timestamp(text).ok_or_else(|| {
             let text = clip(text);
-            Failure::BadRequest(format!("Invalid Token: ExpirationTime {text:?} is not an RFC 3339 time in UTC"))
+            Failure::BadRequest(format!(
+                "Invalid Token: ExpirationTime {text:?} is not an RFC 3339 time in UTC"
+            ))
         })?,
     };
     if call.imports() {
@@ -58,17 +70,25 @@ fn expires(call: &Call<'_>, request: &TokenRequest, now: Duration) -> Result<Opt
     let left = ends.checked_sub(now).unwrap_or_default();
     let go = callboard_proto::duration::GoDuration::from;
     if left < min {
-        return Err(Failure::Refused(format!("Invalid Token: it cannot end less than {} in the future", go(min))));
+        return Err(Failure::Refused(format!(
+            "Invalid Token: it cannot end less than {} in the future",
+            go(min)
+        )));
     }
     if left > max {
-        return Err(Failure::Refused(format!("Invalid Token: it cannot end more than {} in the future", go(max))));
+        return Err(Failure::Refused(format!(
+            "Invalid Token: it cannot end more than {} in the future",
+            go(max)
+        )));
     }
     Ok(Some(ends))
 }
 
 fn roles(registry: &Registry, links: &[Link]) -> Result<Vec<Text>, Failure> {
     let by_id = |id: &str| registry.acl_role(id).map(|role| &role.id);
-    ids("role", links, by_id, |name| registry.acl_role_named(name).map(|role| &role.id))
+    ids("role", links, by_id, |name| {
+        registry.acl_role_named(name).map(|role| &role.id)
+    })
 }
 
 fn split(request: &TokenRequest) -> Given {
@@ -97,7 +117,11 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     }
     // Consul's legacy tokens and configured management tokens can have any text as their secret.
     let is_kept = call.imports() && !["", HIDDEN].contains(&request.secret_id.as_str());
-    let secret = if is_kept { Secret::new(&request.secret_id) } else { secret(&request.secret_id)? };
+    let secret = if is_kept {
+        Secret::new(&request.secret_id)
+    } else {
+        secret(&request.secret_id)?
+    };
     let started = now();
     let mut token = seed::token(&secret, "", sources(&registry, &split(&request))?, started);
     token.description = description(&request.description)?;
@@ -116,11 +140,21 @@ async fn put_new(call: &Call<'_>, token: TokenRow, secret: &Secret) -> Result<Re
     call.stay_for(Some(&token))?;
     let token = seed::digested(token);
     let accessor = token.accessor.clone();
-    let command = AclCommand::TokenPut { token: Box::new(token), write: Write::Create };
-    let command = call.api.acl.settings().with_secret(&call.api.cluster, command, Some(secret)).await;
+    let command = AclCommand::TokenPut {
+        token: Box::new(token),
+        write: Write::Create,
+    };
+    let command = call
+        .api
+        .acl
+        .settings()
+        .with_secret(&call.api.cluster, command, Some(secret))
+        .await;
     call.api.cluster.propose(Command::Acl(command)).await?;
     let registry = call.api.cluster.registry();
-    let row = registry.acl_token(&accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let row = registry
+        .acl_token(&accessor)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
     Ok(json(&shown(&registry, row, secret.reveal()), call.pretty()))
 }
 
@@ -136,13 +170,22 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     }
     let registry = call.api.cluster.registry();
     call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
-    let known = registry.acl_token(&accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let known = registry
+        .acl_token(&accessor)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
     if !same_secret(&request.secret_id, &known.secret) {
-        return Err(Failure::Refused("Changing a token's SecretID is not permitted".to_owned()));
+        return Err(Failure::Refused(
+            "Changing a token's SecretID is not permitted".to_owned(),
+        ));
     }
-    let time = request.expiration_time.as_deref().filter(|text| !text.is_empty());
+    let time = request
+        .expiration_time
+        .as_deref()
+        .filter(|text| !text.is_empty());
     if time.is_some_and(|text| parse_timestamp(text) != known.expires) {
-        return Err(Failure::Refused("Changing a token's ExpirationTime is not permitted".to_owned()));
+        return Err(Failure::Refused(
+            "Changing a token's ExpirationTime is not permitted".to_owned(),
+        ));
     }
     let token = TokenRow {
         description: description(&request.description)?,
@@ -151,11 +194,20 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
         ..(**known).clone()
     };
     check_token_update(&registry, &token)?;
-    let command = AclCommand::TokenPut { token: Box::new(seed::digested(token)), write: Write::Update };
+    let command = AclCommand::TokenPut {
+        token: Box::new(seed::digested(token)),
+        write: Write::Update,
+    };
     call.api.cluster.propose(Command::Acl(command)).await?;
     let registry = call.api.cluster.registry();
-    let row = registry.acl_token(&accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
-    let secret = call.api.acl.settings().shown_secret(&registry, &call.access_in(&registry)?, row);
+    let row = registry
+        .acl_token(&accessor)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
+    let secret = call
+        .api
+        .acl
+        .settings()
+        .shown_secret(&registry, &call.access_in(&registry)?, row);
     Ok(json(&shown(&registry, row, secret), call.pretty()))
 }
 
@@ -174,17 +226,25 @@ struct CopyRequest {
 async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> {
     let request = match call.body(BODY_MAX).await? {
         body if body.is_empty() => CopyRequest::default(),
-        body => call
-            .decode(&body)
-            .map_err(|error| Failure::BadRequest(format!("Token decoding failed: {}", error.detail())))?,
+        body => call.decode(&body).map_err(|error| {
+            Failure::BadRequest(format!("Token decoding failed: {}", error.detail()))
+        })?,
     };
     let registry = call.api.cluster.registry();
-    let known = registry.acl_token(accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let known = registry
+        .acl_token(accessor)
+        .ok_or(callboard_cluster::acl::UnknownToken)?;
     if !known.auth_method.is_empty() {
-        return Err(Failure::Refused("Cannot clone a token that was created by a login".to_owned()));
+        return Err(Failure::Refused(
+            "Cannot clone a token that was created by a login".to_owned(),
+        ));
     }
     let secret = secret("")?;
-    let text = if request.description.is_empty() { &*known.description } else { request.description.as_str() };
+    let text = if request.description.is_empty() {
+        &*known.description
+    } else {
+        request.description.as_str()
+    };
     let token = TokenRow {
         roles: known.roles.clone(),
         local: known.local,
@@ -200,13 +260,19 @@ pub(crate) async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
         uuid("Token AccessorID", &accessor)?;
     }
     let registry = call.api.cluster.registry();
-    if call.access_in(&registry)?.token().is_some_and(|own| own.accessor == accessor) {
+    if call
+        .access_in(&registry)?
+        .token()
+        .is_some_and(|own| own.accessor == accessor)
+    {
         let text = "Deletion of the request's authorization token is not permitted";
         return Err(Failure::Refused(text.to_owned()));
     }
     call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
     check_token_deletion(&registry, &accessor)?;
-    let command = AclCommand::TokensDelete { accessors: vec![accessor] };
+    let command = AclCommand::TokensDelete {
+        accessors: vec![accessor],
+    };
     call.api.cluster.propose(Command::Acl(command)).await?;
     Ok(json(&true, call.pretty()))
 }

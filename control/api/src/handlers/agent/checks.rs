@@ -28,39 +28,57 @@ use crate::route::schema::*;
 use crate::route::{Mark, Right, Route, get, put, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/agent/checks", "List the checks on a node", |call| ready(checks(call)))
-        .with(&[SCOPE, FILTER])
-        .returns(schema_of::<BTreeMap<Text, HealthCheck>>())
-        .of_agent(),
-    put("/v1/agent/check/register", "Register a check on a node", |call| Box::pin(register(call)))
-        .with(&[SCOPE])
-        .accepts(schema_of::<CheckRequest>())
-        .of_agent()
-        .needs(Right::Writing(&[Resource::Node, Resource::Service])),
-    put("/v1/agent/check/deregister/{id}", "Deregister a check from a node", |call| Box::pin(deregister(call)))
-        .with(&[SCOPE])
-        .of_agent(),
-    put("/v1/agent/check/pass/{id}", "Send a heartbeat for a TTL check: passing", |call| {
-        Box::pin(update_ttl(call, CheckStatus::Passing))
+    get("/v1/agent/checks", "List the checks on a node", |call| {
+        ready(checks(call))
     })
+    .with(&[SCOPE, FILTER])
+    .returns(schema_of::<BTreeMap<Text, HealthCheck>>())
+    .of_agent(),
+    put(
+        "/v1/agent/check/register",
+        "Register a check on a node",
+        |call| Box::pin(register(call)),
+    )
+    .with(&[SCOPE])
+    .accepts(schema_of::<CheckRequest>())
+    .of_agent()
+    .needs(Right::Writing(&[Resource::Node, Resource::Service])),
+    put(
+        "/v1/agent/check/deregister/{id}",
+        "Deregister a check from a node",
+        |call| Box::pin(deregister(call)),
+    )
+    .with(&[SCOPE])
+    .of_agent(),
+    put(
+        "/v1/agent/check/pass/{id}",
+        "Send a heartbeat for a TTL check: passing",
+        |call| Box::pin(update_ttl(call, CheckStatus::Passing)),
+    )
     .with(&[SCOPE, NOTE, PRESENCE])
     .of_agent()
     .marked(Mark::Routine),
-    put("/v1/agent/check/warn/{id}", "Send a heartbeat for a TTL check: warning", |call| {
-        Box::pin(update_ttl(call, CheckStatus::Warning))
-    })
+    put(
+        "/v1/agent/check/warn/{id}",
+        "Send a heartbeat for a TTL check: warning",
+        |call| Box::pin(update_ttl(call, CheckStatus::Warning)),
+    )
     .with(&[SCOPE, NOTE, PRESENCE])
     .of_agent()
     .marked(Mark::Routine),
-    put("/v1/agent/check/fail/{id}", "Send a heartbeat for a TTL check: critical", |call| {
-        Box::pin(update_ttl(call, CheckStatus::Critical))
-    })
+    put(
+        "/v1/agent/check/fail/{id}",
+        "Send a heartbeat for a TTL check: critical",
+        |call| Box::pin(update_ttl(call, CheckStatus::Critical)),
+    )
     .with(&[SCOPE, NOTE, PRESENCE])
     .of_agent()
     .marked(Mark::Routine),
-    put("/v1/agent/check/update/{id}", "Send a heartbeat for a TTL check with status and output", |call| {
-        Box::pin(update(call))
-    })
+    put(
+        "/v1/agent/check/update/{id}",
+        "Send a heartbeat for a TTL check with status and output",
+        |call| Box::pin(update(call)),
+    )
     .with(&[SCOPE, PRESENCE])
     .accepts(schema_of::<CheckUpdate>())
     .of_agent()
@@ -68,8 +86,8 @@ pub(crate) const ROUTES: &[Route] = &[
     .needs(Right::Writing(&[Resource::Node, Resource::Service])),
 ];
 
-/// A check as the agent shows it: with the latest output, which may not be in the registry yet, and without catalog
-/// indexes.
+/// A check as the agent shows it: with the latest output, which may not be in the registry yet, and
+/// without catalog indexes.
 pub(crate) fn shown(api: &Api, check: &Check) -> HealthCheck {
     let mut shown = HealthCheck::of(check);
     shown.create_index = Index::ZERO;
@@ -92,7 +110,9 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
             let (resource, name) = of_check(check);
             access.allows(resource, name, Level::Read)
         })
-        .filter(|check| check.id.as_str() != SERF_HEALTH && !check.id.as_str().starts_with(CALLERS_VERDICT))
+        .filter(|check| {
+            check.id.as_str() != SERF_HEALTH && !check.id.as_str().starts_with(CALLERS_VERDICT)
+        })
         .map(|check| (&check.id, shown(call.api, check)))
         .filter(|(_, check)| filter.matches(check))
         .collect();
@@ -105,7 +125,8 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: CheckRequest = decoding(&body, super::definition::decode)?;
     let instance = match request.service_id.as_str() {
         "" => InstanceId::none(),
-        text => InstanceId::parse(text).map_err(|error| Failure::BadRequest(format!("Invalid ServiceID: {error}")))?,
+        text => InstanceId::parse(text)
+            .map_err(|error| Failure::BadRequest(format!("Invalid ServiceID: {error}")))?,
     };
     let new = request.validate(&scope.node.name, instance, None, None)?;
     call.api.checks.allows(&new.check)?;
@@ -120,7 +141,11 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
         checks_replace: false,
     };
     call.permit_own_registration(&mut registration)?;
-    if call.write_as(owner, Command::Register(Box::new(registration))).await? == Written::Registry {
+    if call
+        .write_as(owner, Command::Register(Box::new(registration)))
+        .await?
+        == Written::Registry
+    {
         call.api.checks.registered(&node, vec![id]).await;
     }
     Ok(reply::empty())
@@ -128,7 +153,9 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 fn check_id(text: &str) -> Result<CheckId, Failure> {
     CheckId::parse(text).map_err(|_| {
-        Failure::NotFound(format!("Unknown check ID {text:?}. Ensure that the check ID is passed, not the check name."))
+        Failure::NotFound(format!(
+            "Unknown check ID {text:?}. Ensure that the check ID is passed, not the check name."
+        ))
     })
 }
 
@@ -137,7 +164,15 @@ async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
     let node = scope.node.name;
     let id = check_id(call.rest)?;
     call.permit_check(&node, &id)?;
-    call.write_as(scope.owner, Command::DeregisterCheck { node, id, missing: Missing::Refuse }).await?;
+    call.write_as(
+        scope.owner,
+        Command::DeregisterCheck {
+            node,
+            id,
+            missing: Missing::Refuse,
+        },
+    )
+    .await?;
     Ok(reply::empty())
 }
 
@@ -153,7 +188,9 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let update: CheckUpdate = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
     let status = update.status.parse().map_err(|_| {
         let status: String = update.status.chars().take(64).collect();
-        Failure::BadRequest(format!("Invalid check status: '{status}'; Status must be passing, warning or critical"))
+        Failure::BadRequest(format!(
+            "Invalid check status: '{status}'; Status must be passing, warning or critical"
+        ))
     })?;
     deliver(call, status, update.output, update.figures).await
 }
@@ -166,7 +203,14 @@ async fn deliver(
 ) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let presence = presence::named(call)?;
-    let beat = Heartbeat { node: scope.node.name, id: check_id(call.rest)?, status, output, figures, presence };
+    let beat = Heartbeat {
+        node: scope.node.name,
+        id: check_id(call.rest)?,
+        status,
+        output,
+        figures,
+        presence,
+    };
     call.permit_check(&beat.node, &beat.id)?;
     if scope.owner == Owner::Elsewhere || !call.api.local.has_check(&beat.id) {
         call.api.checks.heartbeat(beat).await?;
@@ -189,7 +233,12 @@ async fn deliver(
     // The registry gets the status as soon as there is a leader.
     let registry = call.api.local.view();
     let (status, output) = call.api.checks.judge(&registry, &beat)?;
-    let command = Command::UpdateCheck { node: beat.node, id: beat.id, status, output };
+    let command = Command::UpdateCheck {
+        node: beat.node,
+        id: beat.id,
+        status,
+        output,
+    };
     call.api.local.keep(call.writer(), command).await?;
     Ok(reply::empty())
 }

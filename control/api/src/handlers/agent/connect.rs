@@ -22,23 +22,29 @@ use crate::route::{self, Host, Mark, Right, Route};
 const SERVICE_MAX: usize = 255;
 
 pub(crate) const ROUTES: &[Route] = &[
-    route::get("/v1/agent/connect/ca/roots", "List the root certificates of the service mesh", |call| {
-        Box::pin(roots(call, Shape::Json))
-    })
+    route::get(
+        "/v1/agent/connect/ca/roots",
+        "List the root certificates of the service mesh",
+        |call| Box::pin(roots(call, Shape::Json)),
+    )
     .with(&[READ])
     .returns(schema_of::<CaRoots>())
     .marked(Mark::Unlimited)
     .on(Host::Writer),
-    route::get("/v1/agent/connect/ca/leaf/{service}", "Get a certificate and private key for a service", |call| {
-        Box::pin(leaf(call))
-    })
+    route::get(
+        "/v1/agent/connect/ca/leaf/{service}",
+        "Get a certificate and private key for a service",
+        |call| Box::pin(leaf(call)),
+    )
     .with(&[READ])
     .returns(schema_of::<LeafShown>())
     .marked(Mark::Unlimited)
     .on(Host::Writer),
-    route::post("/v1/agent/connect/authorize", "Check whether a client may connect to a service", |call| {
-        Box::pin(authorize(call))
-    })
+    route::post(
+        "/v1/agent/connect/authorize",
+        "Check whether a client may connect to a service",
+        |call| Box::pin(authorize(call)),
+    )
     .accepts(schema_of::<AuthorizeRequest>())
     .local()
     .returns(schema_of::<AuthorizeAnswer>())
@@ -55,21 +61,37 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let service = call.argument("Missing service name")?;
     if service.len() > SERVICE_MAX || service.chars().any(char::is_control) {
-        return Err(Failure::BadRequest("Invalid service name: expected up to 255 printable characters".to_owned()));
+        return Err(Failure::BadRequest(
+            "Invalid service name: expected up to 255 printable characters".to_owned(),
+        ));
     }
     call.permit(Resource::Service, service, Level::Write)?;
     // Counted as a blocked read, like every read with an index.
     let _waits = options.index.map(|_| call.api.telemetry.waiter());
     let wait = Wait::begin(call.api, options.wait).left();
-    let leaf = call.api.authority.leaf(service, options.index, wait).await?;
+    let leaf = call
+        .api
+        .authority
+        .leaf(service, options.index, wait)
+        .await?;
     // The permission may have been removed during the wait.
     call.permit(Resource::Service, service, Level::Write)?;
-    let view = call.api.cluster.query(callboard_proto::api::query::Consistency::Stale).await?;
+    let view = call
+        .api
+        .cluster
+        .query(callboard_proto::api::query::Consistency::Stale)
+        .await?;
     let mut response = json(&show(&leaf), call.pretty());
     let headers = response.headers_mut();
     headers.insert(INDEX, HeaderValue::from(leaf.index.on_wire().0));
-    headers.insert(KNOWN_LEADER, HeaderValue::from_static(if view.known_leader { "true" } else { "false" }));
-    headers.insert(LAST_CONTACT, HeaderValue::from(view.last_contact.as_millis() as u64));
+    headers.insert(
+        KNOWN_LEADER,
+        HeaderValue::from_static(if view.known_leader { "true" } else { "false" }),
+    );
+    headers.insert(
+        LAST_CONTACT,
+        HeaderValue::from(view.last_contact.as_millis() as u64),
+    );
     stamp_cache(&mut response, call);
     Ok(response)
 }
@@ -79,22 +101,36 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let asked: AuthorizeRequest = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
     if asked.target.is_empty() {
-        return Err(Failure::BadRequest("Target service must be specified".to_owned()));
+        return Err(Failure::BadRequest(
+            "Target service must be specified".to_owned(),
+        ));
     }
-    for (field, given) in [("Namespace", &asked.namespace), ("Partition", &asked.partition)] {
+    for (field, given) in [
+        ("Namespace", &asked.namespace),
+        ("Partition", &asked.partition),
+    ] {
         if !matches!(given.as_str(), "" | "default") {
-            return Err(Failure::BadRequest(format!("{field} must be \"default\"; no other is supported")));
+            return Err(Failure::BadRequest(format!(
+                "{field} must be \"default\"; no other is supported"
+            )));
         }
     }
     let caller = ServiceId::parse(&asked.client_cert_uri).ok_or_else(|| {
         let expected = "spiffe://DOMAIN/ns/default/dc/DATACENTER/svc/SERVICE";
-        Failure::BadRequest(format!("ClientCertURI not a valid Connect identifier; expected {expected}"))
+        Failure::BadRequest(format!(
+            "ClientCertURI not a valid Connect identifier; expected {expected}"
+        ))
     })?;
     call.permit(Resource::Service, &asked.target, Level::Write)?;
     let view = call.view(&options).await?;
     let default = call.api.authority.default_action();
-    let (authorized, reason) = view.registry.authorize(&caller.service, &asked.target, default);
-    let answer = AuthorizeAnswer { authorized, reason: reason.into() };
+    let (authorized, reason) = view
+        .registry
+        .authorize(&caller.service, &asked.target, default);
+    let answer = AuthorizeAnswer {
+        authorized,
+        reason: reason.into(),
+    };
     let mut response = json(&answer, call.pretty());
     stamp_cache(&mut response, call);
     Ok(response)
@@ -103,7 +139,10 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
 fn show(leaf: &Leaf) -> LeafShown {
     // The format of certificates: big-endian, without leading zeros.
     let bytes = leaf.serial.to_be_bytes();
-    let digits = bytes.iter().skip_while(|byte| **byte == 0).map(|byte| format!("{byte:02x}"));
+    let digits = bytes
+        .iter()
+        .skip_while(|byte| **byte == 0)
+        .map(|byte| format!("{byte:02x}"));
     LeafShown {
         serial_number: digits.collect::<Vec<_>>().join(":").into(),
         cert_pem: leaf.chain.clone(),

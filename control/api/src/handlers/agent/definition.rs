@@ -9,8 +9,14 @@ use tracing::warn;
 pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
     let value = parse(body)?;
     if let Some(warning) = mistaken_duration(&value) {
-        let name = value["Name"].as_str().or(value["name"].as_str()).unwrap_or_default();
-        warn!(name = format!("{name:.128}"), warning, "a registration has a duration below a millisecond");
+        let name = value["Name"]
+            .as_str()
+            .or(value["name"].as_str())
+            .unwrap_or_default();
+        warn!(
+            name = format!("{name:.128}"),
+            warning, "a registration has a duration below a millisecond"
+        );
     }
     from_value(value, Unknown::Refuse)
 }

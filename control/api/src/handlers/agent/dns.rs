@@ -1,4 +1,5 @@
-//! `/v1/agent/dns/…`: the node queries its own DNS port, which `doctor` on another host cannot reach on loopback.
+//! `/v1/agent/dns/…`: the node queries its own DNS port, which `doctor` on another host cannot
+//! reach on loopback.
 
 use std::net::SocketAddr;
 
@@ -11,12 +12,15 @@ use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::schema_of;
 use crate::route::{Mark, Right, Route, get};
 
-pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/agent/dns/{service}", "Look up a service at the DNS port of this node", |call| Box::pin(look_up(call)))
-        .returns(schema_of::<Reply>())
-        .marked(Mark::Extension)
-        .of_agent()
-        .needs(Right::Agent(Level::Read))];
+pub(crate) const ROUTES: &[Route] = &[get(
+    "/v1/agent/dns/{service}",
+    "Look up a service at the DNS port of this node",
+    |call| Box::pin(look_up(call)),
+)
+.returns(schema_of::<Reply>())
+.marked(Mark::Extension)
+.of_agent()
+.needs(Right::Agent(Level::Read))];
 
 const LABEL_LENGTH: usize = 63;
 
@@ -27,16 +31,29 @@ async fn look_up(call: &Call<'_>) -> Result<Response, Failure> {
     if service != "consul" {
         call.permit(Resource::Service, service, Level::Read)?;
     }
-    // With a dot or a leading underscore, the name could select another service than the permitted one.
-    let is_plain = service.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    // With a dot or a leading underscore, the name could select another service than the permitted
+    // one.
+    let is_plain = service
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if !is_plain || service.starts_with(['_', '-']) || service.len() > LABEL_LENGTH {
-        return Err(Failure::BadRequest(format!("Invalid service name {:?}: it is not a DNS label", clip(service))));
+        return Err(Failure::BadRequest(format!(
+            "Invalid service name {:?}: it is not a DNS label",
+            clip(service)
+        )));
     }
-    let listener = identity.settings.load()["DNSAddrs"][0].as_str().and_then(|text| text.parse::<SocketAddr>().ok());
+    let listener = identity.settings.load()["DNSAddrs"][0]
+        .as_str()
+        .and_then(|text| text.parse::<SocketAddr>().ok());
     let (Some(listener), Ok(port)) = (listener, u16::try_from(identity.dns_port)) else {
         return Err(Failure::NotFound("This node has no DNS server".to_owned()));
     };
-    let name = format!("{service}.service.{}.", identity.domain.trim_end_matches('.'));
-    let reply = ask(&listener.ip().to_string(), port, &name).await.map_err(Failure::Refused)?;
+    let name = format!(
+        "{service}.service.{}.",
+        identity.domain.trim_end_matches('.')
+    );
+    let reply = ask(&listener.ip().to_string(), port, &name)
+        .await
+        .map_err(Failure::Refused)?;
     Ok(json(&reply, call.pretty()))
 }

@@ -18,13 +18,19 @@ use crate::route::schema::*;
 use crate::route::{Route, get, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/agent/health/service/id/{id}", "Show the health of an instance", |call| ready(health_by_id(call)))
-        .with(&[SCOPE, FORMAT])
-        .returns(schema_of::<AgentServiceHealth>())
-        .of_agent(),
-    get("/v1/agent/health/service/name/{name}", "Show the health of a service's instances on a node", |call| {
-        ready(health_by_name(call))
-    })
+    get(
+        "/v1/agent/health/service/id/{id}",
+        "Show the health of an instance",
+        |call| ready(health_by_id(call)),
+    )
+    .with(&[SCOPE, FORMAT])
+    .returns(schema_of::<AgentServiceHealth>())
+    .of_agent(),
+    get(
+        "/v1/agent/health/service/name/{name}",
+        "Show the health of a service's instances on a node",
+        |call| ready(health_by_name(call)),
+    )
     .with(&[SCOPE, FORMAT])
     .returns(schema_of::<Vec<AgentServiceHealth>>())
     .of_agent(),
@@ -40,15 +46,30 @@ struct Health {
 }
 
 /// The health of one instance, including its node's checks.
-fn health(call: &Call<'_>, registry: &Registry, node: &NodeName, instance: &Instance) -> (AggregatedStatus, Health) {
+fn health(
+    call: &Call<'_>,
+    registry: &Registry,
+    node: &NodeName,
+    instance: &Instance,
+) -> (AggregatedStatus, Health) {
     let of_node = registry
         .checks_of(node, &InstanceId::none())
         .filter(|check| check.id.as_str() != callboard_proto::check::SERF_HEALTH);
-    let checks: Vec<HealthCheck> =
-        registry.checks_of(node, &instance.id).chain(of_node).map(|check| shown(call.api, check)).collect();
+    let checks: Vec<HealthCheck> = registry
+        .checks_of(node, &instance.id)
+        .chain(of_node)
+        .map(|check| shown(call.api, check))
+        .collect();
     let status = AggregatedStatus::of(checks.iter().map(|check| (check.id.as_str(), check.status)));
     let service = Shown::of(AgentService::of(instance, call.api.datacenter()));
-    (status, Health { aggregated_status: status.as_str(), service: Some(service), checks: Some(checks) })
+    (
+        status,
+        Health {
+            aggregated_status: status.as_str(),
+            service: Some(service),
+            checks: Some(checks),
+        },
+    )
 }
 
 fn health_status(status: AggregatedStatus) -> StatusCode {
@@ -68,7 +89,10 @@ fn wants_text(call: &Call<'_>) -> bool {
 fn unhealthy(mut response: Response, status: StatusCode, reason: &str) -> Response {
     *response.status_mut() = status;
     if let Ok(reason) = HeaderValue::from_str(reason) {
-        response.headers_mut().insert(HeaderName::from_static(callboard_proto::api::meta::REASON), reason);
+        response.headers_mut().insert(
+            HeaderName::from_static(callboard_proto::api::meta::REASON),
+            reason,
+        );
     }
     response
 }
@@ -78,8 +102,14 @@ fn health_by_id(call: &Call<'_>) -> Result<Response, Failure> {
     let id = call.argument("Missing serviceID")?;
     let registry = call.api.local.view();
     let access = call.access_in(&registry)?;
-    let Some(instance) = local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id) else {
-        let absent = Health { aggregated_status: "critical", service: None, checks: None };
+    let Some(instance) =
+        local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id)
+    else {
+        let absent = Health {
+            aggregated_status: "critical",
+            service: None,
+            checks: None,
+        };
         let reason = format!("ServiceId {id} not found");
         let body = if wants_text(call) {
             reply::text(StatusCode::NOT_FOUND, reason.clone())
@@ -90,8 +120,11 @@ fn health_by_id(call: &Call<'_>) -> Result<Response, Failure> {
     };
     access.permit(Resource::Service, instance.service.as_str(), Level::Read)?;
     let (status, health) = health(call, &registry, &scope.node.name, instance);
-    let body =
-        if wants_text(call) { reply::text(StatusCode::OK, status.as_str()) } else { json(&health, call.pretty()) };
+    let body = if wants_text(call) {
+        reply::text(StatusCode::OK, status.as_str())
+    } else {
+        json(&health, call.pretty())
+    };
     Ok(unhealthy(body, health_status(status), status.as_str()))
 }
 
@@ -120,6 +153,10 @@ fn health_by_name(call: &Call<'_>) -> Result<Response, Failure> {
         return Ok(unhealthy(body, StatusCode::NOT_FOUND, &reason));
     };
     let list: Vec<_> = found.into_iter().map(|(_, health)| health).collect();
-    let body = if wants_text(call) { reply::text(StatusCode::OK, worst.as_str()) } else { json(&list, call.pretty()) };
+    let body = if wants_text(call) {
+        reply::text(StatusCode::OK, worst.as_str())
+    } else {
+        json(&list, call.pretty())
+    };
     Ok(unhealthy(body, health_status(worst), worst.as_str()))
 }

@@ -7,10 +7,17 @@ use callboard_proto::{Instance, NodeName};
 use callboard_registry::Registry;
 
 /// All instances on a node except those of the control node itself.
-pub(crate) fn local<'a>(registry: &'a Registry, node: &NodeName) -> impl Iterator<Item = &'a Arc<Instance>> {
-    registry.instances_on(node).filter(|instance| instance.service.as_str() != CONSUL_SERVICE)
+pub(crate) fn local<'a>(
+    registry: &'a Registry,
+    node: &NodeName,
+) -> impl Iterator<Item = &'a Arc<Instance>> {
+    registry
+        .instances_on(node)
+        .filter(|instance| instance.service.as_str() != CONSUL_SERVICE)
 }
 
 pub(crate) fn unknown_instance(id: &str) -> String {
-    format!("Unknown service ID {id:?}. Ensure that the service ID is passed, not the service name.")
+    format!(
+        "Unknown service ID {id:?}. Ensure that the service ID is passed, not the service name."
+    )
 }

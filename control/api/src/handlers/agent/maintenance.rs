@@ -1,6 +1,7 @@
 //! Maintenance mode of a node or an instance: a critical check that an operator sets and removes.
 //!
-//! As in Consul, it is part of the registration and ends with it. Removing the check also ends a maintenance of `decisions`.
+//! As in Consul, it is part of the registration and ends with it. Removing the check also ends a
+//! maintenance of `decisions`.
 
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::check::NewCheck;
@@ -19,14 +20,18 @@ use crate::route::schema::*;
 use crate::route::{Route, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    put("/v1/agent/service/maintenance/{id}", "Enable or disable maintenance mode of an instance", |call| {
-        Box::pin(service_maintenance(call))
-    })
+    put(
+        "/v1/agent/service/maintenance/{id}",
+        "Enable or disable maintenance mode of an instance",
+        |call| Box::pin(service_maintenance(call)),
+    )
     .with(&[SCOPE, MAINTENANCE])
     .of_agent(),
-    put("/v1/agent/maintenance", "Enable or disable maintenance mode of a node", |call| {
-        Box::pin(node_maintenance(call))
-    })
+    put(
+        "/v1/agent/maintenance",
+        "Enable or disable maintenance mode of a node",
+        |call| Box::pin(node_maintenance(call)),
+    )
     .with(&[SCOPE, MAINTENANCE])
     .of_agent(),
 ];
@@ -35,9 +40,8 @@ pub(crate) const ROUTES: &[Route] = &[
 fn enable(call: &Call<'_>) -> Result<bool, Failure> {
     match call.params.filled("enable") {
         None => Err(Failure::BadRequest("Missing value for enable".to_owned())),
-        Some(text) => {
-            parse_bool(text).ok_or_else(|| Failure::BadRequest(format!("Invalid value for enable: {text:?}")))
-        }
+        Some(text) => parse_bool(text)
+            .ok_or_else(|| Failure::BadRequest(format!("Invalid value for enable: {text:?}"))),
     }
 }
 
@@ -47,7 +51,9 @@ async fn service_maintenance(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let registry = call.api.local.view();
     let access = call.access_in(&registry)?;
-    let Some(instance) = local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id) else {
+    let Some(instance) =
+        local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id)
+    else {
         return Err(Failure::NotFound(unknown_instance(id)));
     };
     access.permit(Resource::Service, instance.service.as_str(), Level::Write)?;
@@ -56,37 +62,72 @@ async fn service_maintenance(call: &Call<'_>) -> Result<Response, Failure> {
 
 async fn node_maintenance(call: &Call<'_>) -> Result<Response, Failure> {
     let enable = enable(call)?;
-    call.permit(Resource::Node, call.scope()?.node.name.as_str(), Level::Write)?;
+    call.permit(
+        Resource::Node,
+        call.scope()?.node.name.as_str(),
+        Level::Write,
+    )?;
     maintenance(call, InstanceId::none(), enable).await
 }
 
-async fn maintenance(call: &Call<'_>, instance: InstanceId, enable: bool) -> Result<Response, Failure> {
+async fn maintenance(
+    call: &Call<'_>,
+    instance: InstanceId,
+    enable: bool,
+) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let node = scope.node.name.clone();
     let command = if enable {
-        let checks = vec![NewCheck { check: maintenance_check(call, node, instance)?, status_given: true }];
+        let checks = vec![NewCheck {
+            check: maintenance_check(call, node, instance)?,
+            status_given: true,
+        }];
         let node = scope.node;
         let node_update = scope.update;
-        Command::Register(Box::new(Registration { node, node_update, instance: None, checks, checks_replace: false }))
+        Command::Register(Box::new(Registration {
+            node,
+            node_update,
+            instance: None,
+            checks,
+            checks_replace: false,
+        }))
     } else {
-        Command::DeregisterCheck { node, id: check_id(&instance)?, missing: Missing::Ignore }
+        Command::DeregisterCheck {
+            node,
+            id: check_id(&instance)?,
+            missing: Missing::Ignore,
+        }
     };
     call.write_as(scope.owner, command).await?;
     Ok(reply::empty())
 }
 
-/// The maintenance check of an instance, or of the node if the instance is none, with the request's `?reason=`.
-pub(crate) fn maintenance_check(call: &Call<'_>, node: NodeName, instance: InstanceId) -> Result<Check, Failure> {
-    let (of, name) =
-        if instance.is_none() { ("node", "Node Maintenance Mode") } else { ("service", "Service Maintenance Mode") };
-    let default =
-        format!("Maintenance mode is enabled for this {of}, but no reason was provided. This is a default message.");
+/// The maintenance check of an instance, or of the node if the instance is none, with the request's
+/// `?reason=`.
+pub(crate) fn maintenance_check(
+    call: &Call<'_>,
+    node: NodeName,
+    instance: InstanceId,
+) -> Result<Check, Failure> {
+    let (of, name) = if instance.is_none() {
+        ("node", "Node Maintenance Mode")
+    } else {
+        ("service", "Service Maintenance Mode")
+    };
+    let default = format!(
+        "Maintenance mode is enabled for this {of}, but no reason was provided. This is a default \
+         message."
+    );
     Ok(Check {
         node,
         id: check_id(&instance)?,
         name: name.into(),
         status: CheckStatus::Critical,
-        notes: valid::text("reason", call.params.filled("reason").unwrap_or(&default), TEXT_MAX)?,
+        notes: valid::text(
+            "reason",
+            call.params.filled("reason").unwrap_or(&default),
+            TEXT_MAX,
+        )?,
         output: Text::default(),
         instance,
         service: ServiceName::none(),
@@ -101,6 +142,10 @@ pub(crate) fn maintenance_check(call: &Call<'_>, node: NodeName, instance: Insta
 }
 
 fn check_id(instance: &InstanceId) -> Result<CheckId, Failure> {
-    let id = if instance.is_none() { NODE_MAINTENANCE.to_owned() } else { format!("{SERVICE_MAINTENANCE}{instance}") };
+    let id = if instance.is_none() {
+        NODE_MAINTENANCE.to_owned()
+    } else {
+        format!("{SERVICE_MAINTENANCE}{instance}")
+    };
     CheckId::parse(&id).map_err(|error| Failure::BadRequest(format!("Invalid check: {error}")))
 }

@@ -19,27 +19,45 @@ use crate::route::schema::*;
 use crate::route::{Host, Right, Route, get, put, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/agent/members", "List the members of the cluster", |call| ready(members(call)))
-        .with(&[MEMBERS, FILTER])
-        .returns(schema_of::<Vec<BTreeMap<String, Value>>>())
-        .of_agent()
-        .on(Host::Member),
-    put("/v1/agent/join/{address}", "Join the cluster of another node", |call| Box::pin(join(call)))
-        .with(&[WAN])
-        .of_agent()
-        .needs(Right::Agent(Level::Write)),
-    put("/v1/agent/leave", "Leave the cluster and stop this node", |call| Box::pin(leave(call)))
-        .of_agent()
-        .needs(Right::Agent(Level::Write)),
-    put("/v1/agent/force-leave/{node}", "Remove a failed member from the cluster", |call| Box::pin(force_leave(call)))
-        .with(&[WAN])
-        .of_agent()
-        .needs(Right::Global(Resource::Operator, Level::Write)),
+    get(
+        "/v1/agent/members",
+        "List the members of the cluster",
+        |call| ready(members(call)),
+    )
+    .with(&[MEMBERS, FILTER])
+    .returns(schema_of::<Vec<BTreeMap<String, Value>>>())
+    .of_agent()
+    .on(Host::Member),
+    put(
+        "/v1/agent/join/{address}",
+        "Join the cluster of another node",
+        |call| Box::pin(join(call)),
+    )
+    .with(&[WAN])
+    .of_agent()
+    .needs(Right::Agent(Level::Write)),
+    put(
+        "/v1/agent/leave",
+        "Leave the cluster and stop this node",
+        |call| Box::pin(leave(call)),
+    )
+    .of_agent()
+    .needs(Right::Agent(Level::Write)),
+    put(
+        "/v1/agent/force-leave/{node}",
+        "Remove a failed member from the cluster",
+        |call| Box::pin(force_leave(call)),
+    )
+    .with(&[WAN])
+    .of_agent()
+    .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 /// Whether a flag parameter is set and not false.
 fn flag(call: &Call<'_>, name: &str) -> bool {
-    call.params.get(name).is_some_and(|value| value.is_empty() || value == "1" || value == "true")
+    call.params
+        .get(name)
+        .is_some_and(|value| value.is_empty() || value == "1" || value == "true")
 }
 
 /// A member as the API shows it.
@@ -48,7 +66,11 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
         "dc": info.datacenter, "id": info.node_id, "build": format!("{VERSION}:callboard"),
         "vsn": "2", "vsn_min": "2", "vsn_max": "3", "segment": "",
     });
-    let stated = api.cluster.gossip().statement(info.raft_id).unwrap_or_default();
+    let stated = api
+        .cluster
+        .gossip()
+        .statement(info.raft_id)
+        .unwrap_or_default();
     for (name, value) in [("release", stated.release), ("cluster", stated.cluster)] {
         if !value.is_empty() {
             tags[name] = json!(value);
@@ -61,7 +83,8 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
         tags["quota_percent"] = json!(stated.quota_percent.to_string());
     }
     if let Some((from, until)) = stated.certificate {
-        (tags["cert_from"], tags["cert_until"]) = (json!(from.to_string()), json!(until.to_string()));
+        (tags["cert_from"], tags["cert_until"]) =
+            (json!(from.to_string()), json!(until.to_string()));
     }
     match info.role {
         MemberRole::Client => tags["role"] = json!("node"),
@@ -76,8 +99,24 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
                 ("ft_fs", "1".to_owned()),
                 ("ft_si", "1".to_owned()),
                 // Other members do not announce their gRPC ports.
-                ("grpc_port", if is_own { api.identity.grpc_ports.0 } else { -1 }.to_string()),
-                ("grpc_tls_port", if is_own { api.identity.grpc_ports.1 } else { -1 }.to_string()),
+                (
+                    "grpc_port",
+                    if is_own {
+                        api.identity.grpc_ports.0
+                    } else {
+                        -1
+                    }
+                    .to_string(),
+                ),
+                (
+                    "grpc_tls_port",
+                    if is_own {
+                        api.identity.grpc_ports.1
+                    } else {
+                        -1
+                    }
+                    .to_string(),
+                ),
             ];
             for (name, value) in more {
                 tags[name] = json!(value);
@@ -102,7 +141,9 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
 pub(crate) fn own(api: &Api) -> Value {
     let members = api.cluster.members();
     let info = api.cluster.local_member();
-    let status = members.get(&info.name).map_or(MemberStatus::Alive, |member| member.status);
+    let status = members
+        .get(&info.name)
+        .map_or(MemberStatus::Alive, |member| member.status);
     shown(api, info, status)
 }
 
@@ -110,13 +151,19 @@ pub(crate) fn own(api: &Api) -> Value {
 fn wan_members(api: &Api) -> Vec<(String, Value)> {
     let links = &api.links;
     let members = api.cluster.members();
-    let others = links.all().into_iter().map(|link| (link.datacenter, link.servers, link.error.is_none()));
+    let others = links
+        .all()
+        .into_iter()
+        .map(|link| (link.datacenter, link.servers, link.error.is_none()));
     let mut rows = Vec::new();
     for (datacenter, servers, is_reached) in
         std::iter::once((links.own().to_owned(), links.own_servers(), true)).chain(others)
     {
         for server in servers {
-            let own = members.get(&server.name).filter(|_| datacenter == links.own()).map(|member| &member.info);
+            let own = members
+                .get(&server.name)
+                .filter(|_| datacenter == links.own())
+                .map(|member| &member.info);
             let info = MemberInfo {
                 name: format!("{}.{datacenter}", server.name),
                 node_id: server.id,
@@ -125,10 +172,20 @@ fn wan_members(api: &Api) -> Vec<(String, Value)> {
                 rpc: own.map_or(server.address, |own| own.rpc),
                 wan_port: server.address.port(),
                 raft_id: own.map_or(0, |own| own.raft_id),
-                role: own.map_or(MemberRole::Server { bootstrap: false, expect: 0 }, |own| own.role),
+                role: own.map_or(
+                    MemberRole::Server {
+                        bootstrap: false,
+                        expect: 0,
+                    },
+                    |own| own.role,
+                ),
                 incarnation: 0,
             };
-            let status = if server.is_up && is_reached { MemberStatus::Alive } else { MemberStatus::Failed };
+            let status = if server.is_up && is_reached {
+                MemberStatus::Alive
+            } else {
+                MemberStatus::Failed
+            };
             rows.push((server.name, shown(api, &info, status)));
         }
     }
@@ -136,8 +193,15 @@ fn wan_members(api: &Api) -> Vec<(String, Value)> {
 }
 
 fn members(call: &Call<'_>) -> Result<Response, Failure> {
-    if let Some(segment) = call.params.filled("segment").filter(|segment| *segment != "_all") {
-        let text = format!("Invalid segment: {:?} - there is only the default network segment", clip(segment));
+    if let Some(segment) = call
+        .params
+        .filled("segment")
+        .filter(|segment| *segment != "_all")
+    {
+        let text = format!(
+            "Invalid segment: {:?} - there is only the default network segment",
+            clip(segment)
+        );
         return Err(Failure::BadRequest(text));
     }
     let access = call.access()?;
@@ -148,7 +212,12 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
         true => wan_members(call.api),
         false => members
             .iter()
-            .map(|member| (member.info.name.clone(), shown(call.api, &member.info, member.status)))
+            .map(|member| {
+                (
+                    member.info.name.clone(),
+                    shown(call.api, &member.info, member.status),
+                )
+            })
             .collect(),
     };
     let count = asked.len();
@@ -158,7 +227,10 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
         .map(|(_, row)| row)
         .collect();
     let left_out = seen.len() < count;
-    let members: Vec<Value> = seen.into_iter().filter(|row| filter.matches(&Document::of(row))).collect();
+    let members: Vec<Value> = seen
+        .into_iter()
+        .filter(|row| filter.matches(&Document::of(row)))
+        .collect();
     let mut response = reply::json(&members, call.pretty());
     if left_out {
         reply::mark_filtered(&mut response);
@@ -169,18 +241,25 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
 async fn join(call: &Call<'_>) -> Result<Response, Failure> {
     let address = call.argument("Missing address")?;
     if flag(call, "wan") {
-        call.api.links.join(address).await.map_err(Failure::Refused)?;
+        call.api
+            .links
+            .join(address)
+            .await
+            .map_err(Failure::Refused)?;
         let has_primary = call.api.links.status(&call.api.links.primary()).is_some();
         if has_primary && !call.api.cluster.leader_address().is_empty() {
-            call.api
-                .replication
-                .check()
-                .await
-                .map_err(|reason| Failure::Refused(format!("linked, but nothing is replicated: {reason}")))?;
+            call.api.replication.check().await.map_err(|reason| {
+                Failure::Refused(format!("linked, but nothing is replicated: {reason}"))
+            })?;
         }
         return Ok(reply::empty());
     }
-    call.api.cluster.gossip().join(address).await.map_err(|error| Failure::Refused(error.to_string()))?;
+    call.api
+        .cluster
+        .gossip()
+        .join(address)
+        .await
+        .map_err(|error| Failure::Refused(error.to_string()))?;
     Ok(reply::empty())
 }
 
@@ -195,12 +274,21 @@ async fn force_leave(call: &Call<'_>) -> Result<Response, Failure> {
     let mut name = call.argument("Missing node name")?;
     if flag(call, "wan") {
         // Names in the wide-area pool end with the datacenter.
-        if name.rsplit_once('.').is_some_and(|(node, datacenter)| call.api.links.force_leave(datacenter, node)) {
+        if name
+            .rsplit_once('.')
+            .is_some_and(|(node, datacenter)| call.api.links.force_leave(datacenter, node))
+        {
             return Ok(reply::empty());
         }
-        name = name.strip_suffix(&format!(".{}", call.api.datacenter())).unwrap_or(name);
+        name = name
+            .strip_suffix(&format!(".{}", call.api.datacenter()))
+            .unwrap_or(name);
     }
-    let result = call.api.cluster.force_leave(name, flag(call, "prune")).await;
+    let result = call
+        .api
+        .cluster
+        .force_leave(name, flag(call, "prune"))
+        .await;
     result.map_err(|error| Failure::Refused(error.to_string()))?;
     Ok(reply::empty())
 }

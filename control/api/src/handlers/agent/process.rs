@@ -35,11 +35,19 @@ const LOG: &[Parameter] = &[
         "The lowest log level to include: trace, debug, info, warn or err",
         crate::route::schema::Value::Text,
     ),
-    parameter("logjson", "Return JSON lines", crate::route::schema::Value::Flag),
+    parameter(
+        "logjson",
+        "Return JSON lines",
+        crate::route::schema::Value::Flag,
+    ),
 ];
 
-const VERSIONS: &[Member] =
-    &[("SHA", Kind::Text), ("BuildDate", Kind::Text), ("HumanVersion", Kind::Text), ("FIPS", Kind::Text)];
+const VERSIONS: &[Member] = &[
+    ("SHA", Kind::Text),
+    ("BuildDate", Kind::Text),
+    ("HumanVersion", Kind::Text),
+    ("FIPS", Kind::Text),
+];
 
 const HOST: &[Member] = &[
     ("Memory", Kind::Object),
@@ -59,40 +67,62 @@ const NUMBERS: &[Member] = &[
 ];
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/agent/version", "Show the supported Consul API version", |call| ready(version(call)))
-        .returns(Body::Object(VERSIONS))
-        .of_agent()
-        .needs(Right::Agent(Level::Read)),
-    get("/v1/agent/host", "Show memory, CPUs, disk and system of the host", |call| Box::pin(host(call)))
-        .returns(Body::Object(HOST))
-        .of_agent()
-        .needs(Right::Global(Resource::Operator, Level::Read)),
-    get("/v1/agent/metrics", "Show this node's metrics in Consul's format", |call| ready(metrics(call)))
-        .with(&[PROMETHEUS])
-        .returns(Body::Several(&[Body::Object(NUMBERS), Body::Text]))
-        .of_agent()
-        .needs(Right::Agent(Level::Read)),
-    get("/v1/agent/metrics/stream", "Stream this node's metrics, one JSON line per second", |call| {
-        ready(metrics_stream(call))
-    })
+    get(
+        "/v1/agent/version",
+        "Show the supported Consul API version",
+        |call| ready(version(call)),
+    )
+    .returns(Body::Object(VERSIONS))
+    .of_agent()
+    .needs(Right::Agent(Level::Read)),
+    get(
+        "/v1/agent/host",
+        "Show memory, CPUs, disk and system of the host",
+        |call| Box::pin(host(call)),
+    )
+    .returns(Body::Object(HOST))
+    .of_agent()
+    .needs(Right::Global(Resource::Operator, Level::Read)),
+    get(
+        "/v1/agent/metrics",
+        "Show this node's metrics in Consul's format",
+        |call| ready(metrics(call)),
+    )
+    .with(&[PROMETHEUS])
+    .returns(Body::Several(&[Body::Object(NUMBERS), Body::Text]))
+    .of_agent()
+    .needs(Right::Agent(Level::Read)),
+    get(
+        "/v1/agent/metrics/stream",
+        "Stream this node's metrics, one JSON line per second",
+        |call| ready(metrics_stream(call)),
+    )
     .returns(Body::Text)
     .of_agent()
     .needs(Right::Agent(Level::Read)),
-    get("/v1/agent/monitor", "Stream the log of this node", |call| ready(monitor(call)))
-        .with(&[LOG])
-        .returns(Body::Text)
-        .of_agent()
-        .needs(Right::Agent(Level::Read)),
-    put("/v1/agent/certificate", "Renew this node's certificate with one for the same key", |call| {
-        Box::pin(renew(call))
+    get("/v1/agent/monitor", "Stream the log of this node", |call| {
+        ready(monitor(call))
     })
+    .with(&[LOG])
+    .returns(Body::Text)
+    .of_agent()
+    .needs(Right::Agent(Level::Read)),
+    put(
+        "/v1/agent/certificate",
+        "Renew this node's certificate with one for the same key",
+        |call| Box::pin(renew(call)),
+    )
     .accepts(Body::Bytes)
     .marked(Mark::Extension)
     .of_agent()
     .needs(Right::Agent(Level::Write)),
-    put("/v1/agent/reload", "Reload the configuration files", |call| Box::pin(reload(call)))
-        .of_agent()
-        .needs(Right::Agent(Level::Write)),
+    put(
+        "/v1/agent/reload",
+        "Reload the configuration files",
+        |call| Box::pin(reload(call)),
+    )
+    .of_agent()
+    .needs(Right::Agent(Level::Write)),
 ];
 
 fn version(call: &Call<'_>) -> Result<Response, Failure> {
@@ -111,17 +141,25 @@ fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     let telemetry = &call.api.telemetry;
     let cluster = &call.api.cluster;
     if call.params.get("format") != Some("prometheus") {
-        return Ok(reply::json(&telemetry.consul(cluster, SystemTime::now()), call.pretty()));
+        return Ok(reply::json(
+            &telemetry.consul(cluster, SystemTime::now()),
+            call.pretty(),
+        ));
     }
     let Some(text) = telemetry.consul_prometheus(cluster) else {
         let mut response = reply::empty();
         let reason = "Prometheus is not enabled since its retention time is not positive";
         let name = HeaderName::from_static(callboard_proto::api::meta::REASON);
-        response.headers_mut().insert(name, HeaderValue::from_static(reason));
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(reason));
         return Ok(response);
     };
     let mut response = reply::text(StatusCode::OK, text);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    response.headers_mut().insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"),
+    );
     Ok(response)
 }
 
@@ -142,7 +180,9 @@ fn metrics_stream(call: &Call<'_>) -> Result<Response, Failure> {
             let mut line = telemetry.consul(&cluster, SystemTime::now()).to_string();
             line.push('\n');
             // A slow reader misses intermediate values.
-            if let Err(tokio::sync::mpsc::error::TrySendError::Closed(_)) = send.try_send(Bytes::from(line)) {
+            if let Err(tokio::sync::mpsc::error::TrySendError::Closed(_)) =
+                send.try_send(Bytes::from(line))
+            {
                 return;
             }
         }
@@ -170,7 +210,9 @@ fn monitor(call: &Call<'_>) -> Result<Response, Failure> {
     })?;
     let as_json = call.params.has("logjson");
     let Some(mut listener) = call.api.monitor.subscribe(level) else {
-        return Err(Failure::Refused(format!("at most {SUBSCRIBERS_MAX} clients can stream the log at a time")));
+        return Err(Failure::Refused(format!(
+            "at most {SUBSCRIBERS_MAX} clients can stream the log at a time"
+        )));
     };
     let (send, payload) = ResponseBody::pieces();
     let stop = call.api.stop.clone();
@@ -199,12 +241,18 @@ fn monitor(call: &Call<'_>) -> Result<Response, Failure> {
 fn lost_lines(count: u64, as_json: bool) -> String {
     let text = format!("{count} lines were dropped because the client was too slow");
     let line: Value = json!({"@level": "warn", "@message": text, "@module": "monitor"});
-    if as_json { line.to_string() } else { format!("[WARN] monitor: {text}") }
+    if as_json {
+        line.to_string()
+    } else {
+        format!("[WARN] monitor: {text}")
+    }
 }
 
 fn streamed(payload: ResponseBody, kind: &'static str) -> Response {
     let mut response = Response::new(payload);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
@@ -213,7 +261,9 @@ async fn renew(call: &mut Call<'_>) -> Result<Response, Failure> {
     let pem = call.body(CERTIFICATE_MAX).await?;
     match tokio::task::spawn_blocking(move || callboard_cluster::tls::renew(&all, &pem)).await {
         Ok(Ok(())) => Ok(reply::empty()),
-        Ok(Err(reason)) => Err(Failure::BadRequest(format!("The certificate is refused: {reason}"))),
+        Ok(Err(reason)) => Err(Failure::BadRequest(format!(
+            "The certificate is refused: {reason}"
+        ))),
         Err(error) => Err(Failure::Refused(error.to_string())),
     }
 }

@@ -19,13 +19,16 @@ use crate::route::{Right, Route, get, ready};
 /// The versions of Envoy that this node's resources are tested with.
 const ENVOY_VERSIONS: [&str; 1] = ["1.40.0"];
 
-pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/agent/self", "Show the settings, statistics and cluster membership of this node", |call| {
-        ready(agent_self(call))
-    })
-    .returns(schema_of::<BTreeMap<String, BTreeMap<String, serde_json::Value>>>())
-    .of_agent()
-    .needs(Right::Agent(Level::Read))];
+pub(crate) const ROUTES: &[Route] = &[get(
+    "/v1/agent/self",
+    "Show the settings, statistics and cluster membership of this node",
+    |call| ready(agent_self(call)),
+)
+.returns(schema_of::<
+    BTreeMap<String, BTreeMap<String, serde_json::Value>>,
+>())
+.of_agent()
+.needs(Right::Agent(Level::Read))];
 
 fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
     let api = call.api;
@@ -34,12 +37,18 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
     let registry = api.cluster.registry();
     let status = api.cluster.status();
     let members = api.cluster.members();
-    let checks: Vec<_> =
-        registry.checks_on(&identity.node_name).filter(|check| check.owner == CheckOwner::Agent).collect();
+    let checks: Vec<_> = registry
+        .checks_on(&identity.node_name)
+        .filter(|check| check.owner == CheckOwner::Agent)
+        .collect();
     let beaten = checks.iter().filter(|check| &*check.kind == "ttl").count();
     let services = local(&registry, &identity.node_name).count();
-    let meta: serde_json::Map<String, Value> =
-        identity.node().meta.iter().map(|(key, value)| (key.to_string(), json!(value))).collect();
+    let meta: serde_json::Map<String, Value> = identity
+        .node()
+        .meta
+        .iter()
+        .map(|(key, value)| (key.to_string(), json!(value)))
+        .collect();
     let mut debug = json!({
         "Datacenter": identity.datacenter, "NodeName": identity.node_name, "BindAddr": identity.bind.to_string(),
         "AdvertiseAddrLAN": identity.advertise.to_string(), "HTTPPort": identity.http_port, "HTTPSPort": -1,
@@ -48,7 +57,9 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
         "DNSDomain": identity.domain,
         "SerfAdvertiseAddrLAN": format!("tcp://{}", SocketAddr::new(identity.advertise, identity.serf_port)),
     });
-    if let (Value::Object(debug), Value::Object(settings)) = (&mut debug, &**identity.settings.load()) {
+    if let (Value::Object(debug), Value::Object(settings)) =
+        (&mut debug, &**identity.settings.load())
+    {
         debug.extend(settings.clone());
     }
     // `consul debug` needs the key, and asks for profiles of the Go runtime if it is true.

@@ -29,22 +29,38 @@ use crate::route::schema::*;
 use crate::route::{Right, Route, get, put, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/agent/services", "List the instances on a node", |call| ready(services(call)))
-        .with(&[SCOPE, FILTER])
-        .returns(schema_of::<BTreeMap<Text, AgentService>>())
-        .of_agent(),
-    get("/v1/agent/service/{id}", "Read an instance; ?hash= waits for a change", |call| Box::pin(service(call)))
-        .with(&[SCOPE, HASH])
-        .returns(schema_of::<AgentService>())
-        .of_agent(),
-    put("/v1/agent/service/register", "Register an instance on a node", |call| Box::pin(register(call)))
-        .with(&[SCOPE, REPLACE])
-        .accepts(schema_of::<ServiceRequest>())
-        .of_agent()
-        .needs(Right::Writing(&[Resource::Service])),
-    put("/v1/agent/service/deregister/{id}", "Deregister an instance from a node", |call| Box::pin(deregister(call)))
-        .with(&[SCOPE])
-        .of_agent(),
+    get(
+        "/v1/agent/services",
+        "List the instances on a node",
+        |call| ready(services(call)),
+    )
+    .with(&[SCOPE, FILTER])
+    .returns(schema_of::<BTreeMap<Text, AgentService>>())
+    .of_agent(),
+    get(
+        "/v1/agent/service/{id}",
+        "Read an instance; ?hash= waits for a change",
+        |call| Box::pin(service(call)),
+    )
+    .with(&[SCOPE, HASH])
+    .returns(schema_of::<AgentService>())
+    .of_agent(),
+    put(
+        "/v1/agent/service/register",
+        "Register an instance on a node",
+        |call| Box::pin(register(call)),
+    )
+    .with(&[SCOPE, REPLACE])
+    .accepts(schema_of::<ServiceRequest>())
+    .of_agent()
+    .needs(Right::Writing(&[Resource::Service])),
+    put(
+        "/v1/agent/service/deregister/{id}",
+        "Deregister an instance from a node",
+        |call| Box::pin(deregister(call)),
+    )
+    .with(&[SCOPE])
+    .of_agent(),
 ];
 
 /// An instance with its locality, which is stored as metadata.
@@ -68,8 +84,10 @@ impl Shown {
         let place = |key: &str| service.meta.get(key).cloned();
         let region = place("region");
         let zone = place("zone");
-        let locality = (region.is_some() || zone.is_some())
-            .then(|| Locality { region: region.unwrap_or_default(), zone: zone.unwrap_or_default() });
+        let locality = (region.is_some() || zone.is_some()).then(|| Locality {
+            region: region.unwrap_or_default(),
+            zone: zone.unwrap_or_default(),
+        });
         Self { service, locality }
     }
 }
@@ -82,7 +100,12 @@ fn services(call: &Call<'_>) -> Result<Response, Failure> {
     let access = call.access_in(&registry)?;
     let services: BTreeMap<&InstanceId, Shown> = local(&registry, &scope.node.name)
         .filter(|instance| access.allows(Resource::Service, instance.service.as_str(), Level::Read))
-        .map(|instance| (&instance.id, AgentService::of(instance, call.api.datacenter())))
+        .map(|instance| {
+            (
+                &instance.id,
+                AgentService::of(instance, call.api.datacenter()),
+            )
+        })
         .filter(|(_, service)| filter.matches(service))
         .map(|(id, service)| (id, Shown::of(service)))
         .collect();
@@ -95,7 +118,9 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
     let id = call.argument("Missing service ID")?;
     let wait = match call.params.filled("wait") {
         None => None,
-        Some(text) => GoDuration::parse(text).map_err(|_| callboard_proto::api::query::QueryError::Wait)?.positive(),
+        Some(text) => GoDuration::parse(text)
+            .map_err(|_| callboard_proto::api::query::QueryError::Wait)?
+            .positive(),
     };
     let seen = call.params.filled("hash");
     let mut subscription = call.api.cluster.hub().subscribe(&[Topic::Services]);
@@ -103,13 +128,19 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
     loop {
         let registry = call.api.local.view();
         let access = call.access_in(&registry)?;
-        let Some(instance) = local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id) else {
+        let Some(instance) =
+            local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id)
+        else {
             return Err(Failure::NotFound(format!("unknown service ID: {id}")));
         };
         access.permit(Resource::Service, instance.service.as_str(), Level::Read)?;
-        // The SDK compares this with its definition, and would register again whenever it saw an operator's weights.
+        // The SDK compares this with its definition, and would register again whenever it saw an
+        // operator's weights.
         let is_of_sdk = instance.meta.get(STARTED_META).is_some();
-        let instance = registry.registration(&scope.node.name, &instance.id).filter(|_| is_of_sdk).unwrap_or(instance);
+        let instance = registry
+            .registration(&scope.node.name, &instance.id)
+            .filter(|_| is_of_sdk)
+            .unwrap_or(instance);
         let mut service = AgentService::of(instance, call.api.datacenter());
         let hash = content_hash(&service);
         if seen == Some(&hash) && wait.until(subscription.changed()).await {
@@ -156,9 +187,17 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     call.permit_own_registration(&mut registration)?;
     if let Some(instance) = &registration.instance {
-        debug!(node = node.as_str(), instance = instance.id.as_str(), "registering an instance");
+        debug!(
+            node = node.as_str(),
+            instance = instance.id.as_str(),
+            "registering an instance"
+        );
     }
-    if call.write_as(owner, Command::Register(Box::new(registration))).await? == Written::Registry {
+    if call
+        .write_as(owner, Command::Register(Box::new(registration)))
+        .await?
+        == Written::Registry
+    {
         call.api.checks.registered(&node, beaten).await;
     }
     if let Some(along) = along {
@@ -170,16 +209,34 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let id = instance_id(call.rest)?;
-    let prune = if scope.owner == Owner::Elsewhere { Prune::EmptyNode } else { Prune::Keep };
+    let prune = if scope.owner == Owner::Elsewhere {
+        Prune::EmptyNode
+    } else {
+        Prune::Keep
+    };
     let node = scope.node.name;
     let owner = scope.owner;
     call.permit_instance(&node, &id)?;
     let along = sidecar::of(&call.api.local.view(), &node, &id);
-    let command = Command::DeregisterInstance { node: node.clone(), id, prune, missing: Missing::Refuse };
+    let command = Command::DeregisterInstance {
+        node: node.clone(),
+        id,
+        prune,
+        missing: Missing::Refuse,
+    };
     call.write_as(owner, command).await?;
     if let Some(along) = along {
         let missing = Missing::Ignore;
-        call.write_as(owner, Command::DeregisterInstance { node, id: along, prune, missing }).await?;
+        call.write_as(
+            owner,
+            Command::DeregisterInstance {
+                node,
+                id: along,
+                prune,
+                missing,
+            },
+        )
+        .await?;
     }
     Ok(reply::empty())
 }

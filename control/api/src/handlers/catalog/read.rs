@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::catalog::{CatalogNode, CatalogNodeServices, CatalogService, NodeService, NodeShown};
+use callboard_proto::api::catalog::{
+    CatalogNode, CatalogNodeServices, CatalogService, NodeService, NodeShown,
+};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::text::Text;
 use callboard_proto::{Node, ServiceName};
@@ -14,47 +16,63 @@ use callboard_registry::Topic;
 use crate::query::{Answer, Query};
 use crate::read::central_config::CentralConfig;
 use crate::read::headers::stamp_cache;
-use crate::read::row_filter::{ServiceSelection, can_read_node, filter, has_meta, node_name, sort_near};
+use crate::read::row_filter::{
+    ServiceSelection, can_read_node, filter, has_meta, node_name, sort_near,
+};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::route::schema::*;
 use crate::route::{Host, Mark, Route, get, query, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/catalog/datacenters", "List datacenters", |call| ready(datacenters(call)))
-        .local()
-        .returns(schema_of::<Vec<Text>>())
-        .on(Host::Server),
+    get("/v1/catalog/datacenters", "List datacenters", |call| {
+        ready(datacenters(call))
+    })
+    .local()
+    .returns(schema_of::<Vec<Text>>())
+    .on(Host::Server),
     query("/v1/catalog/nodes", "List nodes", nodes)
         .with(&[READ, FILTER, NODES])
         .returns(schema_of::<Vec<NodeShown>>())
         .marked(Mark::Addresses),
-    query("/v1/catalog/services", "List service names with their tags", services)
-        .with(&[READ, FILTER, NODES])
-        .returns(schema_of::<BTreeMap<Text, Vec<Text>>>()),
-    query("/v1/catalog/service/{service}", "List the instances of a service", |call, options| {
-        service(call, options, false)
-    })
+    query(
+        "/v1/catalog/services",
+        "List service names with their tags",
+        services,
+    )
+    .with(&[READ, FILTER, NODES])
+    .returns(schema_of::<BTreeMap<Text, Vec<Text>>>()),
+    query(
+        "/v1/catalog/service/{service}",
+        "List the instances of a service",
+        |call, options| service(call, options, false),
+    )
     .marked(Mark::Copied)
     .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
     .returns(schema_of::<Vec<CatalogService>>())
     .marked(Mark::Addresses),
-    query("/v1/catalog/connect/{service}", "List the mesh proxies of a service", |call, options| {
-        service(call, options, true)
-    })
+    query(
+        "/v1/catalog/connect/{service}",
+        "List the mesh proxies of a service",
+        |call, options| service(call, options, true),
+    )
     .marked(Mark::Copied)
     .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
     .returns(schema_of::<Vec<CatalogService>>())
     .marked(Mark::Addresses),
-    query("/v1/catalog/node/{node}", "Read a node with its instances, by id", |call, options| {
-        node(call, &options, false)
-    })
+    query(
+        "/v1/catalog/node/{node}",
+        "Read a node with its instances, by id",
+        |call, options| node(call, &options, false),
+    )
     .with(&[READ, FILTER])
     .returns(schema_of::<Option<CatalogNode>>())
     .marked(Mark::Addresses),
-    query("/v1/catalog/node-services/{node}", "Read a node with a list of its instances", |call, options| {
-        node(call, &options, true)
-    })
+    query(
+        "/v1/catalog/node-services/{node}",
+        "Read a node with a list of its instances",
+        |call, options| node(call, &options, true),
+    )
     .with(&[READ, FILTER, CENTRAL])
     .returns(schema_of::<CatalogNodeServices>())
     .marked(Mark::Addresses),
@@ -62,7 +80,9 @@ pub(crate) const ROUTES: &[Route] = &[
 
 fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
     let others = call.api.links.all().into_iter().map(|link| link.datacenter);
-    let names: Vec<String> = std::iter::once(call.api.datacenter().to_string()).chain(others).collect();
+    let names: Vec<String> = std::iter::once(call.api.datacenter().to_string())
+        .chain(others)
+        .collect();
     let mut response = json(&names, call.pretty());
     if call.params.has("cached") {
         stamp_cache(&mut response, call);
@@ -76,42 +96,62 @@ fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let meta = options.node_meta.clone();
     let show = move |access: &Access, node: &Arc<Node>| {
         let is_selected = can_read_node(access, node) && has_meta(node, &meta);
-        is_selected.then(|| NodeShown::of(node, &datacenter)).filter(|node| filter.matches(node))
+        is_selected
+            .then(|| NodeShown::of(node, &datacenter))
+            .filter(|node| filter.matches(node))
     };
     let show_row = show.clone();
     // The order by distance can change without the rows.
     let has_rows = options.near.is_none();
     let query = Query::json(vec![Topic::Nodes], move |registry, access| {
-        let mut nodes: Vec<NodeShown> = registry.nodes().filter_map(|node| show(access, node)).collect();
+        let mut nodes: Vec<NodeShown> = registry
+            .nodes()
+            .filter_map(|node| show(access, node))
+            .collect();
         sort_near(registry, &options, &mut nodes, |node| &node.node);
         nodes
     });
-    Ok(query.shared().with_rows(move |registry, access, since, see| {
-        if !has_rows || since.is_some() {
-            return false;
-        }
-        for node in registry.nodes() {
-            see(&[node.name.as_str()], node.modified.0, &|| Some(encode(&show_row(access, node)?, false)));
-        }
-        true
-    }))
+    Ok(query
+        .shared()
+        .with_rows(move |registry, access, since, see| {
+            if !has_rows || since.is_some() {
+                return false;
+            }
+            for node in registry.nodes() {
+                see(&[node.name.as_str()], node.modified.0, &|| {
+                    Some(encode(&show_row(access, node)?, false))
+                });
+            }
+            true
+        }))
 }
 
 fn services(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let filter = filter(&options)?;
     let datacenter = call.api.datacenter().clone();
-    let needs_nodes = !options.node_meta.is_empty() || options.filter.is_some() || options.peer.is_some();
-    let topics = if needs_nodes { vec![Topic::Services, Topic::Nodes] } else { vec![Topic::Services] };
+    let needs_nodes =
+        !options.node_meta.is_empty() || options.filter.is_some() || options.peer.is_some();
+    let topics = if needs_nodes {
+        vec![Topic::Services, Topic::Nodes]
+    } else {
+        vec![Topic::Services]
+    };
     let query = Query::new(topics, move |registry, access, pretty| {
         let mut services: BTreeMap<&ServiceName, BTreeSet<&Text>> = BTreeMap::new();
-        for row in registry.services().filter(|row| access.allows(Resource::Service, row.name.as_str(), Level::Read)) {
+        for row in registry
+            .services()
+            .filter(|row| access.allows(Resource::Service, row.name.as_str(), Level::Read))
+        {
             for (node, instance) in registry.members(row) {
                 let is_shown = !needs_nodes
                     || (can_read_node(access, node)
                         && has_meta(node, &options.node_meta)
                         && filter.matches(&CatalogService::of(node, instance, &datacenter)));
                 if is_shown {
-                    services.entry(&row.name).or_default().extend(instance.tags.iter());
+                    services
+                        .entry(&row.name)
+                        .or_default()
+                        .extend(instance.tags.iter());
                 }
             }
         }
@@ -130,38 +170,63 @@ fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query
             merger.merge(&instance.kind, &mut shown.service_proxy);
             shown
         });
-        let mut services: Vec<CatalogService> = shown.filter(|service| filter.matches(service)).collect();
-        sort_near(registry, &selection.options, &mut services, |service| &service.node);
+        let mut services: Vec<CatalogService> =
+            shown.filter(|service| filter.matches(service)).collect();
+        sort_near(registry, &selection.options, &mut services, |service| {
+            &service.node
+        });
         services
     }))
 }
 
-/// A node by its name or id, with its instances as a map or as a list. Only the list supports merged settings.
+/// A node by its name or id, with its instances as a map or as a list. Only the list supports
+/// merged settings.
 fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, Failure> {
     let name = node_name(call.argument("Missing node name")?)?;
-    let central = if as_list { CentralConfig::of(call) } else { CentralConfig::Apart };
+    let central = if as_list {
+        CentralConfig::of(call)
+    } else {
+        CentralConfig::Apart
+    };
     let filter = filter(options)?;
     let datacenter = call.api.datacenter().clone();
     let is_local = options.peer.is_none();
-    Ok(Query::new(central.topics(vec![Topic::Nodes, Topic::Services]), move |registry, access, pretty| {
-        let node = registry.node(&name).or_else(|| registry.node_by_id(name.as_str()));
-        let node = node.filter(|node| is_local && can_read_node(access, node));
-        let mut merger = central.merger(registry);
-        let instances = node.into_iter().flat_map(|node| registry.instances_on(&node.name));
-        let services = instances
-            .filter(|instance| access.allows(Resource::Service, instance.service.as_str(), Level::Read))
-            .map(|instance| {
-                let mut shown = NodeService::of(instance);
-                merger.merge(&instance.kind, &mut shown.proxy);
-                shown
+    Ok(Query::new(
+        central.topics(vec![Topic::Nodes, Topic::Services]),
+        move |registry, access, pretty| {
+            let node = registry
+                .node(&name)
+                .or_else(|| registry.node_by_id(name.as_str()));
+            let node = node.filter(|node| is_local && can_read_node(access, node));
+            let mut merger = central.merger(registry);
+            let instances = node
+                .into_iter()
+                .flat_map(|node| registry.instances_on(&node.name));
+            let services = instances
+                .filter(|instance| {
+                    access.allows(Resource::Service, instance.service.as_str(), Level::Read)
+                })
+                .map(|instance| {
+                    let mut shown = NodeService::of(instance);
+                    merger.merge(&instance.kind, &mut shown.proxy);
+                    shown
+                })
+                .filter(|service| filter.matches(service));
+            let node = node.map(|node| NodeShown::of(node, &datacenter));
+            Answer::Json(if as_list {
+                encode(
+                    &CatalogNodeServices {
+                        node,
+                        services: services.collect(),
+                    },
+                    pretty,
+                )
+            } else {
+                let services = services
+                    .map(|service| (service.id.clone(), service))
+                    .collect();
+                encode(&node.map(|node| CatalogNode { node, services }), pretty)
             })
-            .filter(|service| filter.matches(service));
-        let node = node.map(|node| NodeShown::of(node, &datacenter));
-        Answer::Json(if as_list {
-            encode(&CatalogNodeServices { node, services: services.collect() }, pretty)
-        } else {
-            let services = services.map(|service| (service.id.clone(), service)).collect();
-            encode(&node.map(|node| CatalogNode { node, services }), pretty)
-        })
-    }))
+        },
+    ))
 }

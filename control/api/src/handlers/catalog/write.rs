@@ -2,7 +2,9 @@
 
 use callboard_proto::acl::Resource;
 use callboard_proto::api::agent::ServiceRequest;
-use callboard_proto::api::catalog::{CatalogCheckRequest, CatalogServiceRequest, DeregisterRequest, RegisterRequest};
+use callboard_proto::api::catalog::{
+    CatalogCheckRequest, CatalogServiceRequest, DeregisterRequest, RegisterRequest,
+};
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::limits::{ADDRESS_MAX, ADDRESSES_MAX, META_KEY_MAX, TEXT_MAX};
@@ -11,7 +13,9 @@ use callboard_proto::api::valid::{InvalidRequest, text, validate_meta};
 use callboard_proto::check::CheckOwner;
 use callboard_proto::name::NAME_MAX;
 use callboard_proto::text::{Meta, Text};
-use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{
+    Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName,
+};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 
 use crate::request::call::{BODY_MAX, Call};
@@ -20,16 +24,24 @@ use crate::route::schema::*;
 use crate::route::{Bridged, Right, Route, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    put("/v1/catalog/register", "Register a node, an instance and checks in one step", |call| Box::pin(register(call)))
-        .bridged(Bridged::ByNode)
-        .accepts(schema_of::<RegisterRequest>())
-        .returns(schema_of::<bool>())
-        .needs(Right::Writing(&[Resource::Node, Resource::Service])),
-    put("/v1/catalog/deregister", "Deregister a node, an instance or a check", |call| Box::pin(deregister(call)))
-        .bridged(Bridged::ByNode)
-        .accepts(schema_of::<DeregisterRequest>())
-        .returns(schema_of::<bool>())
-        .needs(Right::Writing(&[Resource::Node, Resource::Service])),
+    put(
+        "/v1/catalog/register",
+        "Register a node, an instance and checks in one step",
+        |call| Box::pin(register(call)),
+    )
+    .bridged(Bridged::ByNode)
+    .accepts(schema_of::<RegisterRequest>())
+    .returns(schema_of::<bool>())
+    .needs(Right::Writing(&[Resource::Node, Resource::Service])),
+    put(
+        "/v1/catalog/deregister",
+        "Deregister a node, an instance or a check",
+        |call| Box::pin(deregister(call)),
+    )
+    .bridged(Bridged::ByNode)
+    .accepts(schema_of::<DeregisterRequest>())
+    .returns(schema_of::<bool>())
+    .needs(Right::Writing(&[Resource::Node, Resource::Service])),
 ];
 
 fn refused(message: impl Into<String>) -> Failure {
@@ -39,16 +51,29 @@ fn refused(message: impl Into<String>) -> Failure {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let request: RegisterRequest = call.decode(&body)?;
-    note_nested(call, &request.service, request.checks.iter().chain(&request.check));
+    note_nested(
+        call,
+        &request.service,
+        request.checks.iter().chain(&request.check),
+    );
     call.stay_in(&request.datacenter)?;
     let mut registration = registration(request)?;
     // A node that does not exist is created all the same, which needs the permission to write it.
-    let is_new = || call.api.cluster.registry().node(&registration.node.name).is_none();
+    let is_new = || {
+        call.api
+            .cluster
+            .registry()
+            .node(&registration.node.name)
+            .is_none()
+    };
     if registration.node_update == NodeUpdate::Skip && is_new() {
         registration.node_update = NodeUpdate::Put;
     }
     call.permit_own_registration(&mut registration)?;
-    call.api.cluster.propose(Command::Register(Box::new(registration))).await?;
+    call.api
+        .cluster
+        .propose(Command::Register(Box::new(registration)))
+        .await?;
     Ok(json(&true, call.pretty()))
 }
 
@@ -79,7 +104,8 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
             request.id.chars().take(64).collect::<String>()
         )));
     }
-    let name = NodeName::parse(&request.node).map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
+    let name = NodeName::parse(&request.node)
+        .map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
     let node = Node {
         id: text("ID", &request.id, 64)?,
         address: text("Address", &request.address, ADDRESS_MAX)?,
@@ -92,10 +118,13 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
     let instance = match request.service {
         None => None,
         Some(service) if service.service.is_empty() && service.id.is_empty() => None,
-        Some(service) if service.service.is_empty() => return Err(refused("Must provide service name with ID")),
+        Some(service) if service.service.is_empty() => {
+            return Err(refused("Must provide service name with ID"));
+        }
         Some(service) => Some(service_request(service).instance()?),
     };
-    let checks: Vec<CatalogCheckRequest> = request.checks.into_iter().chain(request.check).collect();
+    let checks: Vec<CatalogCheckRequest> =
+        request.checks.into_iter().chain(request.check).collect();
     if checks.len() > callboard_proto::api::agent::CHECKS_MAX {
         return Err(Failure::BadRequest(format!(
             "Invalid Checks: {} given; at most {} are accepted",
@@ -103,14 +132,29 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
             callboard_proto::api::agent::CHECKS_MAX
         )));
     }
-    let checks = checks.into_iter().map(|check| new_check(check, &name)).collect::<Result<_, _>>()?;
-    let node_update = if request.skip_node_update { NodeUpdate::Skip } else { NodeUpdate::Put };
-    Ok(Registration { node, node_update, instance, checks, checks_replace: false })
+    let checks = checks
+        .into_iter()
+        .map(|check| new_check(check, &name))
+        .collect::<Result<_, _>>()?;
+    let node_update = if request.skip_node_update {
+        NodeUpdate::Skip
+    } else {
+        NodeUpdate::Put
+    };
+    Ok(Registration {
+        node,
+        node_update,
+        instance,
+        checks,
+        checks_replace: false,
+    })
 }
 
 fn addresses(request: &RegisterRequest) -> Result<Meta, Failure> {
     if request.tagged_addresses.len() > ADDRESSES_MAX {
-        return Err(Failure::BadRequest(format!("Invalid TaggedAddresses: at most {ADDRESSES_MAX} are accepted")));
+        return Err(Failure::BadRequest(format!(
+            "Invalid TaggedAddresses: at most {ADDRESSES_MAX} are accepted"
+        )));
     }
     let pairs = request.tagged_addresses.iter().map(|(name, address)| {
         Ok::<_, InvalidRequest>((
@@ -137,7 +181,9 @@ pub(crate) fn service_request(service: CatalogServiceRequest) -> ServiceRequest 
         port: service.port,
         socket_path: service.socket_path,
         // Consul's Go client sends zeros for weights that the caller did not set.
-        weights: service.weights.filter(|weights| (weights.passing, weights.warning) != (0, 0)),
+        weights: service
+            .weights
+            .filter(|weights| (weights.passing, weights.warning) != (0, 0)),
         enable_tag_override: service.enable_tag_override,
         kind: service.kind,
         proxy: service.proxy,
@@ -146,22 +192,41 @@ pub(crate) fn service_request(service: CatalogServiceRequest) -> ServiceRequest 
     }
 }
 
-pub(crate) fn new_check(request: CatalogCheckRequest, node: &NodeName) -> Result<NewCheck, Failure> {
+pub(crate) fn new_check(
+    request: CatalogCheckRequest,
+    node: &NodeName,
+) -> Result<NewCheck, Failure> {
     if !request.node.is_empty() && !request.node.eq_ignore_ascii_case(node.as_str()) {
-        return Err(refused(format!("check node {:?} does not match node {:?}", request.node, node.as_str())));
+        return Err(refused(format!(
+            "check node {:?} does not match node {:?}",
+            request.node,
+            node.as_str()
+        )));
     }
-    let id = if request.id.is_empty() { &request.name } else { &request.id };
-    let id = CheckId::parse(id).map_err(|error| InvalidRequest(format!("Invalid CheckID: {error}")))?;
+    let id = if request.id.is_empty() {
+        &request.name
+    } else {
+        &request.id
+    };
+    let id =
+        CheckId::parse(id).map_err(|error| InvalidRequest(format!("Invalid CheckID: {error}")))?;
     let status = match request.status.as_str() {
         "" => CheckStatus::Critical,
-        text => text.parse().map_err(|error| InvalidRequest(format!("Invalid check Status: {error}")))?,
+        text => text
+            .parse()
+            .map_err(|error| InvalidRequest(format!("Invalid check Status: {error}")))?,
     };
     let instance = match request.service_id.as_str() {
         "" => InstanceId::none(),
-        text => InstanceId::parse(text).map_err(|error| InvalidRequest(format!("Invalid ServiceID: {error}")))?,
+        text => InstanceId::parse(text)
+            .map_err(|error| InvalidRequest(format!("Invalid ServiceID: {error}")))?,
     };
     let (definition, stated_kind, shown_definition) = definition(request.definition)?;
-    let kind = if request.kind.is_empty() { stated_kind } else { &request.kind };
+    let kind = if request.kind.is_empty() {
+        stated_kind
+    } else {
+        &request.kind
+    };
     Ok(NewCheck {
         status_given: true,
         check: Check {
@@ -185,9 +250,14 @@ pub(crate) fn new_check(request: CatalogCheckRequest, node: &NodeName) -> Result
 }
 
 /// The parsed definition, the kind of check, and the original text.
-type Definition = (Option<Box<callboard_proto::CheckDefinition>>, &'static str, Text);
+type Definition = (
+    Option<Box<callboard_proto::CheckDefinition>>,
+    &'static str,
+    Text,
+);
 
-/// Parses a check definition. With a probe, the control nodes run the check; without one, the definition is only shown.
+/// Parses a check definition. With a probe, the control nodes run the check; without one, the
+/// definition is only shown.
 fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
     let Some(serde_json::Value::Object(mut shown)) = value.filter(|value| !value.is_null()) else {
         return Ok((None, "", Text::default()));
@@ -195,7 +265,10 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
     let body = serde_json::Value::Object(shown.clone()).to_string();
     // Some clients send each duration twice: as text, and in nanoseconds under another name.
     shown.retain(|name, _| !name.ends_with("Duration"));
-    let request: CheckRequest = from_slice(serde_json::Value::Object(shown).to_string().as_bytes(), Unknown::Ignore)?;
+    let request: CheckRequest = from_slice(
+        serde_json::Value::Object(shown).to_string().as_bytes(),
+        Unknown::Ignore,
+    )?;
     let probes = [
         ("http", &request.http),
         ("tcp", &request.tcp),
@@ -203,8 +276,12 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
         ("grpc", &request.grpc),
         ("h2ping", &request.h2ping),
     ];
-    let kind = probes.iter().find(|(_, address)| !address.is_empty()).map_or("", |(kind, _)| kind);
-    // Consul stores a URL without a scheme, too, for monitors outside the cluster. The control nodes cannot run it.
+    let kind = probes
+        .iter()
+        .find(|(_, address)| !address.is_empty())
+        .map_or("", |(kind, _)| kind);
+    // Consul stores a URL without a scheme, too, for monitors outside the cluster. The control
+    // nodes cannot run it.
     let runs = request.http.is_empty() || request.http.contains("://");
     let definition = match !kind.is_empty() && request.interval.0 > 0 && runs {
         true => Some(Box::new(request.definition()?)),
@@ -222,13 +299,23 @@ async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
     if request.node.is_empty() {
         return Err(refused("Must provide node"));
     }
-    let node = NodeName::parse(&request.node).map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
+    let node = NodeName::parse(&request.node)
+        .map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
     let command = if let Ok(id) = InstanceId::parse(&request.service_id) {
         call.permit_removal(&node, Some(&id), None)?;
-        Command::DeregisterInstance { node, id, prune: Prune::Keep, missing: Missing::Ignore }
+        Command::DeregisterInstance {
+            node,
+            id,
+            prune: Prune::Keep,
+            missing: Missing::Ignore,
+        }
     } else if let Ok(id) = CheckId::parse(&request.check_id) {
         call.permit_removal(&node, None, Some(&id))?;
-        Command::DeregisterCheck { node, id, missing: Missing::Ignore }
+        Command::DeregisterCheck {
+            node,
+            id,
+            missing: Missing::Ignore,
+        }
     } else if request.service_id.is_empty() && request.check_id.is_empty() {
         call.permit_removal(&node, None, None)?;
         Command::DeregisterNode { node }

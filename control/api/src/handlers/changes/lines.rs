@@ -21,7 +21,8 @@ use crate::response::reply::{Failure, Response};
 
 /// The minimum time between two responses or lines with changes.
 pub(super) const GATHER: Duration = Duration::from_millis(250);
-/// The longest time without a line, so that a client notices within two seconds that a server hangs.
+/// The longest time without a line, so that a client notices within two seconds that a server
+/// hangs.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Whether this server knows a leader, and how old its state is.
@@ -38,14 +39,23 @@ impl Freshness {
     pub(super) async fn of(api: &Api) -> Result<Freshness, Failure> {
         let view = api.cluster.query(Consistency::Stale).await?;
         let last_contact = u64::try_from(view.last_contact.as_millis()).unwrap_or(u64::MAX);
-        Ok(Freshness { known_leader: view.known_leader, last_contact })
+        Ok(Freshness {
+            known_leader: view.known_leader,
+            last_contact,
+        })
     }
 }
 
 /// The source of a stream's lines.
 pub(super) trait News: Send + 'static {
     /// A line as JSON. Without `silent`, `None` if there is nothing new.
-    fn line(&mut self, api: &Api, access: &Access, freshness: Freshness, silent: bool) -> Option<Bytes>;
+    fn line(
+        &mut self,
+        api: &Api,
+        access: &Access,
+        freshness: Freshness,
+        silent: bool,
+    ) -> Option<Bytes>;
 }
 
 /// Starts the response.
@@ -60,9 +70,13 @@ pub(super) fn open(call: &Call<'_>, news: impl News) -> Result<Response, Failure
         _waits: api.telemetry.waiter(),
         api,
     };
-    let lines = futures_util::stream::unfold(lines, |mut lines| async move { Some((lines.next().await?, lines)) });
+    let lines = futures_util::stream::unfold(lines, |mut lines| async move {
+        Some((lines.next().await?, lines))
+    });
     let mut response = Response::new(ResponseBody::Stream(LineStream(Box::pin(lines))));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     Ok(response)
 }
 
@@ -79,12 +93,16 @@ struct Lines<N> {
 }
 
 impl<N: News> Lines<N> {
-    /// Waits for the next line; `None` ends the stream. The client reconnects, and then receives any error.
+    /// Waits for the next line; `None` ends the stream. The client reconnects, and then receives
+    /// any error.
     async fn next(&mut self) -> Option<Bytes> {
         // The first line tells that the stream has begun.
         let mut silent = self.sent.is_none();
         loop {
-            let access = self.api.access(&self.api.cluster.registry(), self.token.as_ref()).ok()?;
+            let access = self
+                .api
+                .access(&self.api.cluster.registry(), self.token.as_ref())
+                .ok()?;
             let freshness = Freshness::of(&self.api).await.ok()?;
             if let Some(line) = self.news.line(&self.api, &access, freshness, silent) {
                 self.sent = Some(Instant::now());

@@ -24,16 +24,31 @@ const SELECT: &[Parameter] = &[
         Value::Texts,
     ),
     parameter("node", "Return only changes on this node", Value::Text),
-    parameter("service", "Return only changes of this service", Value::Text),
-    parameter("check", "Return only changes of checks with this id", Value::Text),
-    parameter("limit", "The maximum number of changes to return, the latest ones", Value::Number),
+    parameter(
+        "service",
+        "Return only changes of this service",
+        Value::Text,
+    ),
+    parameter(
+        "check",
+        "Return only changes of checks with this id",
+        Value::Text,
+    ),
+    parameter(
+        "limit",
+        "The maximum number of changes to return, the latest ones",
+        Value::Number,
+    ),
 ];
 
-pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/changes", "List the last changes that this server knows", |call| Box::pin(list(call)))
-        .with(&[READ, SELECT])
-        .returns(schema_of::<Vec<ChangeRow>>())
-        .marked(Mark::Extension)];
+pub(crate) const ROUTES: &[Route] = &[get(
+    "/v1/changes",
+    "List the last changes that this server knows",
+    |call| Box::pin(list(call)),
+)
+.with(&[READ, SELECT])
+.returns(schema_of::<Vec<ChangeRow>>())
+.marked(Mark::Extension)];
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
 
@@ -46,18 +61,24 @@ struct Selection {
 impl Selection {
     fn parse(call: &Call<'_>) -> Result<Selection, Failure> {
         let text = |name: &str| call.params.get(name).unwrap_or("").to_owned();
-        let kinds = call.params.all("kind").filter(|kind| !kind.is_empty()).map(RowKind::parse);
+        let kinds = call
+            .params
+            .all("kind")
+            .filter(|kind| !kind.is_empty())
+            .map(RowKind::parse);
         let filter = RowFilter {
-            kinds: kinds.collect::<Result<_, _>>().map_err(Failure::BadRequest)?,
+            kinds: kinds
+                .collect::<Result<_, _>>()
+                .map_err(Failure::BadRequest)?,
             node: text("node"),
             service: text("service"),
             check: text("check"),
         };
         let limit = match call.params.filled("limit") {
             None => usize::MAX,
-            Some(limit) => {
-                limit.parse().map_err(|_| Failure::BadRequest("Invalid limit: it must be a number".into()))?
-            }
+            Some(limit) => limit
+                .parse()
+                .map_err(|_| Failure::BadRequest("Invalid limit: it must be a number".into()))?,
         };
         Ok(Selection { filter, limit })
     }
@@ -77,7 +98,13 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let mut access = call.access()?;
     let log = &call.api.changes;
     if call.accept_changes {
-        return lines::open(call, Rows { selection, last: None });
+        return lines::open(
+            call,
+            Rows {
+                selection,
+                last: None,
+            },
+        );
     }
     let mut changed = log.subscribe();
     let wait = Wait::begin(call.api, options.wait);
@@ -87,7 +114,9 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
         let last = rows.last().map_or(1, |row| row.id);
         if options.index.is_none_or(|index| index.0 != last) || over {
             let mut response = call.filtered(&rows, &access);
-            response.headers_mut().insert(INDEX, HeaderValue::from(last));
+            response
+                .headers_mut()
+                .insert(INDEX, HeaderValue::from(last));
             return Ok(response);
         }
         over = !wait.until(changed.changed()).await;
@@ -115,12 +144,31 @@ struct RowLine<'a> {
 }
 
 impl lines::News for Rows {
-    fn line(&mut self, api: &Api, access: &Access, freshness: Freshness, silent: bool) -> Option<Bytes> {
-        let rows = self.selection.rows(&api.changes, access, self.last.unwrap_or(0));
+    fn line(
+        &mut self,
+        api: &Api,
+        access: &Access,
+        freshness: Freshness,
+        silent: bool,
+    ) -> Option<Bytes> {
+        let rows = self
+            .selection
+            .rows(&api.changes, access, self.last.unwrap_or(0));
         let index = rows.last().map_or(self.last.unwrap_or(1), |row| row.id);
         let is_first = self.last.replace(index).is_none();
         let freshness = (!is_first && rows.is_empty()).then_some(freshness);
-        let (all, set) = if is_first { (Some(&*rows), &[][..]) } else { (None, &*rows) };
-        (silent || !rows.is_empty()).then(|| line(&RowLine { index, all, set, freshness }))
+        let (all, set) = if is_first {
+            (Some(&*rows), &[][..])
+        } else {
+            (None, &*rows)
+        };
+        (silent || !rows.is_empty()).then(|| {
+            line(&RowLine {
+                index,
+                all,
+                set,
+                freshness,
+            })
+        })
     }
 }

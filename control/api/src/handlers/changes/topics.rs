@@ -19,10 +19,14 @@ use crate::route::schema::*;
 use crate::route::{Mark, Route, get};
 
 pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/changes/topics", "Tell which topics changed", |call| Box::pin(topics(call)))
+    &[
+        get("/v1/changes/topics", "Tell which topics changed", |call| {
+            Box::pin(topics(call))
+        })
         .with(&[READ])
         .returns(schema_of::<ChangedTopics>())
-        .marked(Mark::Extension)];
+        .marked(Mark::Extension),
+    ];
 
 /// Which topics changed.
 #[derive(Serialize, JsonSchema)]
@@ -46,7 +50,14 @@ async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
     let log = &call.api.changes;
     if call.accept_changes {
         let rights = access.fingerprint().map(Text::from);
-        return lines::open(call, Topics { index, position: None, rights });
+        return lines::open(
+            call,
+            Topics {
+                index,
+                position: None,
+                rights,
+            },
+        );
     }
     let mut changed = log.subscribe();
     let begun = Instant::now();
@@ -60,7 +71,11 @@ async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
     }
     let view = call.view(&options).await?;
     let freshness = Freshness::of(api).await?;
-    let answer = ChangedTopics { index: news.index, topics: news.subjects, freshness };
+    let answer = ChangedTopics {
+        index: news.index,
+        topics: news.subjects,
+        freshness,
+    };
     let mut response = json(&answer, call.pretty());
     stamp(&mut response, answer.index, &view, &options);
     Ok(response)
@@ -76,7 +91,13 @@ struct Topics {
 }
 
 impl lines::News for Topics {
-    fn line(&mut self, api: &Api, access: &Access, freshness: Freshness, silent: bool) -> Option<Bytes> {
+    fn line(
+        &mut self,
+        api: &Api,
+        access: &Access,
+        freshness: Freshness,
+        silent: bool,
+    ) -> Option<Bytes> {
         let mut news = match self.position {
             Some(position) => api.changes.since(position, access),
             None => api.changes.since_index(self.index, access),
@@ -87,6 +108,12 @@ impl lines::News for Topics {
             news.subjects = Subjects::all();
         }
         let is_due = silent || !news.subjects.is_empty();
-        is_due.then(|| line(&ChangedTopics { index: news.index, topics: news.subjects, freshness }))
+        is_due.then(|| {
+            line(&ChangedTopics {
+                index: news.index,
+                topics: news.subjects,
+                freshness,
+            })
+        })
     }
 }

@@ -22,31 +22,49 @@ use crate::route::schema::*;
 use crate::route::{Host, Right, Route};
 
 pub(crate) const ROUTES: &[Route] = &[
-    route::get("/v1/connect/ca/roots", "List the root certificates of the service mesh", |call| {
-        Box::pin(roots(call, Shape::AsAsked))
-    })
+    route::get(
+        "/v1/connect/ca/roots",
+        "List the root certificates of the service mesh",
+        |call| Box::pin(roots(call, Shape::AsAsked)),
+    )
     .with(&[READ, PEM])
-    .returns(Body::Several(&[schema_of::<CaRoots>(), Body::Media(PEM_CHAIN)]))
+    .returns(Body::Several(&[
+        schema_of::<CaRoots>(),
+        Body::Media(PEM_CHAIN),
+    ]))
     .on(Host::Writer),
-    route::get("/v1/connect/ca/configuration", "Read the configuration of the CA", |call| {
-        Box::pin(configuration(call))
-    })
+    route::get(
+        "/v1/connect/ca/configuration",
+        "Read the configuration of the CA",
+        |call| Box::pin(configuration(call)),
+    )
     .returns(schema_of::<CaConfigurationShown>())
     .on(Host::Writer)
     .needs(Right::Global(Resource::Operator, Level::Read)),
-    route::put("/v1/connect/ca/configuration", "Update the configuration of the CA", |call| Box::pin(configure(call)))
-        .at_primary()
-        .accepts(Body::Object(CA_SETTINGS))
-        .needs(Right::Global(Resource::Operator, Level::Write)),
+    route::put(
+        "/v1/connect/ca/configuration",
+        "Update the configuration of the CA",
+        |call| Box::pin(configure(call)),
+    )
+    .at_primary()
+    .accepts(Body::Object(CA_SETTINGS))
+    .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 /// The media type of concatenated certificates.
 const PEM_CHAIN: &str = "application/pem-certificate-chain";
 
-const CA_SETTINGS: &[Member] =
-    &[("Provider", Kind::Text), ("Config", Kind::Object), ("ForceWithoutCrossSigning", Kind::Bool)];
+const CA_SETTINGS: &[Member] = &[
+    ("Provider", Kind::Text),
+    ("Config", Kind::Object),
+    ("ForceWithoutCrossSigning", Kind::Bool),
+];
 
-const PEM: &[Parameter] = &[parameter("pem", "Return only the certificates, as PEM", Value::Flag)];
+const PEM: &[Parameter] = &[parameter(
+    "pem",
+    "Return only the certificates, as PEM",
+    Value::Flag,
+)];
 
 /// The format of the root certificates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,9 +95,16 @@ pub(crate) async fn roots(call: &mut Call<'_>, shape: Shape) -> Result<Response,
     let options = call.read_options()?;
     call.api.authority.started().await?;
     let pem = shape == Shape::AsAsked
-        && call.params.get("pem").is_some_and(|asked| asked.is_empty() || parse_bool(asked) == Some(true));
+        && call
+            .params
+            .get("pem")
+            .is_some_and(|asked| asked.is_empty() || parse_bool(asked) == Some(true));
     let topics = vec![Topic::CaRoots];
-    let query = if pem { Query::new(topics, |registry, _, _| as_pem(registry)) } else { Query::json(topics, show_all) };
+    let query = if pem {
+        Query::new(topics, |registry, _, _| as_pem(registry))
+    } else {
+        Query::json(topics, show_all)
+    };
     read(call, &options, query.cacheable()).await
 }
 
@@ -126,14 +151,22 @@ fn show(root: &CaRoot, trust_domain: &Text) -> CaRootShown {
 fn as_pem(registry: &Registry) -> Answer {
     let all: String = registry.ca_roots().map(|root| &*root.certificate).collect();
     let mut response = reply::json_bytes(Bytes::from(all));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(PEM_CHAIN));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(PEM_CHAIN));
     Answer::Ready(Box::new(response))
 }
 
 fn show_all(registry: &Registry, _: &Access) -> CaRoots {
     CaRoots {
-        active_root_id: registry.ca_active().map(|root| root.id.clone()).unwrap_or_default(),
+        active_root_id: registry
+            .ca_active()
+            .map(|root| root.id.clone())
+            .unwrap_or_default(),
         trust_domain: domain(registry.trust_domain()).into(),
-        roots: registry.ca_roots().map(|root| show(root, registry.trust_domain())).collect(),
+        roots: registry
+            .ca_roots()
+            .map(|root| show(root, registry.trust_domain()))
+            .collect(),
     }
 }

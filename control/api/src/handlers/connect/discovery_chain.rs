@@ -18,21 +18,29 @@ use crate::route::schema::*;
 use crate::route::{Host, Route};
 
 pub(crate) const ROUTES: &[Route] = &[
-    route::get("/v1/discovery-chain/{service}", "Compile the discovery chain of a service", |call| {
-        Box::pin(chain(call))
-    })
+    route::get(
+        "/v1/discovery-chain/{service}",
+        "Compile the discovery chain of a service",
+        |call| Box::pin(chain(call)),
+    )
     .with(&[READ, COMPILE])
     .returns(schema_of::<ChainAnswer>())
     .on(Host::Writer),
-    route::post("/v1/discovery-chain/{service}", "Compile the discovery chain of a service with overrides", |call| {
-        Box::pin(chain(call))
-    })
+    route::post(
+        "/v1/discovery-chain/{service}",
+        "Compile the discovery chain of a service with overrides",
+        |call| Box::pin(chain(call)),
+    )
     .with(&[READ, COMPILE])
     .accepts(maybe::<ChainRequest>())
     .returns(schema_of::<ChainAnswer>()),
 ];
 
-const COMPILE: &[Parameter] = &[parameter("compile-dc", "The datacenter to compile the chain for", Value::Text)];
+const COMPILE: &[Parameter] = &[parameter(
+    "compile-dc",
+    "The datacenter to compile the chain for",
+    Value::Text,
+)];
 
 async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
@@ -41,25 +49,51 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, &service, Level::Read)?;
     let request: ChainRequest = match body.is_empty() {
         true => ChainRequest::default(),
-        false => decoding(&body, |body| from_slice(body, Unknown::Refuse))
-            .map_err(|error| Failure::BadRequest(format!("Request decoding failed: {}", error.detail())))?,
+        false => decoding(&body, |body| from_slice(body, Unknown::Refuse)).map_err(|error| {
+            Failure::BadRequest(format!("Request decoding failed: {}", error.detail()))
+        })?,
     };
-    if !matches!(request.override_mesh_gateway.mode.as_str(), "" | "none" | "local" | "remote") {
-        return Err(Failure::BadRequest("Invalid OverrideMeshGateway.Mode: expected none, local or remote".to_owned()));
+    if !matches!(
+        request.override_mesh_gateway.mode.as_str(),
+        "" | "none" | "local" | "remote"
+    ) {
+        return Err(Failure::BadRequest(
+            "Invalid OverrideMeshGateway.Mode: expected none, local or remote".to_owned(),
+        ));
     }
     // The names of targets end with the trust domain, which is empty without a service mesh.
     match call.api.authority.started().await {
         Ok(_) | Err(Error::Disabled) => {}
         Err(error) => return Err(error.into()),
     }
-    let datacenter = call.params.filled("compile-dc").unwrap_or(call.api.datacenter()).to_lowercase();
-    let topics = CHAIN_KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]).collect();
+    let datacenter = call
+        .params
+        .filled("compile-dc")
+        .unwrap_or(call.api.datacenter())
+        .to_lowercase();
+    let topics = CHAIN_KINDS
+        .into_iter()
+        .map(Topic::Config)
+        .chain([Topic::CaRoots])
+        .collect();
     let query = Query::new(topics, move |registry, _, pretty| {
         let trust_domain = &domain(registry.trust_domain());
-        match registry.chain(Asked { service: &service, datacenter: &datacenter, trust_domain, request: &request }) {
+        match registry.chain(Asked {
+            service: &service,
+            datacenter: &datacenter,
+            trust_domain,
+            request: &request,
+        }) {
             Ok(chain) => Answer::Json(encode(&ChainAnswer { chain }, pretty)),
             Err(error) => Answer::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         }
     });
-    read(call, &options, query.cacheable().needs(Resource::Service, call.rest, Level::Read)).await
+    read(
+        call,
+        &options,
+        query
+            .cacheable()
+            .needs(Resource::Service, call.rest, Level::Read),
+    )
+    .await
 }

@@ -14,14 +14,20 @@ pub(crate) fn service_in(field: &str, text: &str) -> Result<String, Failure> {
         _ => {
             let text: String = text.chars().take(64).collect();
             let reason = "accepted: SERVICE or default/SERVICE";
-            return Err(Failure::BadRequest(format!("error decoding '{field}' {text:?}: {reason}")));
+            return Err(Failure::BadRequest(format!(
+                "error decoding '{field}' {text:?}: {reason}"
+            )));
         }
     };
     if name.is_empty() {
-        return Err(Failure::BadRequest(format!("required query parameter '{field}' not set")));
+        return Err(Failure::BadRequest(format!(
+            "required query parameter '{field}' not set"
+        )));
     }
     if name != ANY && callboard_proto::ServiceName::parse(name).is_err() {
-        return Err(Failure::BadRequest(format!("'{field}' is not a valid service name")));
+        return Err(Failure::BadRequest(format!(
+            "'{field}' is not a valid service name"
+        )));
     }
     Ok(name.to_owned())
 }
@@ -31,15 +37,19 @@ pub(crate) fn ends(call: &Call<'_>) -> Result<(String, String), Failure> {
     let source = service_in("source", call.params.get("source").unwrap_or(""))?;
     let destination = service_in("destination", call.params.get("destination").unwrap_or(""))?;
     if !matches!(call.params.get("source-type").unwrap_or(""), "" | "consul") {
-        return Err(Failure::BadRequest("'source-type' must be consul".to_owned()));
+        return Err(Failure::BadRequest(
+            "'source-type' must be consul".to_owned(),
+        ));
     }
     Ok((source, destination))
 }
 
 /// The config entries that contain intentions, each with its row.
 pub(crate) fn rows(registry: &Registry) -> impl Iterator<Item = (&ConfigRow, &ServiceIntentions)> {
-    registry.configs(EntryKind::ServiceIntentions).filter_map(|row| match &*row.entry {
-        ConfigEntry::Intentions(entry) => Some((row, &**entry)),
-        _ => None,
-    })
+    registry
+        .configs(EntryKind::ServiceIntentions)
+        .filter_map(|row| match &*row.entry {
+            ConfigEntry::Intentions(entry) => Some((row, &**entry)),
+            _ => None,
+        })
 }

@@ -1,7 +1,7 @@
 //! `/v1/connect/intentions…`: writes of intentions, by source and destination or by id.
 //!
-//! A write changes one source in a `service-intentions` entry. It is retried if the entry was changed in the meantime.
-//! An entry without sources is deleted.
+//! A write changes one source in a `service-intentions` entry. It is retried if the entry was
+//! changed in the meantime. An entry without sources is deleted.
 
 use callboard_node::catalog::client_rules::check_source;
 use callboard_proto::Index;
@@ -34,42 +34,72 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         let row = registry.config(KIND, destination);
         let mut entry = match row.map(|row| &*row.entry) {
             Some(ConfigEntry::Intentions(entry)) => (**entry).clone(),
-            _ => ServiceIntentions { name: destination.to_owned(), ..ServiceIntentions::default() },
+            _ => ServiceIntentions {
+                name: destination.to_owned(),
+                ..ServiceIntentions::default()
+            },
         };
         let before = entry.sources.clone();
         change(&mut entry.sources)?;
-        // An unusable intention from an earlier release must not prevent a denial of another source.
-        let changed = entry.sources.iter().filter(|source| !before.contains(source));
-        let check =
-            || pattern_budget::check_sources(changed.clone()).and_then(|()| changed.clone().try_for_each(check_source));
+        // An unusable intention from an earlier release must not prevent a denial of another
+        // source.
+        let changed = entry
+            .sources
+            .iter()
+            .filter(|source| !before.contains(source));
+        let check = || {
+            pattern_budget::check_sources(changed.clone())
+                .and_then(|()| changed.clone().try_for_each(check_source))
+        };
         call.api.heavy(check).await.map_err(Failure::BadRequest)?;
         let seen = row.map_or(Index::ZERO, |row| row.modified);
         let command = if entry.sources.is_empty() {
             if row.is_none() {
                 return Ok(());
             }
-            Command::ConfigDelete { kind: KIND, name: destination.into(), cas: Some(seen) }
+            Command::ConfigDelete {
+                kind: KIND,
+                name: destination.into(),
+                cas: Some(seen),
+            }
         } else {
             entry.normalise();
             let entry = ConfigEntry::Intentions(Box::new(entry));
-            call.api.heavy(|| entry.validate()).await.map_err(|error| Failure::BadRequest(error.to_string()))?;
-            let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();
-            Command::ConfigSet { body, cas: Some(seen) }
+            call.api
+                .heavy(|| entry.validate())
+                .await
+                .map_err(|error| Failure::BadRequest(error.to_string()))?;
+            let body = String::from_utf8_lossy(&encode(&entry, false))
+                .as_ref()
+                .into();
+            Command::ConfigSet {
+                body,
+                cas: Some(seen),
+            }
         };
         if call.propose_recorded(command).await? == Outcome::ConditionMet(true) {
             return Ok(());
         }
     }
-    Err(Failure::Refused("the intentions of this service are being changed by other requests; try again".to_owned()))
+    Err(Failure::Refused(
+        "the intentions of this service are being changed by other requests; try again".to_owned(),
+    ))
 }
 
 async fn body(call: &mut Call<'_>) -> Result<IntentionBody, Failure> {
     let bytes = call.body(BODY_MAX).await?;
     let body: IntentionBody = decoding(&bytes, |bytes| from_slice(bytes, Unknown::Refuse))
-        .map_err(|error| Failure::BadRequest(format!("Request decode failed: {}", error.detail())))?;
-    for (field, namespace) in [("SourceNS", &body.source_ns), ("DestinationNS", &body.destination_ns)] {
+        .map_err(|error| {
+            Failure::BadRequest(format!("Request decode failed: {}", error.detail()))
+        })?;
+    for (field, namespace) in [
+        ("SourceNS", &body.source_ns),
+        ("DestinationNS", &body.destination_ns),
+    ] {
         if !matches!(namespace.as_str(), "" | "default") {
-            return Err(Failure::BadRequest(format!("{field} must be \"default\"; no other namespace is supported")));
+            return Err(Failure::BadRequest(format!(
+                "{field} must be \"default\"; no other namespace is supported"
+            )));
         }
     }
     validate_meta("Intention Meta", &body.meta)?;
@@ -84,11 +114,14 @@ pub(crate) async fn put_exact(call: &mut Call<'_>) -> Result<Response, Failure> 
     let (source, destination) = ends(call)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
     let body = body(call).await?;
-    for (field, given, known) in
-        [("SourceName", &body.source_name, &source), ("DestinationName", &body.destination_name, &destination)]
-    {
+    for (field, given, known) in [
+        ("SourceName", &body.source_name, &source),
+        ("DestinationName", &body.destination_name, &destination),
+    ] {
         if !given.is_empty() && !given.eq_ignore_ascii_case(known) {
-            return Err(Failure::BadRequest(format!("{field} differs from the name in the query")));
+            return Err(Failure::BadRequest(format!(
+                "{field} differs from the name in the query"
+            )));
         }
     }
     if !body.meta.is_empty() {
@@ -120,7 +153,12 @@ pub(crate) async fn delete_exact(call: &mut Call<'_>) -> Result<Response, Failur
 }
 
 /// The source of an intention that has an id.
-fn with_id(body: &IntentionBody, source: &str, id: &str, created: &str) -> Result<SourceIntention, Failure> {
+fn with_id(
+    body: &IntentionBody,
+    source: &str,
+    id: &str,
+    created: &str,
+) -> Result<SourceIntention, Failure> {
     let plain = body.source(source).map_err(Failure::BadRequest)?;
     Ok(SourceIntention {
         legacy_id: id.to_owned(),
@@ -133,7 +171,10 @@ fn with_id(body: &IntentionBody, source: &str, id: &str, created: &str) -> Resul
 
 pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = body(call).await?;
-    for (field, name) in [("SourceName", &body.source_name), ("DestinationName", &body.destination_name)] {
+    for (field, name) in [
+        ("SourceName", &body.source_name),
+        ("DestinationName", &body.destination_name),
+    ] {
         if name.is_empty() {
             return Err(Failure::BadRequest(format!("{field} must be set")));
         }
@@ -142,13 +183,16 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let destination = service_in("DestinationName", &body.destination_name)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
     if !body.id.is_empty() {
-        return Err(Failure::BadRequest("ID must be empty when creating a new intention".to_owned()));
+        return Err(Failure::BadRequest(
+            "ID must be empty when creating a new intention".to_owned(),
+        ));
     }
     let id = uuid::Uuid::new_v4().to_string();
     let new = with_id(&body, &source, &id, &rfc3339(now()))?;
     edit(call, &destination, &|sources| {
         if sources.iter().any(|known| is_named(known, &source)) {
-            let text = format!("duplicate intention found: default/{source} => default/{destination}");
+            let text =
+                format!("duplicate intention found: default/{source} => default/{destination}");
             return Err(Failure::Refused(text));
         }
         sources.push(new.clone());
@@ -174,20 +218,35 @@ pub(crate) async fn put_by_id(call: &mut Call<'_>) -> Result<Response, Failure> 
     let missing = || Failure::NotFound(format!("Intention not found: {id}"));
     let (destination, old) = holder(call, &id).await?.ok_or_else(missing)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
-    if !body.destination_name.is_empty() && !body.destination_name.eq_ignore_ascii_case(&destination) {
-        let text = "DestinationName of an intention cannot be changed; delete it and create a new one";
+    if !body.destination_name.is_empty()
+        && !body.destination_name.eq_ignore_ascii_case(&destination)
+    {
+        let text =
+            "DestinationName of an intention cannot be changed; delete it and create a new one";
         return Err(Failure::BadRequest(text.to_owned()));
     }
-    let source = if body.source_name.is_empty() { &old.name } else { &body.source_name };
+    let source = if body.source_name.is_empty() {
+        &old.name
+    } else {
+        &body.source_name
+    };
     let created = old.legacy_create_time.clone().unwrap_or_default();
     let new = with_id(&body, source, &id, &created)?;
     edit(call, &destination, &|sources| {
-        let known = sources.iter_mut().find(|known| known.legacy_id == id).ok_or_else(missing)?;
+        let known = sources
+            .iter_mut()
+            .find(|known| known.legacy_id == id)
+            .ok_or_else(missing)?;
         *known = new.clone();
         Ok(())
     })
     .await?;
-    Ok(json(&IntentionId { id: Text::from(id.as_str()) }, call.pretty()))
+    Ok(json(
+        &IntentionId {
+            id: Text::from(id.as_str()),
+        },
+        call.pretty(),
+    ))
 }
 
 pub(crate) async fn delete_by_id(call: &mut Call<'_>) -> Result<Response, Failure> {

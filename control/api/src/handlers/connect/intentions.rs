@@ -1,7 +1,7 @@
 //! `/v1/connect/intentions…`: reads of intentions, which decide which services may call each other.
 //!
-//! Each source of a `service-intentions` entry is one intention. `callboard_proto::intention` decides which one
-//! applies.
+//! Each source of a `service-intentions` entry is one intention. `callboard_proto::intention`
+//! decides which one applies.
 
 use std::collections::BTreeMap;
 
@@ -26,74 +26,124 @@ use crate::route::schema::*;
 use crate::route::{Bridged, Host, Mark, Right, Route, delete, get, post, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    query("/v1/connect/intentions", "List intentions by precedence", list)
-        .bridged(Bridged::Forwarded)
-        .with(&[READ, FILTER])
-        .returns(schema_of::<Vec<IntentionShown>>()),
-    post("/v1/connect/intentions", "Create an intention with an id", |call| Box::pin(create(call)))
-        .bridged(Bridged::Copied)
-        .at_primary()
-        .accepts(schema_of::<IntentionBody>())
-        .returns(schema_of::<IntentionId>())
-        .marked(Mark::Referring)
-        .needs(Right::Writing(&[Resource::Intention])),
-    get("/v1/connect/intentions/match", "List the intentions that can apply to calls from or to services", |call| {
-        Box::pin(matching(call))
-    })
+    query(
+        "/v1/connect/intentions",
+        "List intentions by precedence",
+        list,
+    )
+    .bridged(Bridged::Forwarded)
+    .with(&[READ, FILTER])
+    .returns(schema_of::<Vec<IntentionShown>>()),
+    post(
+        "/v1/connect/intentions",
+        "Create an intention with an id",
+        |call| Box::pin(create(call)),
+    )
+    .bridged(Bridged::Copied)
+    .at_primary()
+    .accepts(schema_of::<IntentionBody>())
+    .returns(schema_of::<IntentionId>())
+    .marked(Mark::Referring)
+    .needs(Right::Writing(&[Resource::Intention])),
+    get(
+        "/v1/connect/intentions/match",
+        "List the intentions that can apply to calls from or to services",
+        |call| Box::pin(matching(call)),
+    )
     .with(&[READ, ONE_END])
     .returns(schema_of::<BTreeMap<String, Vec<IntentionShown>>>())
     .marked(Mark::FollowsPolicy),
-    get("/v1/connect/intentions/check", "Check whether a service may call another", |call| Box::pin(check(call)))
-        .with(&[BOTH_ENDS])
-        .returns(schema_of::<IntentionCheck>())
-        .on(Host::Writer)
-        .marked(Mark::FollowsPolicy),
-    query("/v1/connect/intentions/exact", "Read the intention for a source and a destination", exact)
-        .with(&[READ, BOTH_ENDS])
-        .returns(schema_of::<IntentionShown>()),
-    put("/v1/connect/intentions/exact", "Create or update the intention for a source and a destination", |call| {
-        Box::pin(put_exact(call))
-    })
+    get(
+        "/v1/connect/intentions/check",
+        "Check whether a service may call another",
+        |call| Box::pin(check(call)),
+    )
+    .with(&[BOTH_ENDS])
+    .returns(schema_of::<IntentionCheck>())
+    .on(Host::Writer)
+    .marked(Mark::FollowsPolicy),
+    query(
+        "/v1/connect/intentions/exact",
+        "Read the intention for a source and a destination",
+        exact,
+    )
+    .with(&[READ, BOTH_ENDS])
+    .returns(schema_of::<IntentionShown>()),
+    put(
+        "/v1/connect/intentions/exact",
+        "Create or update the intention for a source and a destination",
+        |call| Box::pin(put_exact(call)),
+    )
     .bridged(Bridged::Copied)
     .at_primary()
     .with(&[BOTH_ENDS])
     .accepts(schema_of::<IntentionBody>())
     .returns(schema_of::<bool>())
     .marked(Mark::Referring),
-    delete("/v1/connect/intentions/exact", "Delete the intention for a source and a destination", |call| {
-        Box::pin(delete_exact(call))
-    })
+    delete(
+        "/v1/connect/intentions/exact",
+        "Delete the intention for a source and a destination",
+        |call| Box::pin(delete_exact(call)),
+    )
     .bridged(Bridged::Copied)
     .at_primary()
     .with(&[BOTH_ENDS])
     .returns(schema_of::<bool>())
     .marked(Mark::Referring),
-    query("/v1/connect/intentions/{id}", "Read an intention by id", by_id)
-        .bridged(Bridged::Forwarded)
-        .with(&[READ])
-        .returns(schema_of::<IntentionShown>()),
-    put("/v1/connect/intentions/{id}", "Update an intention by id", |call| Box::pin(put_by_id(call)))
-        .bridged(Bridged::Copied)
-        .at_primary()
-        .accepts(schema_of::<IntentionBody>())
-        .returns(schema_of::<IntentionId>())
-        .marked(Mark::Referring)
-        .needs(Right::Writing(&[Resource::Intention])),
-    delete("/v1/connect/intentions/{id}", "Delete an intention by id", |call| Box::pin(delete_by_id(call)))
-        .bridged(Bridged::Copied)
-        .at_primary()
-        .returns(schema_of::<bool>())
-        .marked(Mark::Referring),
+    query(
+        "/v1/connect/intentions/{id}",
+        "Read an intention by id",
+        by_id,
+    )
+    .bridged(Bridged::Forwarded)
+    .with(&[READ])
+    .returns(schema_of::<IntentionShown>()),
+    put(
+        "/v1/connect/intentions/{id}",
+        "Update an intention by id",
+        |call| Box::pin(put_by_id(call)),
+    )
+    .bridged(Bridged::Copied)
+    .at_primary()
+    .accepts(schema_of::<IntentionBody>())
+    .returns(schema_of::<IntentionId>())
+    .marked(Mark::Referring)
+    .needs(Right::Writing(&[Resource::Intention])),
+    delete(
+        "/v1/connect/intentions/{id}",
+        "Delete an intention by id",
+        |call| Box::pin(delete_by_id(call)),
+    )
+    .bridged(Bridged::Copied)
+    .at_primary()
+    .returns(schema_of::<bool>())
+    .marked(Mark::Referring),
 ];
 
 const ONE_END: &[Parameter] = &[
-    parameter("by", "Whether name is a source or a destination", Value::Text),
-    parameter("name", "The name of a service; may be repeated", Value::Texts),
+    parameter(
+        "by",
+        "Whether name is a source or a destination",
+        Value::Text,
+    ),
+    parameter(
+        "name",
+        "The name of a service; may be repeated",
+        Value::Texts,
+    ),
 ];
 
 const BOTH_ENDS: &[Parameter] = &[
-    parameter("source", "The name of the calling service, or *", Value::Text),
-    parameter("destination", "The name of the called service, or *", Value::Text),
+    parameter(
+        "source",
+        "The name of the calling service, or *",
+        Value::Text,
+    ),
+    parameter(
+        "destination",
+        "The name of the called service, or *",
+        Value::Text,
+    ),
     parameter("source-type", "Always consul", Value::Text),
 ];
 
@@ -109,22 +159,32 @@ fn visible(access: &Access, intention: &Intention<'_>) -> bool {
 
 fn show(registry: &Registry, intention: &Intention<'_>) -> IntentionShown {
     let row = registry.config(EntryKind::ServiceIntentions, intention.destination);
-    let (created, modified) = row.map(|row| (row.created, row.modified)).unwrap_or_default();
+    let (created, modified) = row
+        .map(|row| (row.created, row.modified))
+        .unwrap_or_default();
     IntentionShown::new(intention, created, modified)
 }
 
 fn list(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let filter = filter::<IntentionShown>(&options)?;
     Ok(Query::json(topics(), move |registry, access| {
-        let seen = sorted(all(registry)).into_iter().filter(|intention| visible(access, intention));
-        seen.map(|intention| show(registry, &intention)).filter(|row| filter.matches(row)).collect::<Vec<_>>()
+        let seen = sorted(all(registry))
+            .into_iter()
+            .filter(|intention| visible(access, intention));
+        seen.map(|intention| show(registry, &intention))
+            .filter(|row| filter.matches(row))
+            .collect::<Vec<_>>()
     }))
 }
 
 async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let end = match call.params.get("by").unwrap_or("") {
-        "" => return Err(Failure::BadRequest("required query parameter 'by' not set".to_owned())),
+        "" => {
+            return Err(Failure::BadRequest(
+                "required query parameter 'by' not set".to_owned(),
+            ));
+        }
         "source" => End::Source,
         "destination" => End::Destination,
         _ => {
@@ -132,15 +192,28 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
             return Err(Failure::BadRequest(text.to_owned()));
         }
     };
-    let names: Vec<String> = call.params.all("name").map(|name| service_in("name", name)).collect::<Result<_, _>>()?;
+    let names: Vec<String> = call
+        .params
+        .all("name")
+        .map(|name| service_in("name", name))
+        .collect::<Result<_, _>>()?;
     if names.is_empty() {
-        return Err(Failure::BadRequest("required query parameter 'name' not set".to_owned()));
+        return Err(Failure::BadRequest(
+            "required query parameter 'name' not set".to_owned(),
+        ));
     }
     // An empty list instead of a refusal would lift the denials of a proxy.
     let needing = |query: Query, name: &String| query.needs(Resource::Intention, name, Level::Read);
-    let mut response = read(call, &options, names.iter().fold(matched(end, names.clone()), needing)).await?;
+    let mut response = read(
+        call,
+        &options,
+        names.iter().fold(matched(end, names.clone()), needing),
+    )
+    .await?;
     let default = HeaderValue::from_static(call.api.authority.default_action().as_str());
-    response.headers_mut().insert(DEFAULT_INTENTION_POLICY, default);
+    response
+        .headers_mut()
+        .insert(DEFAULT_INTENTION_POLICY, default);
     Ok(response)
 }
 
@@ -166,7 +239,9 @@ fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id = call.argument("Missing intention ID")?.to_owned();
     if uuid::Uuid::try_parse(&id).is_err() {
         let id: String = id.chars().take(64).collect();
-        return Err(Failure::BadRequest(format!("Invalid intention ID: {id:?} is not a UUID")));
+        return Err(Failure::BadRequest(format!(
+            "Invalid intention ID: {id:?} is not a UUID"
+        )));
     }
     let missing = format!("Intention not found: {id}");
     Ok(one(Which::Id(id), missing))
@@ -175,10 +250,23 @@ fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
 fn one(which: Which, missing: String) -> Query {
     let indexed = which.clone();
     let find = move |registry: &Registry, access: &Access| {
-        which.find(registry).filter(|found| visible(access, found)).map(|found| show(registry, &found))
+        which
+            .find(registry)
+            .filter(|found| visible(access, found))
+            .map(|found| show(registry, &found))
     };
-    Query::one(topics(), find, move || Answer::text(StatusCode::NOT_FOUND, missing.clone())).indexed(move |registry| {
-        Some(registry.config(EntryKind::ServiceIntentions, indexed.find(registry)?.destination)?.modified)
+    Query::one(topics(), find, move || {
+        Answer::text(StatusCode::NOT_FOUND, missing.clone())
+    })
+    .indexed(move |registry| {
+        Some(
+            registry
+                .config(
+                    EntryKind::ServiceIntentions,
+                    indexed.find(registry)?.destination,
+                )?
+                .modified,
+        )
     })
 }
 
@@ -201,12 +289,20 @@ fn matched(end: End, names: Vec<String>) -> Query {
         let of = |name: &String| {
             let found = match end {
                 End::Destination => sorted(registry.intentions_to(name)),
-                End::Source => sorted(all(registry).filter(|intention| intention.concerns(End::Source, name))),
+                End::Source => {
+                    sorted(all(registry).filter(|intention| intention.concerns(End::Source, name)))
+                }
             };
-            let row = |intention| Matched { shown: show(registry, intention), jwt: registry.required_jwt(intention) };
+            let row = |intention| Matched {
+                shown: show(registry, intention),
+                jwt: registry.required_jwt(intention),
+            };
             (name.clone(), found.iter().map(row).collect::<Vec<_>>())
         };
-        Answer::Json(encode(&names.iter().map(of).collect::<BTreeMap<_, _>>(), pretty))
+        Answer::Json(encode(
+            &names.iter().map(of).collect::<BTreeMap<_, _>>(),
+            pretty,
+        ))
     });
     query.cacheable()
 }
@@ -223,10 +319,12 @@ enum Which {
 impl Which {
     fn find<'a>(&self, registry: &'a Registry) -> Option<Intention<'a>> {
         match self {
-            Which::Ends(source, destination) => registry.intentions_to(destination).find(|intention| {
-                intention.source.name.eq_ignore_ascii_case(source)
-                    && intention.destination.eq_ignore_ascii_case(destination)
-            }),
+            Which::Ends(source, destination) => {
+                registry.intentions_to(destination).find(|intention| {
+                    intention.source.name.eq_ignore_ascii_case(source)
+                        && intention.destination.eq_ignore_ascii_case(destination)
+                })
+            }
             Which::Id(id) => all(registry).find(|intention| intention.source.legacy_id == *id),
         }
     }

@@ -3,11 +3,15 @@
 use callboard_cluster::identity::VERSION;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::operator::{AutopilotConfig, AutopilotHealth, AutopilotState, ServerHealth, ServerState};
+use callboard_proto::api::operator::{
+    AutopilotConfig, AutopilotHealth, AutopilotState, ServerHealth, ServerState,
+};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
-use callboard_registry::{AutopilotCommand, AutopilotRow, AutopilotSettings, Command, CommercialSettings, Outcome};
+use callboard_registry::{
+    AutopilotCommand, AutopilotRow, AutopilotSettings, Command, CommercialSettings, Outcome,
+};
 use http::StatusCode;
 
 use crate::guard::input::index;
@@ -18,30 +22,46 @@ use crate::route::schema::*;
 use crate::route::{Right, Route, get, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/operator/autopilot/configuration", "Read the autopilot configuration", |call| {
-        Box::pin(configuration(call))
-    })
+    get(
+        "/v1/operator/autopilot/configuration",
+        "Read the autopilot configuration",
+        |call| Box::pin(configuration(call)),
+    )
     .with(&[MODES])
     .returns(schema_of::<AutopilotConfig>())
     .needs(Right::Global(Resource::Operator, Level::Read)),
-    put("/v1/operator/autopilot/configuration", "Replace the autopilot configuration", |call| {
-        Box::pin(configure(call))
-    })
+    put(
+        "/v1/operator/autopilot/configuration",
+        "Replace the autopilot configuration",
+        |call| Box::pin(configure(call)),
+    )
     .with(&[CAS])
     .accepts(schema_of::<AutopilotConfig>())
     .returns(schema_of::<bool>())
     .needs(Right::Global(Resource::Operator, Level::Write)),
-    get("/v1/operator/autopilot/health", "Show the health of each server", |call| Box::pin(health(call)))
-        .returns(schema_of::<AutopilotHealth>())
-        .also(&["429"])
-        .needs(Right::Global(Resource::Operator, Level::Read)),
-    get("/v1/operator/autopilot/state", "Show the autopilot state of the servers", |call| Box::pin(state(call)))
-        .returns(schema_of::<AutopilotState>())
-        .needs(Right::Global(Resource::Operator, Level::Read)),
+    get(
+        "/v1/operator/autopilot/health",
+        "Show the health of each server",
+        |call| Box::pin(health(call)),
+    )
+    .returns(schema_of::<AutopilotHealth>())
+    .also(&["429"])
+    .needs(Right::Global(Resource::Operator, Level::Read)),
+    get(
+        "/v1/operator/autopilot/state",
+        "Show the autopilot state of the servers",
+        |call| Box::pin(state(call)),
+    )
+    .returns(schema_of::<AutopilotState>())
+    .needs(Right::Global(Resource::Operator, Level::Read)),
 ];
 
 fn show(row: &AutopilotRow) -> AutopilotConfig {
-    let AutopilotRow { settings, created, modified } = row;
+    let AutopilotRow {
+        settings,
+        created,
+        modified,
+    } = row;
     AutopilotConfig {
         cleanup_dead_servers: settings.cleanup,
         last_contact_threshold: settings.contact_max.into(),
@@ -59,7 +79,9 @@ fn show(row: &AutopilotRow) -> AutopilotConfig {
 fn settings(config: AutopilotConfig) -> Result<AutopilotSettings, Failure> {
     let length = |name: &str, time: GoDuration| match time.0 {
         0.. => Ok(time.to_std()),
-        _ => Err(Failure::BadRequest(format!("Invalid {name}: {time} is negative"))),
+        _ => Err(Failure::BadRequest(format!(
+            "Invalid {name}: {time} is negative"
+        ))),
     };
     Ok(AutopilotSettings {
         cleanup: config.cleanup_dead_servers,
@@ -79,16 +101,30 @@ async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     // After this, the local state is as recent as the caller asks.
     call.view(&options).await?;
-    Ok(json(&show(&call.api.cluster.autopilot(Consistency::Stale).await?), call.pretty()))
+    Ok(json(
+        &show(&call.api.cluster.autopilot(Consistency::Stale).await?),
+        call.pretty(),
+    ))
 }
 
 async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let cas: Option<Index> = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
+    let cas: Option<Index> = call
+        .params
+        .get("cas")
+        .map(|text| index("cas", text))
+        .transpose()?;
     let body = call.body(BODY_MAX).await?;
     let settings = settings(call.decode(&body)?)?;
     let command = AutopilotCommand::Set { settings, cas };
-    let outcome = call.api.cluster.propose(Command::Autopilot(command)).await?;
-    Ok(json(&(outcome == Outcome::ConditionMet(true)), call.pretty()))
+    let outcome = call
+        .api
+        .cluster
+        .propose(Command::Autopilot(command))
+        .await?;
+    Ok(json(
+        &(outcome == Outcome::ConditionMet(true)),
+        call.pretty(),
+    ))
 }
 
 /// The health of the servers, as the leader sees it.
@@ -98,14 +134,17 @@ async fn servers(call: &Call<'_>) -> Result<callboard_cluster::Health, Failure> 
 }
 
 fn status(row: &callboard_cluster::ServerHealth) -> Text {
-    row.member.map_or("none", callboard_cluster::MemberStatus::as_str).into()
+    row.member
+        .map_or("none", callboard_cluster::MemberStatus::as_str)
+        .into()
 }
 
 /// The time since the last response of a server; the longest duration if it never responded.
 fn time_since_contact(row: &callboard_cluster::ServerHealth) -> GoDuration {
     row.last_contact.map_or(GoDuration(i64::MAX), |silence| {
         // Rounded to milliseconds.
-        std::time::Duration::from_millis(u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)).into()
+        std::time::Duration::from_millis(u64::try_from(silence.as_millis()).unwrap_or(u64::MAX))
+            .into()
     })
 }
 
@@ -172,7 +211,11 @@ async fn state(call: &Call<'_>) -> Result<Response, Failure> {
         failure_tolerance: tolerance,
         optimistic_failure_tolerance: tolerance,
         servers: rows.iter().map(|row| (id(row), one(row))).collect(),
-        leader: rows.iter().find(|row| row.server.leader).map(id).unwrap_or_default(),
+        leader: rows
+            .iter()
+            .find(|row| row.server.leader)
+            .map(id)
+            .unwrap_or_default(),
         voters: rows.iter().filter(|row| row.server.voter).map(id).collect(),
     };
     Ok(json(&shown, call.pretty()))

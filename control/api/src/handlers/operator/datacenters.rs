@@ -10,46 +10,77 @@ use crate::route::schema::*;
 use crate::route::{Host, Mark, Right, Route, get, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/operator/datacenters", "List the datacenters with links, copies and replication", |call| {
-        Box::pin(std::future::ready(list(call)))
-    })
+    get(
+        "/v1/operator/datacenters",
+        "List the datacenters with links, copies and replication",
+        |call| Box::pin(std::future::ready(list(call))),
+    )
     .returns(schema_of::<Vec<DatacenterReport>>())
     .marked(Mark::Extension)
     .on(Host::Server)
     .needs(Right::Global(Resource::Operator, Level::Read)),
-    put("/v1/operator/datacenters/promote", "Make this datacenter the primary", |call| Box::pin(promote(call)))
-        .with(&[&[parameter("force", "Also if the present primary does not hand over", Value::Bool)]])
-        .marked(Mark::Extension)
-        .on(Host::Server)
-        .needs(Right::Global(Resource::Operator, Level::Write)),
-    put("/v1/operator/datacenters/follow", "Check that this datacenter can replicate the primary", |call| {
-        Box::pin(follow(call))
-    })
+    put(
+        "/v1/operator/datacenters/promote",
+        "Make this datacenter the primary",
+        |call| Box::pin(promote(call)),
+    )
+    .with(&[&[parameter(
+        "force",
+        "Also if the present primary does not hand over",
+        Value::Bool,
+    )]])
+    .marked(Mark::Extension)
+    .on(Host::Server)
+    .needs(Right::Global(Resource::Operator, Level::Write)),
+    put(
+        "/v1/operator/datacenters/follow",
+        "Check that this datacenter can replicate the primary",
+        |call| Box::pin(follow(call)),
+    )
     .with(&[&[
-        parameter("discard", "Replace its own global entries by those of the primary", Value::Bool),
+        parameter(
+            "discard",
+            "Replace its own global entries by those of the primary",
+            Value::Bool,
+        ),
         parameter("primary", "Follow this datacenter from now on", Value::Text),
     ]])
     .marked(Mark::Extension)
     .on(Host::Server)
     .needs(Right::Global(Resource::Operator, Level::Write)),
-    put("/v1/operator/datacenters/expel/{datacenter}", "Keep a datacenter out", |call| Box::pin(expel(call, true)))
-        .marked(Mark::Extension)
-        .on(Host::Server)
-        .needs(Right::Global(Resource::Operator, Level::Write)),
-    put("/v1/operator/datacenters/admit/{datacenter}", "Undo an expulsion", |call| Box::pin(expel(call, false)))
-        .marked(Mark::Extension)
-        .on(Host::Server)
-        .needs(Right::Global(Resource::Operator, Level::Write)),
+    put(
+        "/v1/operator/datacenters/expel/{datacenter}",
+        "Keep a datacenter out",
+        |call| Box::pin(expel(call, true)),
+    )
+    .marked(Mark::Extension)
+    .on(Host::Server)
+    .needs(Right::Global(Resource::Operator, Level::Write)),
+    put(
+        "/v1/operator/datacenters/admit/{datacenter}",
+        "Undo an expulsion",
+        |call| Box::pin(expel(call, false)),
+    )
+    .marked(Mark::Extension)
+    .on(Host::Server)
+    .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 fn list(call: &Call<'_>) -> Result<Response, Failure> {
-    Ok(reply::json(&report(&call.api.copies, &call.api.replication), call.pretty()))
+    Ok(reply::json(
+        &report(&call.api.copies, &call.api.replication),
+        call.pretty(),
+    ))
 }
 
-/// Checks the right to write tokens, since both operations decide which tokens exist, and reads a flag.
+/// Checks the right to write tokens, since both operations decide which tokens exist, and reads a
+/// flag.
 fn permitted(call: &Call<'_>, flag: &str) -> Result<bool, Failure> {
     call.permit(Resource::Acl, "", Level::Write)?;
-    Ok(call.params.get(flag).is_some_and(|value| value.is_empty() || parse_bool(value) == Some(true)))
+    Ok(call
+        .params
+        .get(flag)
+        .is_some_and(|value| value.is_empty() || parse_bool(value) == Some(true)))
 }
 
 async fn promote(call: &Call<'_>) -> Result<Response, Failure> {
@@ -57,7 +88,9 @@ async fn promote(call: &Call<'_>) -> Result<Response, Failure> {
     let replication = call.api.replication.clone();
     // A client that leaves must not interrupt the handover.
     let promoted = tokio::spawn(async move { replication.promote(force).await }).await;
-    promoted.map_err(|_| callboard_cluster::Error::Stopping)?.map_err(Failure::Refused)?;
+    promoted
+        .map_err(|_| callboard_cluster::Error::Stopping)?
+        .map_err(Failure::Refused)?;
     Ok(reply::empty())
 }
 
@@ -65,18 +98,31 @@ async fn follow(call: &Call<'_>) -> Result<Response, Failure> {
     let discards = permitted(call, "discard")?;
     let replication = &call.api.replication;
     if let Some(primary) = call.params.filled("primary") {
-        replication.name_primary(&primary.to_ascii_lowercase()).await.map_err(Failure::Refused)?;
+        replication
+            .name_primary(&primary.to_ascii_lowercase())
+            .await
+            .map_err(Failure::Refused)?;
     }
     if !replication.is_secondary() {
-        return Err(Failure::BadRequest("this datacenter is the primary".to_owned()));
+        return Err(Failure::BadRequest(
+            "this datacenter is the primary".to_owned(),
+        ));
     }
-    let followed = if discards { replication.discard_own_entries().await } else { replication.check().await };
+    let followed = if discards {
+        replication.discard_own_entries().await
+    } else {
+        replication.check().await
+    };
     followed.map(|()| reply::empty()).map_err(Failure::Refused)
 }
 
 async fn expel(call: &Call<'_>, is_expelled: bool) -> Result<Response, Failure> {
     call.permit(Resource::Acl, "", Level::Write)?;
     let datacenter = call.argument("Missing datacenter")?.to_ascii_lowercase();
-    call.api.replication.set_expelled(&datacenter, is_expelled).await.map_err(Failure::Refused)?;
+    call.api
+        .replication
+        .set_expelled(&datacenter, is_expelled)
+        .await
+        .map_err(Failure::Refused)?;
     Ok(reply::empty())
 }

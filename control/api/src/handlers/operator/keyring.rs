@@ -13,30 +13,38 @@ use crate::route::schema::*;
 use crate::route::{Right, Route, delete, get, post, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/operator/keyring", "List the gossip keys and how many members have each", |call| {
-        Box::pin(list_keys(call))
-    })
+    get(
+        "/v1/operator/keyring",
+        "List the gossip keys and how many members have each",
+        |call| Box::pin(list_keys(call)),
+    )
     .with(&[KEYRING])
     .local()
     .returns(schema_of::<Vec<BTreeMap<String, Value>>>())
     .needs(Right::Global(Resource::Keyring, Level::Read)),
-    post("/v1/operator/keyring", "Install a key", |call| Box::pin(change_key(call, KeyOperation::Install)))
-        .with(&[KEYRING])
-        .accepts(Body::Object(KEY))
-        .local()
-        .needs(Right::Global(Resource::Keyring, Level::Write)),
-    put("/v1/operator/keyring", "Use an installed key for encryption", |call| {
-        Box::pin(change_key(call, KeyOperation::Use))
+    post("/v1/operator/keyring", "Install a key", |call| {
+        Box::pin(change_key(call, KeyOperation::Install))
     })
     .with(&[KEYRING])
     .accepts(Body::Object(KEY))
     .local()
     .needs(Right::Global(Resource::Keyring, Level::Write)),
-    delete("/v1/operator/keyring", "Remove a key", |call| Box::pin(change_key(call, KeyOperation::Remove)))
-        .with(&[KEYRING])
-        .accepts(Body::Object(KEY))
-        .local()
-        .needs(Right::Global(Resource::Keyring, Level::Write)),
+    put(
+        "/v1/operator/keyring",
+        "Use an installed key for encryption",
+        |call| Box::pin(change_key(call, KeyOperation::Use)),
+    )
+    .with(&[KEYRING])
+    .accepts(Body::Object(KEY))
+    .local()
+    .needs(Right::Global(Resource::Keyring, Level::Write)),
+    delete("/v1/operator/keyring", "Remove a key", |call| {
+        Box::pin(change_key(call, KeyOperation::Remove))
+    })
+    .with(&[KEYRING])
+    .accepts(Body::Object(KEY))
+    .local()
+    .needs(Right::Global(Resource::Keyring, Level::Write)),
 ];
 
 const KEY: &[Member] = &[("Key", Kind::Text)];
@@ -49,23 +57,40 @@ struct KeyBody {
     key: String,
 }
 
-/// Rejects an invalid relay factor. Valid values have no effect, because responses are never relayed.
+/// Rejects an invalid relay factor. Valid values have no effect, because responses are never
+/// relayed.
 fn check_relay(call: &Call<'_>) -> Result<(), Failure> {
-    let Some(text) = call.params.filled("relay-factor") else { return Ok(()) };
+    let Some(text) = call.params.filled("relay-factor") else {
+        return Ok(());
+    };
     match text.parse::<u8>() {
         Ok(0..=5) => Ok(()),
-        Ok(_) => Err(Failure::BadRequest("Relay factor must be in range [0, 5]".to_owned())),
-        Err(_) => Err(Failure::BadRequest(format!("Error parsing relay factor: {text:?} is not a number"))),
+        Ok(_) => Err(Failure::BadRequest(
+            "Relay factor must be in range [0, 5]".to_owned(),
+        )),
+        Err(_) => Err(Failure::BadRequest(format!(
+            "Error parsing relay factor: {text:?} is not a number"
+        ))),
     }
 }
 
 async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
     check_relay(call)?;
-    let only_here = call.params.get("local-only").is_some_and(|value| value.is_empty() || value == "true");
-    let report = call.api.cluster.gossip().keys(KeyOperation::List, "", only_here).await;
+    let only_here = call
+        .params
+        .get("local-only")
+        .is_some_and(|value| value.is_empty() || value == "true");
+    let report = call
+        .api
+        .cluster
+        .gossip()
+        .keys(KeyOperation::List, "", only_here)
+        .await;
     if report.keys.is_empty() {
         let reason = report.failures.into_values().next().unwrap_or_default();
-        return Err(Failure::Refused(format!("1/1 nodes reported failure: {reason}")));
+        return Err(Failure::Refused(format!(
+            "1/1 nodes reported failure: {reason}"
+        )));
     }
     let pool = |report: &KeyReport, wan: bool| {
         json!({
@@ -82,11 +107,18 @@ async fn change_key(call: &mut Call<'_>, operation: KeyOperation) -> Result<Resp
     check_relay(call)?;
     let body = call.body(BODY_MAX).await?;
     let request: KeyBody = call.decode(&body)?;
-    let report = call.api.cluster.gossip().keys(operation, &request.key, false).await;
+    let report = call
+        .api
+        .cluster
+        .gossip()
+        .keys(operation, &request.key, false)
+        .await;
     if let Some((member, reason)) = report.failures.iter().next() {
         let failed = report.failures.len();
         let members = report.members;
-        return Err(Failure::Refused(format!("{failed}/{members} nodes reported failure: {member}: {reason}")));
+        return Err(Failure::Refused(format!(
+            "{failed}/{members} nodes reported failure: {member}: {reason}"
+        )));
     }
     Ok(reply::empty())
 }

@@ -15,27 +15,39 @@ use crate::route::{Mark, Right, Route, delete, get, post};
 const LEADER_RESPONSE_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) const ROUTES: &[Route] = &[
-    get("/v1/operator/raft/configuration", "List the servers of the Raft cluster", |call| {
-        Box::pin(configuration(call))
-    })
+    get(
+        "/v1/operator/raft/configuration",
+        "List the servers of the Raft cluster",
+        |call| Box::pin(configuration(call)),
+    )
     .returns(schema_of::<BTreeMap<String, Value>>())
     .marked(Mark::Leaderless)
     .needs(Right::Global(Resource::Operator, Level::Read)),
-    delete("/v1/operator/raft/peer", "Remove a server from the Raft cluster", |call| Box::pin(remove_peer(call)))
-        .with(&[PEER])
-        .marked(Mark::Leaderless)
-        .needs(Right::Global(Resource::Operator, Level::Write)),
-    post("/v1/operator/raft/transfer-leader", "Transfer leadership to another server", |call| Box::pin(transfer(call)))
-        .with(&[HEIR])
-        .returns(schema_of::<BTreeMap<String, Value>>())
-        .marked(Mark::Leaderless)
-        .needs(Right::Global(Resource::Operator, Level::Write)),
+    delete(
+        "/v1/operator/raft/peer",
+        "Remove a server from the Raft cluster",
+        |call| Box::pin(remove_peer(call)),
+    )
+    .with(&[PEER])
+    .marked(Mark::Leaderless)
+    .needs(Right::Global(Resource::Operator, Level::Write)),
+    post(
+        "/v1/operator/raft/transfer-leader",
+        "Transfer leadership to another server",
+        |call| Box::pin(transfer(call)),
+    )
+    .with(&[HEIR])
+    .returns(schema_of::<BTreeMap<String, Value>>())
+    .marked(Mark::Leaderless)
+    .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 /// Finds a server by id or address.
 fn server(call: &Call<'_>, what: &str, fits: impl Fn(&str, &str) -> bool) -> Result<u64, Failure> {
     let servers = call.api.cluster.servers();
-    let found = servers.iter().find(|server| fits(&server.id, &server.address));
+    let found = servers
+        .iter()
+        .find(|server| fits(&server.id, &server.address));
     let unknown = || Failure::Refused(format!("{what} was not found in the Raft configuration"));
     found.map(|server| server.raft_id).ok_or_else(unknown)
 }
@@ -56,21 +68,32 @@ async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
             })
         })
         .collect();
-    Ok(reply::json(&json!({"Servers": servers, "Index": 0}), call.pretty()))
+    Ok(reply::json(
+        &json!({"Servers": servers, "Index": 0}),
+        call.pretty(),
+    ))
 }
 
 async fn remove_peer(call: &Call<'_>) -> Result<Response, Failure> {
     let id = match (call.params.filled("id"), call.params.filled("address")) {
         (None, None) => {
             return Err(Failure::BadRequest(
-                "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove".to_owned(),
+                "Must specify either ?id with the server's ID or ?address with IP:port of peer to \
+                 remove"
+                    .to_owned(),
             ));
         }
         (Some(_), Some(_)) => {
-            return Err(Failure::BadRequest("Must specify only one of ?id or ?address".to_owned()));
+            return Err(Failure::BadRequest(
+                "Must specify only one of ?id or ?address".to_owned(),
+            ));
         }
-        (Some(id), None) => server(call, &format!("id {id:?}"), |known, _| known.eq_ignore_ascii_case(id))?,
-        (None, Some(address)) => server(call, &format!("address {address:?}"), |_, known| known == address)?,
+        (Some(id), None) => server(call, &format!("id {id:?}"), |known, _| {
+            known.eq_ignore_ascii_case(id)
+        })?,
+        (None, Some(address)) => server(call, &format!("address {address:?}"), |_, known| {
+            known == address
+        })?,
     };
     call.api.cluster.remove_server(id).await?;
     Ok(reply::empty())
@@ -79,7 +102,9 @@ async fn remove_peer(call: &Call<'_>) -> Result<Response, Failure> {
 async fn transfer(call: &Call<'_>) -> Result<Response, Failure> {
     let heir = match call.params.filled("id") {
         None => None,
-        Some(id) => Some(server(call, &format!("id {id:?}"), |known, _| known.eq_ignore_ascii_case(id))?),
+        Some(id) => Some(server(call, &format!("id {id:?}"), |known, _| {
+            known.eq_ignore_ascii_case(id)
+        })?),
     };
     match call.api.cluster.transfer_leader(heir).await? {
         true => Ok(reply::json(&json!({"Success": true}), call.pretty())),

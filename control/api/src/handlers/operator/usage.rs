@@ -16,11 +16,14 @@ use crate::response::reply::{Failure, Response};
 use crate::route::schema::{Body, Kind, Member, READ};
 use crate::route::{Mark, Route, get};
 
-pub(crate) const ROUTES: &[Route] =
-    &[get("/v1/operator/usage", "Count nodes, services and instances", |call| Box::pin(usage(call)))
-        .with(&[READ])
-        .returns(Body::Object(USED))
-        .marked(Mark::NoStream)];
+pub(crate) const ROUTES: &[Route] = &[get(
+    "/v1/operator/usage",
+    "Count nodes, services and instances",
+    |call| Box::pin(usage(call)),
+)
+.with(&[READ])
+.returns(Body::Object(USED))
+.marked(Mark::NoStream)];
 
 const USED: &[Member] = &[
     ("Usage", Kind::Object),
@@ -34,8 +37,14 @@ const USED: &[Member] = &[
 ];
 
 /// Kinds of instances that are counted separately.
-const KINDS: [&str; 6] =
-    ["api-gateway", "connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"];
+const KINDS: [&str; 6] = [
+    "api-gateway",
+    "connect-native",
+    "connect-proxy",
+    "ingress-gateway",
+    "mesh-gateway",
+    "terminating-gateway",
+];
 
 fn counts(registry: &Registry) -> Value {
     let mut mesh: BTreeMap<&str, usize> = KINDS.iter().map(|kind| (*kind, 0)).collect();
@@ -43,12 +52,17 @@ fn counts(registry: &Registry) -> Value {
     let mut billable = 0;
     for (_, instance) in registry.services().flat_map(|row| registry.members(row)) {
         instances += 1;
-        let kind = if instance.connect_native { "connect-native" } else { &*instance.kind };
+        let kind = if instance.connect_native {
+            "connect-native"
+        } else {
+            &*instance.kind
+        };
         if let Some(count) = mesh.get_mut(kind) {
             *count += 1;
         }
         // As in Consul, proxies, gateways and the control nodes are not billable.
-        billable += usize::from(instance.kind.is_empty() && instance.service.as_str() != CONSUL_SERVICE);
+        billable +=
+            usize::from(instance.kind.is_empty() && instance.service.as_str() != CONSUL_SERVICE);
     }
     json!({
         "Nodes": registry.nodes().count(), "Services": registry.services().count(), "ServiceInstances": instances,

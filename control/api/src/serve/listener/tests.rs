@@ -11,30 +11,51 @@ use crate::response::reply;
 #[tokio::test(start_paused = true)]
 async fn an_idle_connection_stays_open_for_hours() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap())
+        .await
+        .unwrap();
     let (stream, _) = listener.accept().await.unwrap();
     configure(&stream);
     let served = tokio::spawn(async move {
         assert!(!begins_with_preface(&stream).await.unwrap());
-        one_by_one(stream, 64 * 1024, |_| std::future::ready(reply::empty()), CancellationToken::new()).await
+        one_by_one(
+            stream,
+            64 * 1024,
+            |_| std::future::ready(reply::empty()),
+            CancellationToken::new(),
+        )
+        .await
     });
     for request in 0..3 {
         tokio::time::sleep(HEADER_MAX * 100).await;
-        client.write_all(b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+        client
+            .write_all(b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
+            .await
+            .unwrap();
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
-            head.push(client.read_u8().await.unwrap_or_else(|error| panic!("request {request}: {error}")));
+            head.push(
+                client
+                    .read_u8()
+                    .await
+                    .unwrap_or_else(|error| panic!("request {request}: {error}")),
+            );
         }
         assert!(head.starts_with(b"HTTP/1.1 200 "), "{head:?}");
     }
     // Only headers that have begun must arrive in time.
     client.write_all(b"PUT /").await.unwrap();
-    assert!(served.await.unwrap().is_err(), "the server ends the connection");
+    assert!(
+        served.await.unwrap().is_err(),
+        "the server ends the connection"
+    );
 }
 
-/// A client of a server that repeats the path in each response. A request for `/wait` completes when the returned
-/// sender is used.
-fn connect(stop: &CancellationToken) -> (DuplexStream, mpsc::Sender<()>, JoinHandle<io::Result<()>>) {
+/// A client of a server that repeats the path in each response. A request for `/wait` completes
+/// when the returned sender is used.
+fn connect(
+    stop: &CancellationToken,
+) -> (DuplexStream, mpsc::Sender<()>, JoinHandle<io::Result<()>>) {
     let ((client, stream), (release, released)) = (tokio::io::duplex(1 << 20), mpsc::channel(1));
     let (stop, released) = (stop.clone(), tokio::sync::Mutex::new(released));
     let served = tokio::spawn(async move {
@@ -50,7 +71,10 @@ fn connect(stop: &CancellationToken) -> (DuplexStream, mpsc::Sender<()>, JoinHan
 }
 
 async fn send(client: &mut DuplexStream, path: &str) {
-    client.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).await.unwrap();
+    client
+        .write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())
+        .await
+        .unwrap();
     // With a paused clock, this returns when the server has nothing more to do.
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
@@ -78,13 +102,17 @@ async fn a_client_that_leaves_ends_its_request() {
     let (mut client, _release, served) = connect(&CancellationToken::new());
     send(&mut client, "/wait").await;
     drop(client);
-    assert!(served.await.unwrap().is_err(), "the request was not answered");
+    assert!(
+        served.await.unwrap().is_err(),
+        "the request was not answered"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stop_closes_idle_connections_and_lets_requests_end() {
     let stop = CancellationToken::new();
-    let ((mut idle, _, idle_served), (mut busy, release, served)) = (connect(&stop), connect(&stop));
+    let ((mut idle, _, idle_served), (mut busy, release, served)) =
+        (connect(&stop), connect(&stop));
     send(&mut idle, "/").await;
     send(&mut busy, "/wait").await;
     stop.cancel();

@@ -14,7 +14,11 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&R
     token(findings, node, now);
     for hidden in report.into_iter().flat_map(|report| &report.hidden) {
         let text = format!("the token does not show {}: {}", hidden.what, hidden.reason);
-        findings.warning(Part::Token, text, "add the permission to a policy of the token, or use another token");
+        findings.warning(
+            Part::Token,
+            text,
+            "add the permission to a policy of the token, or use another token",
+        );
     }
     dns(findings, node);
 }
@@ -22,8 +26,13 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&R
 fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
     let source = node.token_source.as_deref();
     match (&node.token, source) {
-        (Sight::Denied(reason) | Sight::Failed(reason), _) if reason.contains("ACL support disabled") => {
-            findings.ok(Part::Token, "access control is off: every request may do everything");
+        (Sight::Denied(reason) | Sight::Failed(reason), _)
+            if reason.contains("ACL support disabled") =>
+        {
+            findings.ok(
+                Part::Token,
+                "access control is off: every request may do everything",
+            );
         }
         (Sight::Seen { .. }, None) => findings.warning(
             Part::Token,
@@ -37,10 +46,16 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
             match end.map(|end| end - now) {
                 Some(left) if left < DAY => findings.warning(
                     Part::Token,
-                    format!("the token {accessor} (set by {source}) expires in {} minutes", left / 60),
+                    format!(
+                        "the token {accessor} (set by {source}) expires in {} minutes",
+                        left / 60
+                    ),
                     "log in again, or create a new token: callboard acl token create",
                 ),
-                _ => findings.ok(Part::Token, format!("the token {accessor} (set by {source}) is valid")),
+                _ => findings.ok(
+                    Part::Token,
+                    format!("the token {accessor} (set by {source}) is valid"),
+                ),
             }
         }
         (Sight::Denied(reason), Some(source)) => findings.failed(
@@ -54,7 +69,11 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
             "set CONSUL_HTTP_TOKEN or -token-file",
         ),
         (Sight::Failed(reason), _) => {
-            findings.warning(Part::Token, format!("the token cannot be read: {reason}"), "see Cluster below");
+            findings.warning(
+                Part::Token,
+                format!("the token cannot be read: {reason}"),
+                "see Cluster below",
+            );
         }
     }
 }
@@ -72,11 +91,19 @@ fn dns(findings: &mut Findings, node: &NodeFacts) {
         Err(reason) => findings.failed(
             Part::Dns,
             format!("the DNS server on port {port} does not respond: {reason}"),
-            "open the port (UDP and TCP); a server that listens only on loopback needs addresses.dns or client_addr",
+            "open the port (UDP and TCP); a server that listens only on loopback needs \
+             addresses.dns or client_addr",
         ),
         Ok(Reply::Addresses(count)) if *count > 0 => {
-            let reach = if server.is_private { ", for its own host only" } else { "" };
-            findings.ok(Part::Dns, format!("the DNS server on port {port} resolves {name}{reach}"));
+            let reach = if server.is_private {
+                ", for its own host only"
+            } else {
+                ""
+            };
+            findings.ok(
+                Part::Dns,
+                format!("the DNS server on port {port} resolves {name}{reach}"),
+            );
         }
         Ok(reply) => {
             let answer = match reply {

@@ -6,7 +6,11 @@ use crate::doctor::finding::{Findings, Part};
 
 /// With a named service, the failing calls of another one are only a warning.
 pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&str>) {
-    let mut problems = report.problems.iter().filter(|problem| problem.area == Area::Calls).peekable();
+    let mut problems = report
+        .problems
+        .iter()
+        .filter(|problem| problem.area == Area::Calls)
+        .peekable();
     if problems.peek().is_none() {
         return match report.calls.as_ref().map(Calls::text) {
             Some(Some(text)) => findings.ok(Part::Calls, text),
@@ -18,7 +22,9 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
         let text = format!("{}: {}", problem.subject, problem.text);
         let is_asked = service.is_none_or(|name| name.eq_ignore_ascii_case(&problem.service));
         match problem.severity {
-            Severity::Critical if is_asked => findings.failed(Part::Calls, text, problem.remedy.as_str()),
+            Severity::Critical if is_asked => {
+                findings.failed(Part::Calls, text, problem.remedy.as_str())
+            }
             _ => findings.warning(Part::Calls, text, problem.remedy.as_str()),
         }
     }

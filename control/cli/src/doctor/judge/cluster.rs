@@ -13,21 +13,43 @@ const SERVICE_PROBLEMS_MAX: usize = 12;
 pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerFacts]) {
     if let Some(leader) = &report.leader {
         let voters = &report.voters;
-        let alive = voters.alive.map(|alive| format!("; {alive} of {} voters are alive", voters.known));
-        findings.ok(Part::Cluster, format!("the leader is {leader}{}", alive.unwrap_or_default()));
+        let alive = voters
+            .alive
+            .map(|alive| format!("; {alive} of {} voters are alive", voters.known));
+        findings.ok(
+            Part::Cluster,
+            format!("the leader is {leader}{}", alive.unwrap_or_default()),
+        );
     }
     for row in &report.datacenters {
-        if row.link.as_ref().is_some_and(|link| link.state == LinkState::Up) {
+        if row
+            .link
+            .as_ref()
+            .is_some_and(|link| link.state == LinkState::Up)
+        {
             findings.ok(Part::Cluster, format!("the link to {} is up", row.name));
         }
-        if row.replication.as_ref().is_some_and(|state| state.lag_seconds.is_some() && state.error.is_none()) {
-            findings.ok(Part::Cluster, format!("replication from {} is current", row.name));
+        if row
+            .replication
+            .as_ref()
+            .is_some_and(|state| state.lag_seconds.is_some() && state.error.is_none())
+        {
+            findings.ok(
+                Part::Cluster,
+                format!("replication from {} is current", row.name),
+            );
         }
     }
     match &report.snapshots {
-        _ if report.problems.iter().any(|problem| problem.kind == Kind::Snapshots) => {}
+        _ if report
+            .problems
+            .iter()
+            .any(|problem| problem.kind == Kind::Snapshots) => {}
         Some(last) => findings.ok(Part::Cluster, last),
-        None => findings.skipped(Part::Cluster, "no snapshots are scheduled (snapshots.directory), as far as visible"),
+        None => findings.skipped(
+            Part::Cluster,
+            "no snapshots are scheduled (snapshots.directory), as far as visible",
+        ),
     }
     for problem in &report.problems {
         match problem.area {
@@ -39,9 +61,19 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
         }
     }
     // A service fails the examination only when it is named.
-    let mut of_services = report.problems.iter().filter(|problem| problem.area == Area::Services);
+    let mut of_services = report
+        .problems
+        .iter()
+        .filter(|problem| problem.area == Area::Services);
     for problem in of_services.by_ref().take(SERVICE_PROBLEMS_MAX) {
-        add(findings, Part::Cluster, &Problem { severity: Severity::Warning, ..problem.clone() });
+        add(
+            findings,
+            Part::Cluster,
+            &Problem {
+                severity: Severity::Warning,
+                ..problem.clone()
+            },
+        );
     }
     if let more @ 1.. = of_services.count() {
         let text = format!("{more} more problems of services and checks");
@@ -65,9 +97,12 @@ fn add(findings: &mut Findings, part: Part, problem: &Problem) {
     }
 }
 
-/// Compares how the nodes see the members. A member that only some of them reach has a port that is closed for the others.
+/// Compares how the nodes see the members. A member that only some of them reach has a port that is
+/// closed for the others.
 fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
-    let Some(((first, reference), others)) = views.split_first() else { return };
+    let Some(((first, reference), others)) = views.split_first() else {
+        return;
+    };
     let known = statuses(reference);
     let mut agree = !others.is_empty();
     for (other, members) in others {
@@ -87,7 +122,10 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
             let (ours, theirs_say) = (status(&known), status(&theirs));
             if ours != theirs_say {
                 agree = false;
-                let name = known.get(id).or_else(|| theirs.get(id)).map_or(id, |(name, _)| name);
+                let name = known
+                    .get(id)
+                    .or_else(|| theirs.get(id))
+                    .map_or(id, |(name, _)| name);
                 findings.warning(
                     Part::Cluster,
                     format!("{name} is {ours} for {first}, but {theirs_say} for {other}"),
@@ -97,7 +135,10 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
         }
     }
     if agree {
-        findings.ok(Part::Cluster, format!("{} nodes see the same members", views.len()));
+        findings.ok(
+            Part::Cluster,
+            format!("{} nodes see the same members", views.len()),
+        );
     }
 }
 

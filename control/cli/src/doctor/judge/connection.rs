@@ -16,8 +16,16 @@ const CLOCK_FAILED: i64 = 60;
 
 pub(super) fn judge(findings: &mut Findings, facts: &Facts, now: i64) {
     if let Err(failure) = &facts.settings {
-        let text = [&failure.text].into_iter().chain(&failure.causes).map(String::as_str).collect::<Vec<_>>();
-        findings.failed(Part::Connection, text.join(": "), "correct the flag or the environment variable");
+        let text = [&failure.text]
+            .into_iter()
+            .chain(&failure.causes)
+            .map(String::as_str)
+            .collect::<Vec<_>>();
+        findings.failed(
+            Part::Connection,
+            text.join(": "),
+            "correct the flag or the environment variable",
+        );
     }
     for server in &facts.servers {
         port(findings, server, &facts.address_source);
@@ -33,10 +41,17 @@ fn port(findings: &mut Findings, server: &ServerFacts, source: &str) {
     match (&server.connected, &server.answer) {
         (Err(error), _) => {
             let remedy = remedy(error, &server.address);
-            findings.failed(Part::Connection, format!("{place}: {}", reason(error)), remedy);
+            findings.failed(
+                Part::Connection,
+                format!("{place}: {}", reason(error)),
+                remedy,
+            );
         }
         (Ok(time), Some(Ok(_))) => {
-            findings.ok(Part::Connection, format!("{place} responds; connecting took {} ms", time.as_millis()));
+            findings.ok(
+                Part::Connection,
+                format!("{place} responds; connecting took {} ms", time.as_millis()),
+            );
         }
         (Ok(_), Some(Err(failure))) => {
             let (text, remedy) = no_answer(server, failure);
@@ -49,11 +64,15 @@ fn port(findings: &mut Findings, server: &ServerFacts, source: &str) {
 fn remedy(error: &io::Error, address: &Address) -> String {
     let authority = address.authority();
     match error.kind() {
-        ErrorKind::ConnectionRefused | ErrorKind::NotFound => {
-            "no agent listens there: start one with `callboard agent`, or set its address with -http-addr".to_owned()
-        }
+        ErrorKind::ConnectionRefused | ErrorKind::NotFound => "no agent listens there: start one \
+                                                               with `callboard agent`, or set its \
+                                                               address with -http-addr"
+            .to_owned(),
         ErrorKind::TimedOut => {
-            format!("the host is down, or a firewall drops the packets: open the port of {authority} for this machine")
+            format!(
+                "the host is down, or a firewall drops the packets: open the port of {authority} \
+                 for this machine"
+            )
         }
         ErrorKind::PermissionDenied => format!("give this user access to {authority}"),
         _ => "check the host name and the network".to_owned(),
@@ -65,15 +84,23 @@ fn no_answer(server: &ServerFacts, failure: &Failure) -> (String, String) {
     let authority = server.address.authority();
     let cause = failure.causes.last().unwrap_or(&failure.text);
     match (server.address.is_https(), &server.certificate) {
-        (false, Some(Ok(_))) => {
-            ("expects TLS".to_owned(), format!("use https://{authority}, with -ca-file for a private CA"))
-        }
-        (true, Some(Err(_))) => (format!("does not respond over TLS: {cause}"), format!("use http://{authority}")),
+        (false, Some(Ok(_))) => (
+            "expects TLS".to_owned(),
+            format!("use https://{authority}, with -ca-file for a private CA"),
+        ),
+        (true, Some(Err(_))) => (
+            format!("does not respond over TLS: {cause}"),
+            format!("use http://{authority}"),
+        ),
         (true, Some(Ok(_))) if cause.contains("CertificateRequired") => (
             "demands a certificate of its clients".to_owned(),
-            "set -client-cert and -client-key; `callboard tls cert create -cli` makes them".to_owned(),
+            "set -client-cert and -client-key; `callboard tls cert create -cli` makes them"
+                .to_owned(),
         ),
-        (true, Some(Ok(_))) => (format!("has no acceptable certificate: {cause}"), "see TLS below".to_owned()),
+        (true, Some(Ok(_))) => (
+            format!("has no acceptable certificate: {cause}"),
+            "see TLS below".to_owned(),
+        ),
         _ => (
             format!("does not respond: {cause}"),
             "another program may use this port, or the agent hangs: look at its log".to_owned(),
@@ -83,24 +110,43 @@ fn no_answer(server: &ServerFacts, failure: &Failure) -> (String, String) {
 
 fn certificate(findings: &mut Findings, server: &ServerFacts, now: i64) {
     let authority = server.address.authority();
-    let (true, Some(Ok(certificate))) = (server.address.is_https(), &server.certificate) else { return };
+    let (true, Some(Ok(certificate))) = (server.address.is_https(), &server.certificate) else {
+        return;
+    };
     let end = certificate.end(now);
     match certificate.validity(now) {
         Validity::Ended => {
             let text = format!("the certificate of {authority} expired {end}");
-            return findings.failed(Part::Tls, text, "replace its file; the agent loads it without a restart");
+            return findings.failed(
+                Part::Tls,
+                text,
+                "replace its file; the agent loads it without a restart",
+            );
         }
         Validity::NotYet => {
             let text = format!("the certificate of {authority} is not valid yet");
-            return findings.failed(Part::Tls, text, "compare the clocks of this machine and of the agent");
+            return findings.failed(
+                Part::Tls,
+                text,
+                "compare the clocks of this machine and of the agent",
+            );
         }
         Validity::EndsSoon => {
             let text = format!("the certificate of {authority} expires {end}");
-            findings.warning(Part::Tls, text, "replace its file before; the agent loads it without a restart");
+            findings.warning(
+                Part::Tls,
+                text,
+                "replace its file before; the agent loads it without a restart",
+            );
         }
-        Validity::Valid => findings.ok(Part::Tls, format!("the certificate of {authority} is valid until {end}")),
+        Validity::Valid => findings.ok(
+            Part::Tls,
+            format!("the certificate of {authority} is valid until {end}"),
+        ),
     }
-    let Some(Err(failure)) = &server.answer else { return };
+    let Some(Err(failure)) = &server.answer else {
+        return;
+    };
     let cause = failure.causes.last().unwrap_or(&failure.text);
     if cause.contains("UnknownIssuer") {
         findings.failed(
@@ -111,7 +157,10 @@ fn certificate(findings: &mut Findings, server: &ServerFacts, now: i64) {
     } else if cause.contains("not valid for name") {
         findings.failed(
             Part::Tls,
-            format!("the certificate of {authority} is made for other names: {}", certificate.names.join(", ")),
+            format!(
+                "the certificate of {authority} is made for other names: {}",
+                certificate.names.join(", ")
+            ),
             "set -tls-server-name to one of them, or make a certificate with -additional-dnsname",
         );
     }
@@ -123,10 +172,14 @@ fn clock(findings: &mut Findings, authority: &str, ahead: Option<i64>) {
     };
     let seconds = ahead.abs();
     if seconds < CLOCK_WARNING {
-        return findings.ok(Part::Clock, format!("{authority} and this machine differ by less than {CLOCK_WARNING} s"));
+        return findings.ok(
+            Part::Clock,
+            format!("{authority} and this machine differ by less than {CLOCK_WARNING} s"),
+        );
     }
     let direction = if ahead > 0 { "ahead of" } else { "behind" };
-    let text = format!("the clock of {authority} is {seconds} s {direction} the one of this machine");
+    let text =
+        format!("the clock of {authority} is {seconds} s {direction} the one of this machine");
     let remedy = "synchronize both with a time server (chrony, systemd-timesyncd)";
     match seconds < CLOCK_FAILED {
         true => findings.warning(Part::Clock, text, remedy),

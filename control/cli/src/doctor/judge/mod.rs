@@ -14,7 +14,10 @@ use super::finding::Findings;
 
 /// Judges the facts, in the order of the path.
 pub(super) fn judge(facts: &Facts) -> Findings {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     let mut findings = Findings::default();
     connection::judge(&mut findings, facts, now);
@@ -23,7 +26,11 @@ pub(super) fn judge(facts: &Facts) -> Findings {
     }
     if let Some(report) = &facts.cluster {
         cluster::judge(&mut findings, report, &facts.servers);
-        calls::judge(&mut findings, report, facts.service.as_ref().map(|service| service.name.as_str()));
+        calls::judge(
+            &mut findings,
+            report,
+            facts.service.as_ref().map(|service| service.name.as_str()),
+        );
     }
     if let Some(node) = &facts.node {
         node::judge(&mut findings, node);

@@ -8,7 +8,8 @@ use crate::doctor::finding::{Findings, Part};
 use crate::doctor::node::NodeFacts;
 use crate::sight::Sight;
 
-/// The usage, in percent, from which a resource gets a warning, and from which it counts as nearly exhausted.
+/// The usage, in percent, from which a resource gets a warning, and from which it counts as nearly
+/// exhausted.
 const WARNING: u64 = 85;
 const FAILED: u64 = 95;
 
@@ -20,7 +21,8 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts) {
             findings,
             (open, max),
             &format!("file descriptors: {open} of {max} are open"),
-            "raise the limit (LimitNOFILE of its unit), or find the client that opens so many connections",
+            "raise the limit (LimitNOFILE of its unit), or find the client that opens so many \
+             connections",
         ),
         None => findings.skipped(Part::Node, "the node does not show its file descriptors"),
     }
@@ -28,44 +30,87 @@ pub(super) fn judge(findings: &mut Findings, node: &NodeFacts) {
 
 /// Services that the agent has, but the registry does not: callers cannot find them.
 fn services(findings: &mut Findings, node: &NodeFacts) {
-    let (Some(registered), Some(Some(listed))) = (node.registered.value(), node.catalogued.as_ref().map(Sight::value))
-    else {
-        return findings.skipped(Part::Node, "the token may not read the services of the agent");
+    let (Some(registered), Some(Some(listed))) = (
+        node.registered.value(),
+        node.catalogued.as_ref().map(Sight::value),
+    ) else {
+        return findings.skipped(
+            Part::Node,
+            "the token may not read the services of the agent",
+        );
     };
-    let listed: BTreeSet<&str> =
-        listed["Services"].as_object().into_iter().flatten().map(|(id, _)| id.as_str()).collect();
-    let missing: Vec<(&String, &Value)> = registered.iter().filter(|(id, _)| !listed.contains(id.as_str())).collect();
+    let listed: BTreeSet<&str> = listed["Services"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(id, _)| id.as_str())
+        .collect();
+    let missing: Vec<(&String, &Value)> = registered
+        .iter()
+        .filter(|(id, _)| !listed.contains(id.as_str()))
+        .collect();
     for (id, service) in &missing {
         let name = service["Service"].as_str().unwrap_or(id);
         findings.failed(
             Part::Node,
-            format!("{id} is registered with the agent, but missing in the registry, so clients cannot find it"),
             format!(
-                "the token with which it was registered needs service:write on {name}; callboard monitor has the reason"
+                "{id} is registered with the agent, but missing in the registry, so clients \
+                 cannot find it"
+            ),
+            format!(
+                "the token with which it was registered needs service:write on {name}; callboard \
+                 monitor has the reason"
             ),
         );
     }
     if missing.is_empty() {
-        findings.ok(Part::Node, format!("all {} services of the agent are in the registry", registered.len()));
+        findings.ok(
+            Part::Node,
+            format!(
+                "all {} services of the agent are in the registry",
+                registered.len()
+            ),
+        );
     }
 }
 
 fn host(findings: &mut Findings, host: &Sight<Value>) {
     let Some(host) = host.value() else {
-        return findings.skipped(Part::Node, "the token may not read memory and disk of the node (operator:read)");
+        return findings.skipped(
+            Part::Node,
+            "the token may not read memory and disk of the node (operator:read)",
+        );
     };
     let number = |part: &str, name: &str| host[part][name].as_u64().unwrap_or_default();
     let gibibytes = |bytes: u64| format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30));
     let (total, free) = (number("Disk", "total"), number("Disk", "free"));
     if total > 0 {
         let path = host["Disk"]["path"].as_str().unwrap_or("/");
-        let text = format!("disk: {} of {} are free on {path}", gibibytes(free), gibibytes(total));
-        resource(findings, (total.saturating_sub(free), total), &text, "free some space; without it, writes fail");
+        let text = format!(
+            "disk: {} of {} are free on {path}",
+            gibibytes(free),
+            gibibytes(total)
+        );
+        resource(
+            findings,
+            (total.saturating_sub(free), total),
+            &text,
+            "free some space; without it, writes fail",
+        );
     }
     let (total, free) = (number("Memory", "total"), number("Memory", "available"));
     if total > 0 {
-        let text = format!("memory: {} of {} are available", gibibytes(free), gibibytes(total));
-        resource(findings, (total.saturating_sub(free), total), &text, "stop what else uses it, or add memory");
+        let text = format!(
+            "memory: {} of {} are available",
+            gibibytes(free),
+            gibibytes(total)
+        );
+        resource(
+            findings,
+            (total.saturating_sub(free), total),
+            &text,
+            "stop what else uses it, or add memory",
+        );
     }
 }
 
@@ -80,8 +125,11 @@ fn resource(findings: &mut Findings, (used, total): (u64, u64), text: &str, reme
 /// The open file descriptors and their limit, from metrics of Callboard or Consul.
 fn open_files(metrics: &str) -> Option<(u64, u64)> {
     let value = |name: &str| {
-        let line =
-            metrics.lines().find_map(|line| line.strip_prefix("callboard_").unwrap_or(line).strip_prefix(name))?;
+        let line = metrics.lines().find_map(|line| {
+            line.strip_prefix("callboard_")
+                .unwrap_or(line)
+                .strip_prefix(name)
+        })?;
         // Large numbers may have an exponent.
         line.trim().parse::<f64>().ok().map(|number| number as u64)
     };
@@ -96,9 +144,13 @@ mod tests {
 
     #[test]
     fn a_resource_is_judged_by_its_use() {
-        for (used, expect) in
-            [(0, Outcome::Ok), (84, Outcome::Ok), (85, Outcome::Warning), (94, Outcome::Warning), (95, Outcome::Failed)]
-        {
+        for (used, expect) in [
+            (0, Outcome::Ok),
+            (84, Outcome::Ok),
+            (85, Outcome::Warning),
+            (94, Outcome::Warning),
+            (95, Outcome::Failed),
+        ] {
             let mut findings = Findings::default();
             resource(&mut findings, (used, 100), "disk", "");
             assert_eq!(findings.0[0].outcome, expect, "{used}");
@@ -109,7 +161,13 @@ mod tests {
     fn file_descriptors_are_read_from_metrics() {
         let own = "# HELP x\ncallboard_process_open_fds 12\ncallboard_process_max_fds 1024\n";
         assert_eq!(open_files(own), Some((12, 1024)));
-        assert_eq!(open_files("process_open_fds 12\nprocess_max_fds 1.048576e+06\n"), Some((12, 1_048_576)));
-        assert_eq!(open_files("callboard_process_open_fds 12\ncallboard_process_max_fds 0\n"), None);
+        assert_eq!(
+            open_files("process_open_fds 12\nprocess_max_fds 1.048576e+06\n"),
+            Some((12, 1_048_576))
+        );
+        assert_eq!(
+            open_files("callboard_process_open_fds 12\ncallboard_process_max_fds 0\n"),
+            None
+        );
     }
 }

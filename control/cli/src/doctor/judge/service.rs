@@ -38,17 +38,34 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
         findings.failed(
             Part::Service,
             format!("the rules of {name} cannot be followed: {reason}"),
-            "clients keep the last valid rules; correct the config entry: callboard config write FILE",
+            "clients keep the last valid rules; correct the config entry: callboard config write \
+             FILE",
         );
     }
-    let open = instances.iter().filter(|instance| matches!(instance.connected, Some(Ok(())))).count();
+    let open = instances
+        .iter()
+        .filter(|instance| matches!(instance.connected, Some(Ok(()))))
+        .count();
     if open > 0 {
-        findings.ok(Part::Service, format!("{open} of {} instances accept connections from here", instances.len()));
+        findings.ok(
+            Part::Service,
+            format!(
+                "{open} of {} instances accept connections from here",
+                instances.len()
+            ),
+        );
     }
     instances.iter().for_each(|found| instance(findings, found));
     duplicates(findings, instances);
-    let usable = instances.iter().any(|instance| is_usable(instance.entry.status()));
-    if usable && matches!(service.dns, Some(Ok(Reply::Refused(_) | Reply::Addresses(0)))) {
+    let usable = instances
+        .iter()
+        .any(|instance| is_usable(instance.entry.status()));
+    if usable
+        && matches!(
+            service.dns,
+            Some(Ok(Reply::Refused(_) | Reply::Addresses(0)))
+        )
+    {
         findings.failed(
             Part::Service,
             format!("DNS has no address for {name}, although an instance is healthy"),
@@ -58,13 +75,21 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
 }
 
 fn is_usable(status: AggregatedStatus) -> bool {
-    matches!(status, AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning))
+    matches!(
+        status,
+        AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning)
+    )
 }
 
 fn instance(findings: &mut Findings, instance: &Instance) {
-    let Instance { entry, address, connected } = instance;
+    let Instance {
+        entry,
+        address,
+        connected,
+    } = instance;
     let label = format!("{} on {} at {address}", entry.service.id, entry.node.node);
-    let is_loopback = |text: &str| text == "localhost" || text.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let is_loopback =
+        |text: &str| text == "localhost" || text.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     if is_loopback(&entry.service.address) && !is_loopback(&entry.node.address) {
         findings.warning(
             Part::Service,
@@ -75,27 +100,56 @@ fn instance(findings: &mut Findings, instance: &Instance) {
     match connected {
         // Its checks fail for the same reason.
         Some(Err(error)) => {
-            return findings.failed(Part::Service, format!("{label}: {}", reason(error)), remedy(error));
+            return findings.failed(
+                Part::Service,
+                format!("{label}: {}", reason(error)),
+                remedy(error),
+            );
         }
-        None if entry.service.port == 0 => findings.skipped(Part::Service, format!("{label}: it has no port")),
-        None => findings.skipped(Part::Service, format!("{label}: not tried, because there are too many instances")),
+        None if entry.service.port == 0 => {
+            findings.skipped(Part::Service, format!("{label}: it has no port"))
+        }
+        None => findings.skipped(
+            Part::Service,
+            format!("{label}: not tried, because there are too many instances"),
+        ),
         Some(Ok(())) => {}
     }
     if entry.status() == AggregatedStatus::Maintenance {
-        let remedy = format!("callboard maint -disable -service {}, at {}", entry.service.id, entry.node.node);
-        return findings.warning(Part::Service, format!("{label}: in maintenance, so it is not called"), remedy);
+        let remedy = format!(
+            "callboard maint -disable -service {}, at {}",
+            entry.service.id, entry.node.node
+        );
+        return findings.warning(
+            Part::Service,
+            format!("{label}: in maintenance, so it is not called"),
+            remedy,
+        );
     }
-    for check in entry.checks.iter().filter(|check| check.status == CheckStatus::Critical) {
-        let text = format!("{label}: check {} is critical: {}", check.name, first_line(&check.output));
-        let remedy = missing_heartbeats(check).unwrap_or("look at the log of the application, or correct the check");
+    for check in entry
+        .checks
+        .iter()
+        .filter(|check| check.status == CheckStatus::Critical)
+    {
+        let text = format!(
+            "{label}: check {} is critical: {}",
+            check.name,
+            first_line(&check.output)
+        );
+        let remedy = missing_heartbeats(check)
+            .unwrap_or("look at the log of the application, or correct the check");
         findings.failed(Part::Service, text, remedy);
     }
 }
 
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
-        ErrorKind::ConnectionRefused => "nothing listens there: start the application, or correct the registered port",
-        ErrorKind::TimedOut => "a firewall drops the packets, or the address is not routed: open the port for callers",
+        ErrorKind::ConnectionRefused => {
+            "nothing listens there: start the application, or correct the registered port"
+        }
+        ErrorKind::TimedOut => {
+            "a firewall drops the packets, or the address is not routed: open the port for callers"
+        }
         _ => "register the address that callers can use (Address)",
     }
 }
@@ -103,11 +157,24 @@ fn remedy(error: &io::Error) -> &'static str {
 /// Instances that share an address: one of them was probably registered again under another id.
 fn duplicates(findings: &mut Findings, instances: &[Instance]) {
     let mut by_address: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for instance in instances.iter().filter(|instance| instance.entry.service.port > 0) {
-        by_address.entry(&instance.address).or_default().push(instance.entry.service.id.as_str());
+    for instance in instances
+        .iter()
+        .filter(|instance| instance.entry.service.port > 0)
+    {
+        by_address
+            .entry(&instance.address)
+            .or_default()
+            .push(instance.entry.service.id.as_str());
     }
     for (address, ids) in by_address.iter().filter(|(_, ids)| ids.len() > 1) {
-        let text = format!("{} have the same address {address}, which gets the calls of all", ids.join(", "));
-        findings.warning(Part::Service, text, "deregister the old ones: callboard services deregister -id ID");
+        let text = format!(
+            "{} have the same address {address}, which gets the calls of all",
+            ids.join(", ")
+        );
+        findings.warning(
+            Part::Service,
+            text,
+            "deregister the old ones: callboard services deregister -id ID",
+        );
     }
 }

@@ -15,8 +15,8 @@ const NOW: Duration = Duration::from_secs(1_800_000_000);
 
 /// The encoding of a P-256 key (RFC 5480) up to its point.
 const SPKI: [u8; 26] = [
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
-    0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
+    0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
 struct Signer {
@@ -28,10 +28,15 @@ impl Signer {
     fn new() -> Signer {
         let random = SystemRandom::new();
         let made = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, made.as_ref(), &random).unwrap();
+        let pair =
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, made.as_ref(), &random)
+                .unwrap();
         let body = STANDARD.encode([&SPKI[..], pair.public_key().as_ref()].concat());
         let pem = format!("-----BEGIN PUBLIC KEY-----\n{body}\n-----END PUBLIC KEY-----\n");
-        Signer { key: EncodingKey::from_ec_der(made.as_ref()), pem }
+        Signer {
+            key: EncodingKey::from_ec_der(made.as_ref()),
+            pem,
+        }
     }
 
     fn proof(&self, change: impl Fn(&mut Json)) -> String {
@@ -62,9 +67,15 @@ fn world(signer: &Signer, rules: &[(&str, &str, &str)]) -> (Registry, AuthMethod
     };
     let mut registry = Registry::default();
     let mut write = |command| {
-        assert_eq!(registry.apply(Command::Acl(command), &mut ChangedTopics::default()), Outcome::Done);
+        assert_eq!(
+            registry.apply(Command::Acl(command), &mut ChangedTopics::default()),
+            Outcome::Done
+        );
     };
-    write(AclCommand::AuthMethodPut { method: Box::new(method.clone()), write: Write::Create });
+    write(AclCommand::AuthMethodPut {
+        method: Box::new(method.clone()),
+        write: Write::Create,
+    });
     for (place, (kind, name, selector)) in rules.iter().enumerate() {
         let rule = BindingRuleRow {
             id: format!("r{place}").into(),
@@ -78,15 +89,28 @@ fn world(signer: &Signer, rules: &[(&str, &str, &str)]) -> (Registry, AuthMethod
             modified: Index::ZERO,
         };
         assert_eq!(check_rule(&rule), Ok(()));
-        write(AclCommand::BindingRulePut { rule: Box::new(rule), write: Write::Create });
+        write(AclCommand::BindingRulePut {
+            rule: Box::new(rule),
+            write: Write::Create,
+        });
     }
     (registry, method)
 }
 
-fn log_in(signer: &Signer, rules: &[(&str, &str, &str)], proof: &str) -> Result<TokenRow, LoginError> {
+fn log_in(
+    signer: &Signer,
+    rules: &[(&str, &str, &str)],
+    proof: &str,
+) -> Result<TokenRow, LoginError> {
     let (registry, method) = world(signer, rules);
-    let settings = AclSettings { datacenter: "dc1".into(), ..AclSettings::default() };
-    let request = LoginRequest { bearer_token: proof.to_owned(), ..LoginRequest::default() };
+    let settings = AclSettings {
+        datacenter: "dc1".into(),
+        ..AclSettings::default()
+    };
+    let request = LoginRequest {
+        bearer_token: proof.to_owned(),
+        ..LoginRequest::default()
+    };
     token(
         &registry,
         &settings,
@@ -104,14 +128,21 @@ const ANY: &[(&str, &str, &str)] = &[("service", "${value.name}", "")];
 fn signed_claims_become_permissions() {
     let signer = Signer::new();
     let rules = &[
-        ("service", "${value.name}-api", "value.name == Web and \"ops\" in list.groups"),
+        (
+            "service",
+            "${value.name}-api",
+            "value.name == Web and \"ops\" in list.groups",
+        ),
         ("node", "n-${value.name}", "value.name == Other"),
         ("role", "missing", ""),
     ];
     let token = log_in(&signer, rules, &signer.proof(|_| {})).unwrap();
     assert_eq!(token.sources.services[0].service.as_ref(), "web-api");
     assert!(token.sources.nodes.is_empty() && token.roles.is_empty() && token.local);
-    assert_eq!((&*token.auth_method, token.expires), ("m", Some(NOW + Duration::from_secs(300))));
+    assert_eq!(
+        (&*token.auth_method, token.expires),
+        ("m", Some(NOW + Duration::from_secs(300)))
+    );
 }
 
 #[test]
@@ -119,31 +150,65 @@ fn a_token_that_is_not_signed_or_not_valid_now_is_refused() {
     let signer = Signer::new();
     let check = |proof: &str, part: &str| {
         let error = log_in(&signer, ANY, proof).unwrap_err().to_string();
-        assert!(error.starts_with("Permission denied: ") && error.contains(part), "{error}");
+        assert!(
+            error.starts_with("Permission denied: ") && error.contains(part),
+            "{error}"
+        );
     };
     check("not a token", "not a JSON Web Token");
     check(&Signer::new().proof(|_| {}), "not signed by a key");
-    check(&signer.proof(|claims| claims["iss"] = json!("them")), "another issuer");
-    check(&signer.proof(|claims| claims["aud"] = json!("else")), "another issuer");
-    check(&signer.proof(|claims| claims["exp"] = json!(NOW.as_secs() - 61)), "has expired");
-    check(&signer.proof(|claims| claims["exp"] = json!(null)), "no expiry");
-    check(&signer.proof(|claims| claims["nbf"] = json!(NOW.as_secs() + 61)), "not valid yet");
-    check(&signer.proof(|claims| claims["sub"] = json!("a b")), "invalid service or node name");
+    check(
+        &signer.proof(|claims| claims["iss"] = json!("them")),
+        "another issuer",
+    );
+    check(
+        &signer.proof(|claims| claims["aud"] = json!("else")),
+        "another issuer",
+    );
+    check(
+        &signer.proof(|claims| claims["exp"] = json!(NOW.as_secs() - 61)),
+        "has expired",
+    );
+    check(
+        &signer.proof(|claims| claims["exp"] = json!(null)),
+        "no expiry",
+    );
+    check(
+        &signer.proof(|claims| claims["nbf"] = json!(NOW.as_secs() + 61)),
+        "not valid yet",
+    );
+    check(
+        &signer.proof(|claims| claims["sub"] = json!("a b")),
+        "invalid service or node name",
+    );
     // The public key, misused as an HMAC secret.
     let key = EncodingKey::from_secret(signer.pem.as_bytes());
-    check(&encode(&Header::new(Algorithm::HS256), &json!({"exp": 9e9}), &key).unwrap(), "algorithm");
+    check(
+        &encode(&Header::new(Algorithm::HS256), &json!({"exp": 9e9}), &key).unwrap(),
+        "algorithm",
+    );
     let accepted = |change: fn(&mut Json)| log_in(&signer, ANY, &signer.proof(change)).is_ok();
-    assert!(accepted(|claims| claims["exp"] = json!(NOW.as_secs() - 59)), "a minute for clock differences");
+    assert!(
+        accepted(|claims| claims["exp"] = json!(NOW.as_secs() - 59)),
+        "a minute for clock differences"
+    );
     // Without an expiry, it is derived from the other times.
-    assert!(accepted(|claims| (claims["exp"], claims["iat"]) = (json!(null), json!(NOW.as_secs() - 209))));
-    assert!(!accepted(|claims| (claims["exp"], claims["iat"]) = (json!(null), json!(NOW.as_secs() - 211))));
+    assert!(accepted(
+        |claims| (claims["exp"], claims["iat"]) = (json!(null), json!(NOW.as_secs() - 209))
+    ));
+    assert!(!accepted(
+        |claims| (claims["exp"], claims["iat"]) = (json!(null), json!(NOW.as_secs() - 211))
+    ));
 }
 
 #[test]
 fn a_login_that_matches_no_rule_is_refused() {
     let signer = Signer::new();
     let rules = &[("service", "x", "value.name == Other")];
-    assert!(matches!(log_in(&signer, rules, &signer.proof(|_| {})), Err(LoginError::NoRule)));
+    assert!(matches!(
+        log_in(&signer, rules, &signer.proof(|_| {})),
+        Err(LoginError::NoRule)
+    ));
 }
 
 #[test]
@@ -153,9 +218,28 @@ fn the_unusable_setting_is_named() {
         assert!(error.contains(part), "{error}");
     };
     wrong(json!({}), "must be set");
-    wrong(json!({"JWTValidationPubKeys": ["x"]}), "number 0 is not an RSA");
-    wrong(json!({"JWKSURL": "https://x", "JWTSupportedAlgs": ["HS256"]}), "JWTSupportedAlgs");
-    wrong(json!({"JWKSURL": "https://x", "Wings": 2}), "unknown field \"Wings\"");
-    assert_eq!(check(json!({"jwks_url": "https://x", "boundAudiences": ["a"]}).as_object().unwrap()), Ok(()));
-    assert_eq!(check(json!({"JWKSURL": "https://x"}).as_object().unwrap()), Ok(()));
+    wrong(
+        json!({"JWTValidationPubKeys": ["x"]}),
+        "number 0 is not an RSA",
+    );
+    wrong(
+        json!({"JWKSURL": "https://x", "JWTSupportedAlgs": ["HS256"]}),
+        "JWTSupportedAlgs",
+    );
+    wrong(
+        json!({"JWKSURL": "https://x", "Wings": 2}),
+        "unknown field \"Wings\"",
+    );
+    assert_eq!(
+        check(
+            json!({"jwks_url": "https://x", "boundAudiences": ["a"]})
+                .as_object()
+                .unwrap()
+        ),
+        Ok(())
+    );
+    assert_eq!(
+        check(json!({"JWKSURL": "https://x"}).as_object().unwrap()),
+        Ok(())
+    );
 }

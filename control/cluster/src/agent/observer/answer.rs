@@ -21,39 +21,72 @@ pub(crate) async fn answer(
     node: &NodeName,
     request: ExcerptRequest,
 ) -> Result<Vec<u8>, RequestError> {
-    let ExcerptRequest { tokens, seen, wait, version } = request;
+    let ExcerptRequest {
+        tokens,
+        seen,
+        wait,
+        version,
+    } = request;
     let deadline = Instant::now() + wait.min(WAIT_MAX);
     if !cluster.forwarder.catches_up(seen.log_index).await {
-        return Err(RequestError::Retry("this server is behind the one that the agent asked before".to_owned()));
+        return Err(RequestError::Retry(
+            "this server is behind the one that the agent asked before".to_owned(),
+        ));
     }
     let acl = [AclTopic::Tokens, AclTopic::Policies, AclTopic::Roles].map(Topic::Acl);
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
     let generation = cluster.registry().restore_generation();
     let mut nodes = BTreeSet::from([node.folded()]);
     loop {
-        let topics: Vec<_> = nodes.iter().cloned().map(Topic::Node).chain(acl.clone()).collect();
+        let topics: Vec<_> = nodes
+            .iter()
+            .cloned()
+            .map(Topic::Node)
+            .chain(acl.clone())
+            .collect();
         let mut subscription = cluster.hub().subscribe(&topics);
         leadership.borrow_and_update();
         let status = cluster.status();
         let (known, silence) = cluster.forwarder.last_contact();
-        let leader = status.leader.as_ref().filter(|_| known).map_or(0, |leader| leader.id);
+        let leader = status
+            .leader
+            .as_ref()
+            .filter(|_| known)
+            .map_or(0, |leader| leader.id);
         let registry = cluster.registry();
-        let (changes, needed) = registry.excerpt_changes(node, &tokens, version.unwrap_or_default());
-        // 0 stands for no excerpt. A new term may have another history, with other rows at the same indexes.
+        let (changes, needed) =
+            registry.excerpt_changes(node, &tokens, version.unwrap_or_default());
+        // 0 stands for no excerpt. A new term may have another history, with other rows at the same
+        // indexes.
         let digest = changes.digest().wrapping_add(status.term).max(1);
-        let now = Seen { log_index: status.applied, digest, term: status.term, leader };
+        let now = Seen {
+            log_index: status.applied,
+            digest,
+            term: status.term,
+            leader,
+        };
         // A restore, too, can bring other rows with the same indexes.
         let is_restored = registry.restore_generation() != generation;
-        let is_news = is_restored || (digest, now.term, leader) != (seen.digest, seen.term, seen.leader);
+        let is_news =
+            is_restored || (digest, now.term, leader) != (seen.digest, seen.term, seen.leader);
         if is_news || Instant::now() >= deadline {
-            let voter = |peer: &Peer| InitialVoter { id: peer.id, address: cluster.address_of(peer) };
+            let voter = |peer: &Peer| InitialVoter {
+                id: peer.id,
+                address: cluster.address_of(peer),
+            };
             let voters = status.voters.iter().map(voter).collect();
             let (rows, changes) = match version {
                 _ if digest == seen.digest && !is_restored => (None, None),
                 Some(_) if now.term == seen.term && !is_restored => (None, Some(changes)),
                 _ => (Some(encode(&registry.excerpt(node, &tokens))), None),
             };
-            return Ok(encode(&ExcerptResponse { seen: now, voters, silence, rows, changes }));
+            return Ok(encode(&ExcerptResponse {
+                seen: now,
+                voters,
+                silence,
+                rows,
+                changes,
+            }));
         }
         drop((registry, changes));
         if needed != nodes {

@@ -23,26 +23,39 @@ impl Cluster {
     /// Whether the cluster has access control, as far as this node knows.
     #[must_use]
     pub fn is_guarded(&self) -> bool {
-        let known = self.forwarder.feed.as_ref().is_some_and(|feed| feed.guarded.load(Ordering::Acquire));
+        let known = self
+            .forwarder
+            .feed
+            .as_ref()
+            .is_some_and(|feed| feed.guarded.load(Ordering::Acquire));
         known || self.registry().acl_policy(MANAGEMENT).is_some()
     }
 
-    /// Starts to fetch this node's excerpt from the servers, if the node has no copy of the registry. Until then,
-    /// [`Self::registry`] is the copy from the time when it kept one, which is deleted here.
+    /// Starts to fetch this node's excerpt from the servers, if the node has no copy of the
+    /// registry. Until then, [`Self::registry`] is the copy from the time when it kept one,
+    /// which is deleted here.
     pub fn follow_servers(&self) {
-        let Some(feed) = &self.forwarder.feed else { return };
+        let Some(feed) = &self.forwarder.feed else {
+            return;
+        };
         if let Err(error) = self.forwarder.raft.delete_log() {
             let error = &error as &dyn std::error::Error;
-            warn!(error, "could not delete this client agent's former copy of the registry; it contains secrets");
+            warn!(
+                error,
+                "could not delete this client agent's former copy of the registry; it contains \
+                 secrets"
+            );
         }
         tokio::spawn(run(self.clone(), feed.clone(), self.shared.stop.clone()));
     }
 
-    /// The addresses of the servers that are up, or of all known ones before gossip has found any. Without the leader, which
-    /// has other work, if there are others to choose from.
+    /// The addresses of the servers that are up, or of all known ones before gossip has found any.
+    /// Without the leader, which has other work, if there are others to choose from.
     pub(crate) fn servers_up(&self) -> Vec<SocketAddr> {
         let members = self.members();
-        let up = members.iter().filter(|member| Member::is_up(member) && member.info.is_server());
+        let up = members
+            .iter()
+            .filter(|member| Member::is_up(member) && member.info.is_server());
         let mut up: Vec<SocketAddr> = up.map(|member| member.info.rpc).collect();
         if up.len() > 2 {
             let leader = self.forwarder.remote_leader().map(|leader| leader.address);
@@ -51,20 +64,28 @@ impl Cluster {
         if !up.is_empty() {
             return up;
         }
-        self.status.borrow().voters.iter().filter_map(|voter| self.forwarder.client.addresses.of(voter)).collect()
+        self.status
+            .borrow()
+            .voters
+            .iter()
+            .filter_map(|voter| self.forwarder.client.addresses.of(voter))
+            .collect()
     }
 
-    /// Includes a token in this node's excerpt of the registry, if it exists. Without a leader, this does not return.
+    /// Includes a token in this node's excerpt of the registry, if it exists. Without a leader,
+    /// this does not return.
     pub async fn learn_token(&self, token: &Secret) {
         if let Some(feed) = &self.forwarder.feed {
             feed.learn(self, token).await;
         }
     }
 
-    /// Has a server respond to an HTTP request that changes nothing. The response is not older than earlier ones.
+    /// Has a server respond to an HTTP request that changes nothing. The response is not older than
+    /// earlier ones.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] if the server cannot be reached or is not ready. The next attempt asks another one.
+    /// [`Error::NoLeader`] if the server cannot be reached or is not ready. The next attempt asks
+    /// another one.
     pub async fn ask_server_over_http(
         &self,
         request: Request<Bytes>,
@@ -77,14 +98,16 @@ impl Cluster {
         Ok(response)
     }
 
-    /// Has a server look up a DNS name, with the permissions of a token. The response is not older than earlier ones.
+    /// Has a server look up a DNS name, with the permissions of a token. The response is not older
+    /// than earlier ones.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if the server cannot be reached. The next attempt asks another one.
     pub async fn look_up(&self, token: &Secret, question: &[u8]) -> Result<Bytes, Error> {
         let request = Request::post("/internal/lookup").header(TOKEN, token.reveal().as_bytes());
-        let request =
-            request.body(encode(&question).into()).map_err(|error| Error::Forwarded(error.to_string().into()))?;
+        let request = request
+            .body(encode(&question).into())
+            .map_err(|error| Error::Forwarded(error.to_string().into()))?;
         let (server, response) = self.ask_in_order(request, LOOKUP_MAX).await?;
         if !response.status().is_success() {
             return Err(self.left(server, &String::from_utf8_lossy(response.body())));
@@ -92,20 +115,40 @@ impl Cluster {
         Ok(response.into_body())
     }
 
-    /// Sends a request with the log index that this agent has shown, and records that of the response. A server that is
-    /// behind refuses the request.
+    /// Sends a request with the log index that this agent has shown, and records that of the
+    /// response. A server that is behind refuses the request.
     async fn ask_in_order(
         &self,
         mut request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<(SocketAddr, Response<Bytes>), Error> {
         // A read replica has no server of its own.
-        let leader = || Some(self.forwarder.remote_leader().filter(|_| !self.is_client_agent())?.address);
-        let (server, shown) = (self.server().or_else(leader).ok_or(Error::NoLeader)?, &self.forwarder.shown);
-        request.headers_mut().insert(LOG_INDEX, HeaderValue::from(shown.load(Ordering::Relaxed)));
-        let response = self.forwarder.client.ask_over_http(server, request, timeout).await;
+        let leader = || {
+            Some(
+                self.forwarder
+                    .remote_leader()
+                    .filter(|_| !self.is_client_agent())?
+                    .address,
+            )
+        };
+        let (server, shown) = (
+            self.server().or_else(leader).ok_or(Error::NoLeader)?,
+            &self.forwarder.shown,
+        );
+        request
+            .headers_mut()
+            .insert(LOG_INDEX, HeaderValue::from(shown.load(Ordering::Relaxed)));
+        let response = self
+            .forwarder
+            .client
+            .ask_over_http(server, request, timeout)
+            .await;
         let response = response.map_err(|error| self.left(server, &error.to_string()))?;
-        if let Some(index) = response.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok()) {
+        if let Some(index) = response
+            .headers()
+            .get(LOG_INDEX)
+            .and_then(|index| index.to_str().ok()?.parse().ok())
+        {
             shown.fetch_max(index, Ordering::Relaxed);
         }
         Ok((server, response))
@@ -113,7 +156,11 @@ impl Cluster {
 
     /// The server that this agent asks at present.
     pub(crate) fn server(&self) -> Option<SocketAddr> {
-        self.forwarder.feed.as_ref()?.servers.choose(&self.servers_up(), Instant::now())
+        self.forwarder
+            .feed
+            .as_ref()?
+            .servers
+            .choose(&self.servers_up(), Instant::now())
     }
 
     fn left(&self, server: SocketAddr, reason: &str) -> Error {

@@ -1,4 +1,5 @@
-//! Keeps a client agent's excerpt of the registry current, and tells the other parts of the node which server leads.
+//! Keeps a client agent's excerpt of the registry current, and tells the other parts of the node
+//! which server leads.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -28,8 +29,8 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 const RETRY: Duration = Duration::from_millis(100);
 /// The pause between two servers while several are cut off.
 const SEARCH_PAUSE: Duration = Duration::from_millis(500);
-/// How long all servers must be unreachable before the agent follows servers of another cluster, which may replace
-/// servers whose data is lost.
+/// How long all servers must be unreachable before the agent follows servers of another cluster,
+/// which may replace servers whose data is lost.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);
 /// The longest silence of the leader with which a server still counts as being in contact.
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
@@ -78,11 +79,17 @@ impl Feed {
                 (Ok(_), _) => {
                     (failures, contact, left) = (0, Instant::now(), false);
                     // Requests that still wait at those servers start again at this one.
-                    for other in std::mem::take(&mut cut_off).into_iter().filter(|other| Some(*other) != server) {
+                    for other in std::mem::take(&mut cut_off)
+                        .into_iter()
+                        .filter(|other| Some(*other) != server)
+                    {
                         cluster.forwarder.client.disconnect(other);
                     }
                     if connected != server {
-                        info!(server = server.map(tracing::field::display), "asking a server for this client agent");
+                        info!(
+                            server = server.map(tracing::field::display),
+                            "asking a server for this client agent"
+                        );
                         connected = server;
                     }
                 }
@@ -104,7 +111,8 @@ impl Feed {
                         if !left && contact.elapsed() > LEAVE_AFTER {
                             left = true;
                             info!(
-                                "no server of the cluster responds; this client agent follows the next one that does"
+                                "no server of the cluster responds; this client agent follows the \
+                                 next one that does"
                             );
                             self.forget(cluster);
                             cluster.gossip.set_cluster("").await;
@@ -116,26 +124,37 @@ impl Feed {
         }
     }
 
-    /// Asks the leader whenever the agent has to show a write that its excerpt lacks. The other servers apply a write a
-    /// little later.
+    /// Asks the leader whenever the agent has to show a write that its excerpt lacks. The other
+    /// servers apply a write a little later.
     async fn catch_up(&self, cluster: &Cluster) {
         let mut wanted = self.wanted.subscribe();
         loop {
-            let index = match wanted.wait_for(|index| *index > self.latest.lock().seen.log_index).await {
+            let index = match wanted
+                .wait_for(|index| *index > self.latest.lock().seen.log_index)
+                .await
+            {
                 Ok(index) => *index,
                 // The channel cannot close, because `self` owns the sender.
                 Err(_) => return,
             };
             if let Err(reason) = self.ask_leader(cluster, index).await {
-                debug!(reason, "asking the leader for the effect of a write failed; retrying");
+                debug!(
+                    reason,
+                    "asking the leader for the effect of a write failed; retrying"
+                );
                 tokio::time::sleep(RETRY).await;
             }
         }
     }
 
     async fn ask_leader(&self, cluster: &Cluster, log_index: u64) -> Result<(), String> {
-        let leader = cluster.forwarder.remote_leader().ok_or("no leader is known")?;
-        self.ask(cluster, leader.address, Duration::ZERO, log_index).await.map(|_| ())
+        let leader = cluster
+            .forwarder
+            .remote_leader()
+            .ok_or("no leader is known")?;
+        self.ask(cluster, leader.address, Duration::ZERO, log_index)
+            .await
+            .map(|_| ())
     }
 
     /// Includes a token in the excerpt, if it exists.
@@ -173,39 +192,75 @@ impl Feed {
     ) -> Result<Standing, String> {
         let (mut tokens, version) = {
             let tokens = self.tokens.lock();
-            (tokens.used.iter().copied().collect::<Vec<_>>(), tokens.version)
+            (
+                tokens.used.iter().copied().collect::<Vec<_>>(),
+                tokens.version,
+            )
         };
         tokens.extend(cluster.shared.tokens.hashes());
         let known = self.latest.lock().seen;
-        let seen = Seen { log_index: known.log_index.max(log_index), ..known };
+        let seen = Seen {
+            log_index: known.log_index.max(log_index),
+            ..known
+        };
         let rows = (seen.digest != 0).then(|| cluster.registry().excerpt_version());
-        let request = encode(&ExcerptRequest { tokens, seen, wait, version: rows });
+        let request = encode(&ExcerptRequest {
+            tokens,
+            seen,
+            wait,
+            version: rows,
+        });
         let client = &cluster.forwarder.client;
-        let body = client.ask(server, "/internal/excerpt", request, wait + ANSWER_MAX).await;
+        let body = client
+            .ask(server, "/internal/excerpt", request, wait + ANSWER_MAX)
+            .await;
         let body = body.map_err(|error| error.to_string())?;
-        let body = decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
+        let body =
+            decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
         let response: ExcerptResponse =
             postcard::from_bytes(&[&body[..], &[0]].concat()).map_err(|error| error.to_string())?;
         let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;
         self.take(cluster, response, version)?;
-        Ok(if is_cut_off { Standing::CutOff } else { Standing::InContact })
+        Ok(if is_cut_off {
+            Standing::CutOff
+        } else {
+            Standing::InContact
+        })
     }
 
     /// Applies a response, unless a newer one arrived first.
-    fn take(&self, cluster: &Cluster, response: ExcerptResponse, tokens: u64) -> Result<(), String> {
-        let ExcerptResponse { seen, voters, silence, rows, changes } = response;
+    fn take(
+        &self,
+        cluster: &Cluster,
+        response: ExcerptResponse,
+        tokens: u64,
+    ) -> Result<(), String> {
+        let ExcerptResponse {
+            seen,
+            voters,
+            silence,
+            rows,
+            changes,
+        } = response;
         let (mut latest, mut is_news) = (self.latest.lock(), false);
         if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
             return Ok(());
         }
         if latest.lost_at.is_some_and(|index| seen.log_index < index) {
             if seen.leader == 0 {
-                return Err("the server has no leader, and an older state than this agent".to_owned());
+                return Err(
+                    "the server has no leader, and an older state than this agent".to_owned(),
+                );
             }
-            cluster.forwarder.shown.fetch_min(seen.log_index, Ordering::Relaxed);
+            cluster
+                .forwarder
+                .shown
+                .fetch_min(seen.log_index, Ordering::Relaxed);
         }
         let registry = match (rows, changes) {
-            (Some(rows), _) => Some(Registry::from(Excerpt::decode(rows).map_err(|error| error.to_string())?)),
+            (Some(rows), _) => Some(Registry::from(
+                Excerpt::decode(rows).map_err(|error| error.to_string())?,
+            )),
             (None, Some(changes)) if seen.digest != latest.seen.digest => {
                 // If the changes do not fit, the next request asks for all rows.
                 latest.seen.digest = 0;
@@ -219,7 +274,8 @@ impl Feed {
             cluster.registry.store(Arc::new(registry));
             cluster.hub.abandon();
         } else if seen.digest != latest.seen.digest {
-            // The request named another excerpt than the present one; the next response has the rows.
+            // The request named another excerpt than the present one; the next response has the
+            // rows.
             return Ok(());
         }
         if silence < SILENCE_MAX {
@@ -240,15 +296,27 @@ impl Feed {
             settled: true,
             ..Status::default()
         };
-        *latest = Latest { seen, tokens, voters, lost_at: None };
+        *latest = Latest {
+            seen,
+            tokens,
+            voters,
+            lost_at: None,
+        };
         cluster.forwarder.raft.observed(status);
         Ok(())
     }
 
     fn store(&self, cluster: &Cluster, servers: &[Peer]) {
-        let servers = servers.iter().map(|peer| (peer.id, peer.address.clone())).collect();
+        let servers = servers
+            .iter()
+            .map(|peer| (peer.id, peer.address.clone()))
+            .collect();
         let guarded = self.guarded.load(Ordering::Acquire);
-        self.stored.send_replace(Stored { id: cluster.node_id(), servers, guarded });
+        self.stored.send_replace(Stored {
+            id: cluster.node_id(),
+            servers,
+            guarded,
+        });
     }
 
     /// Writes the file in the background: the disk may be slow.
@@ -257,18 +325,27 @@ impl Feed {
         while changes.changed().await.is_ok() {
             let stored = changes.borrow_and_update().clone();
             if let Some(data_dir) = self.data_dir.clone()
-                && let Err(error) = tokio::task::spawn_blocking(move || stored.write(&data_dir)).await
+                && let Err(error) =
+                    tokio::task::spawn_blocking(move || stored.write(&data_dir)).await
             {
-                debug!(error = &error as &dyn std::error::Error, "storing the identity was interrupted");
+                debug!(
+                    error = &error as &dyn std::error::Error,
+                    "storing the identity was interrupted"
+                );
             }
         }
     }
 
-    /// Forgets the log index, because the log of another cluster may be shorter. Only a server with a leader can
-    /// take the agent back to a lower one.
+    /// Forgets the log index, because the log of another cluster may be shorter. Only a server with
+    /// a leader can take the agent back to a lower one.
     fn forget(&self, cluster: &Cluster) {
         let mut latest = self.latest.lock();
-        latest.lost_at = Some(latest.seen.log_index.max(cluster.forwarder.shown.load(Ordering::Relaxed)));
+        latest.lost_at = Some(
+            latest
+                .seen
+                .log_index
+                .max(cluster.forwarder.shown.load(Ordering::Relaxed)),
+        );
         latest.seen = Seen::default();
         self.wanted.send_replace(0);
     }
@@ -276,6 +353,9 @@ impl Feed {
     fn lose_leader(&self, cluster: &Cluster) {
         let mut latest = self.latest.lock();
         latest.seen.leader = 0;
-        cluster.forwarder.raft.observed(Status { leader: None, ..cluster.status() });
+        cluster.forwarder.raft.observed(Status {
+            leader: None,
+            ..cluster.status()
+        });
     }
 }

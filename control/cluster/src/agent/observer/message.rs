@@ -1,7 +1,7 @@
 //! The messages by which a client agent keeps its excerpt of the registry current.
 //!
-//! Earlier releases ignore the last field of each message and do not send it. A reader appends a zero byte, which stands
-//! for `None`.
+//! Earlier releases ignore the last field of each message and do not send it. A reader appends a
+//! zero byte, which stands for `None`.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::rpc::InitialVoter;
 
-/// Asks for the excerpt of the agent that sends it. The server responds when something differs from `seen`, or after
-/// `wait`.
+/// Asks for the excerpt of the agent that sends it. The server responds when something differs from
+/// `seen`, or after `wait`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ExcerptRequest {
     /// The tokens that the agent and its clients use.

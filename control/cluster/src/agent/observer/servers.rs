@@ -1,5 +1,5 @@
-//! Chooses the server that a client agent asks. The choice is random, and is repeated after a failure and periodically,
-//! so that a server that returns gets its share of agents.
+//! Chooses the server that a client agent asks. The choice is random, and is repeated after a
+//! failure and periodically, so that a server that returns gets its share of agents.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -32,11 +32,18 @@ impl Servers {
         {
             return Some(present);
         }
-        choice.failed.retain(|(address, at)| up.contains(address) && now.duration_since(*at) < AVOIDED);
-        let fit: Vec<SocketAddr> =
-            up.iter().copied().filter(|address| choice.failed.iter().all(|(failed, _)| failed != address)).collect();
+        choice
+            .failed
+            .retain(|(address, at)| up.contains(address) && now.duration_since(*at) < AVOIDED);
+        let fit: Vec<SocketAddr> = up
+            .iter()
+            .copied()
+            .filter(|address| choice.failed.iter().all(|(failed, _)| failed != address))
+            .collect();
         // If all failed, the one that failed first is the most likely to be back.
-        let next = fastrand::choice(&fit).copied().or_else(|| choice.failed.first().map(|(address, _)| *address))?;
+        let next = fastrand::choice(&fit)
+            .copied()
+            .or_else(|| choice.failed.first().map(|(address, _)| *address))?;
         choice.failed.retain(|(address, _)| *address != next);
         choice.present = Some((next, now + STAY.mul_f64(0.75 + fastrand::f64() / 2.0)));
         Some(next)
@@ -60,7 +67,9 @@ mod tests {
     #[test]
     fn a_failed_server_is_avoided_and_each_gets_its_share() {
         let (servers, start) = (Servers::default(), Instant::now());
-        let all: Vec<SocketAddr> = (1..=3).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();
+        let all: Vec<SocketAddr> = (1..=3)
+            .map(|port| SocketAddr::from(([10, 0, 0, 1], port)))
+            .collect();
         assert_eq!(servers.choose(&[], start), None);
         let first = servers.choose(&all, start).unwrap();
         assert_eq!(servers.choose(&all, start + STAY / 2), Some(first));
@@ -71,7 +80,11 @@ mod tests {
         let third = servers.choose(&all, start).unwrap();
         assert!(third != first && third != second);
         servers.failed(third, start);
-        assert_eq!(servers.choose(&all, start), Some(first), "the one that failed first");
+        assert_eq!(
+            servers.choose(&all, start),
+            Some(first),
+            "the one that failed first"
+        );
         let mut seen = [0; 3];
         for round in 1..=300 {
             let chosen = servers.choose(&all, start + STAY * 2 * round).unwrap();

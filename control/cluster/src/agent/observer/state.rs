@@ -1,5 +1,5 @@
-//! The state of a client agent's excerpt of the registry, and the log index and tokens that it needs next. `feed`
-//! fetches them.
+//! The state of a client agent's excerpt of the registry, and the log index and tokens that it
+//! needs next. `feed` fetches them.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -14,8 +14,8 @@ use super::message::Seen;
 use super::servers::Servers;
 use super::stored::Stored;
 
-/// The maximum number of tokens of clients that are remembered; beyond it the oldest one is asked for again when it is
-/// used.
+/// The maximum number of tokens of clients that are remembered; beyond it the oldest one is asked
+/// for again when it is used.
 pub(super) const TOKENS_MAX: usize = 1024;
 
 /// The excerpt's state.
@@ -46,7 +46,8 @@ pub(super) struct Latest {
     /// The version of the tokens that the excerpt includes.
     pub(super) tokens: u64,
     pub(super) voters: Vec<Peer>,
-    /// The highest log index that the agent had seen when it lost all servers; `None` once it follows one again.
+    /// The highest log index that the agent had seen when it lost all servers; `None` once it
+    /// follows one again.
     pub(super) lost_at: Option<u64>,
 }
 

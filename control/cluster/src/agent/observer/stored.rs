@@ -1,4 +1,5 @@
-//! The state that a client agent keeps across restarts: its identity, and the servers that it knows.
+//! The state that a client agent keeps across restarts: its identity, and the servers that it
+//! knows.
 
 use std::path::{Path, PathBuf};
 
@@ -19,13 +20,14 @@ pub(crate) struct Stored {
     pub(crate) id: u64,
     /// The servers: identity and address.
     pub(crate) servers: Vec<(u64, String)>,
-    /// Whether the cluster has access control. Until a server responds, the agent then allows nothing by default.
+    /// Whether the cluster has access control. Until a server responds, the agent then allows
+    /// nothing by default.
     pub(crate) guarded: bool,
 }
 
 impl Stored {
-    /// Reads the file of a data directory; `None` if there is none, or if it is damaged: the node then gets a new
-    /// identity.
+    /// Reads the file of a data directory; `None` if there is none, or if it is damaged: the node
+    /// then gets a new identity.
     pub(crate) fn read(data_dir: &Path) -> Option<Stored> {
         let path = data_dir.join(FILE);
         let text = std::fs::read(&path).ok()?;
@@ -44,12 +46,22 @@ impl Stored {
         let text = serde_json::to_vec(self).expect("plain data always encodes");
         if let Err(error) = private_files::replace(&path, &text) {
             let error = &error as &dyn std::error::Error;
-            warn!(path = %path.display(), error, "could not store the identity of this node; it changes with a restart");
+            warn!(
+                path = %path.display(),
+                error,
+                "could not store the identity of this node; it changes with a restart"
+            );
         }
     }
 
     pub(crate) fn peers(&self) -> Vec<Peer> {
-        self.servers.iter().map(|(id, address)| Peer { id: *id, address: address.clone() }).collect()
+        self.servers
+            .iter()
+            .map(|(id, address)| Peer {
+                id: *id,
+                address: address.clone(),
+            })
+            .collect()
     }
 }
 
@@ -61,7 +73,11 @@ mod tests {
     fn identity_and_servers_are_read_back_and_a_damaged_file_counts_as_none() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(Stored::read(folder.path()), None);
-        let stored = Stored { id: u64::MAX, servers: vec![(1, "10.0.0.1:8300".to_owned())], guarded: true };
+        let stored = Stored {
+            id: u64::MAX,
+            servers: vec![(1, "10.0.0.1:8300".to_owned())],
+            guarded: true,
+        };
         stored.write(folder.path());
         assert_eq!(Stored::read(folder.path()), Some(stored));
         for damaged in ["", "{}", "{\"id\": 7", "[]"] {

@@ -13,7 +13,12 @@ pub(crate) struct Journal(pub(crate) Arc<Mutex<Vec<Vec<u8>>>>);
 impl Journal {
     /// The entries applied so far.
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.0.lock().unwrap().iter().map(|line| String::from_utf8_lossy(line).into_owned()).collect()
+        self.0
+            .lock()
+            .unwrap()
+            .iter()
+            .map(|line| String::from_utf8_lossy(line).into_owned())
+            .collect()
     }
 }
 
@@ -61,13 +66,19 @@ impl Machine for Journal {
 
 /// Settings for a node in a directory that takes checkpoints only on demand.
 pub(crate) fn options(dir: &Path) -> Options {
-    Options { data_dir: Some(dir.to_owned()), checkpoint_every: u64::MAX, ..Options::default() }
+    Options {
+        data_dir: Some(dir.to_owned()),
+        checkpoint_every: u64::MAX,
+        ..Options::default()
+    }
 }
 
 /// Starts a node in a directory.
 pub(crate) async fn start(dir: &Path) -> (Raft, Journal) {
     let journal = Journal::default();
-    let raft = Raft::start(options(dir), journal.clone(), None).await.unwrap();
+    let raft = Raft::start(options(dir), journal.clone(), None)
+        .await
+        .unwrap();
     (raft, journal)
 }
 

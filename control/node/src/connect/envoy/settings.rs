@@ -55,7 +55,8 @@ pub struct ProxySettings {
     pub tls: MeshTls,
     /// How the requests of callers are prepared.
     pub incoming_http: IncomingHttp,
-    /// Whether all callers are denied, because a setting that may protect the service cannot be enforced.
+    /// Whether all callers are denied, because a setting that may protect the service cannot be
+    /// enforced.
     pub denies_callers: bool,
     /// The settings that do not take effect, each with its consequence.
     pub notes: BTreeSet<String>,
@@ -104,13 +105,25 @@ impl ProxySettings {
         settings.read_config(&merged["Config"]);
         settings.read_exposed(&merged["Expose"]);
         for (number, upstream) in proxy.upstreams.iter().enumerate() {
-            if let Err(reason) = settings.read_upstream(upstream, &merged["Upstreams"][number]["Config"], datacenter) {
-                settings.notes.insert(format!("upstream {:?} is closed: {reason}", upstream.destination_name));
+            if let Err(reason) =
+                settings.read_upstream(upstream, &merged["Upstreams"][number]["Config"], datacenter)
+            {
+                settings.notes.insert(format!(
+                    "upstream {:?} is closed: {reason}",
+                    upstream.destination_name
+                ));
             }
         }
         // Not the merged list, in which a proxy's own extensions hide those of the entries.
-        let lists = [&proxy.envoy_extensions, &entries.proxies["EnvoyExtensions"], &entries.service["EnvoyExtensions"]];
-        lists.into_iter().flat_map(elements).for_each(|extension| settings.read_extension(extension));
+        let lists = [
+            &proxy.envoy_extensions,
+            &entries.proxies["EnvoyExtensions"],
+            &entries.service["EnvoyExtensions"],
+        ];
+        lists
+            .into_iter()
+            .flat_map(elements)
+            .for_each(|extension| settings.read_extension(extension));
         settings.incoming_http = IncomingHttp::stored(entries.mesh.get("HTTP"));
         match MeshTls::read(&entries.mesh["TLS"]) {
             Ok(tls) => settings.tls = tls,
@@ -124,22 +137,32 @@ impl ProxySettings {
     }
 
     fn ignore(&mut self, place: &str, names: impl IntoIterator<Item: std::fmt::Display>) {
-        self.notes.extend(names.into_iter().map(|name| format!("{place}{name} is ignored")));
+        self.notes.extend(
+            names
+                .into_iter()
+                .map(|name| format!("{place}{name} is ignored")),
+        );
     }
 
     fn deny_callers(&mut self, reason: &str) {
         self.denies_callers = true;
-        self.notes.insert(format!("all callers are denied: {reason}"));
+        self.notes
+            .insert(format!("all callers are denied: {reason}"));
     }
 
     fn close_upstreams(&mut self, reason: &str) {
         self.upstreams.clear();
-        self.notes.insert(format!("all upstreams are closed: {reason}"));
+        self.notes
+            .insert(format!("all upstreams are closed: {reason}"));
     }
 
     fn read_config(&mut self, config: &Value) {
         let mut config = Fields::of(config);
-        let mut time = |name| config.parsed::<u32>(name).map(|time| Duration::from_millis(time.into()));
+        let mut time = |name| {
+            config
+                .parsed::<u32>(name)
+                .map(|time| Duration::from_millis(time.into()))
+        };
         self.connect_timeout = time("local_connect_timeout_ms").filter(|time| !time.is_zero());
         self.request_timeout = time("local_request_timeout_ms").unwrap_or_default();
         self.idle_timeout = time("local_idle_timeout_ms");
@@ -167,8 +190,14 @@ impl ProxySettings {
         self.ignore("Expose.", expose.rest());
     }
 
-    /// `merged` is the upstream's `Config` with the settings of `service-defaults`. An error says why it gets no listener.
-    fn read_upstream(&mut self, upstream: &Upstream, merged: &Value, datacenter: &str) -> Result<(), String> {
+    /// `merged` is the upstream's `Config` with the settings of `service-defaults`. An error says
+    /// why it gets no listener.
+    fn read_upstream(
+        &mut self,
+        upstream: &Upstream,
+        merged: &Value,
+        datacenter: &str,
+    ) -> Result<(), String> {
         if upstream.destination_type == "prepared_query" {
             return Err("prepared queries are not supported".to_owned());
         }
@@ -183,11 +212,20 @@ impl ProxySettings {
             limits[name] = own.take(name);
             while !merged.take(name).is_null() {}
         }
-        let limits = from_value(limits, Unknown::Ignore).map_err(|error| format!("Config.{}", error.detail()))?;
-        let mut config = UpstreamConfig { protocol: protocol(&mut merged), ..limits };
-        let service = match upstream.datacenter.is_empty() || upstream.datacenter.eq_ignore_ascii_case(datacenter) {
+        let limits = from_value(limits, Unknown::Ignore)
+            .map_err(|error| format!("Config.{}", error.detail()))?;
+        let mut config = UpstreamConfig {
+            protocol: protocol(&mut merged),
+            ..limits
+        };
+        let service = match upstream.datacenter.is_empty()
+            || upstream.datacenter.eq_ignore_ascii_case(datacenter)
+        {
             true => upstream.destination_name.clone(),
-            false => callboard_proto::spill::in_datacenter(&upstream.destination_name, &upstream.datacenter),
+            false => callboard_proto::spill::in_datacenter(
+                &upstream.destination_name,
+                &upstream.datacenter,
+            ),
         };
         let socket = socket(upstream)?;
         if self.upstreams.iter().any(|other| other.socket == socket) {
@@ -195,13 +233,27 @@ impl ProxySettings {
         }
         let place = format!("upstream {service:?}: ");
         // Listeners for the same service share its clusters.
-        if let Some(first) = self.upstreams.iter().find(|other| other.service == service && other.config != config) {
+        if let Some(first) = self
+            .upstreams
+            .iter()
+            .find(|other| other.service == service && other.config != config)
+        {
             config = first.config.clone();
-            self.ignore(&place, ["a Config that differs from the first one for this service"]);
+            self.ignore(
+                &place,
+                ["a Config that differs from the first one for this service"],
+            );
         }
         self.ignore(&format!("{place}Config."), merged.rest());
-        self.ignore(&place, is_set(&upstream.mesh_gateway).then_some("MeshGateway"));
-        self.upstreams.push(UpstreamSettings { service, socket, config });
+        self.ignore(
+            &place,
+            is_set(&upstream.mesh_gateway).then_some("MeshGateway"),
+        );
+        self.upstreams.push(UpstreamSettings {
+            service,
+            socket,
+            config,
+        });
         Ok(())
     }
 
@@ -212,8 +264,12 @@ impl ProxySettings {
             return self.ignore("EnvoyExtensions: ", [name]);
         }
         let mut arguments = Fields::of(&extension.take("Arguments"));
-        let side: Option<String> = arguments.parsed("ListenerType").or_else(|| arguments.parsed("Listener"));
-        let side = side.as_deref().or((name == "builtin/ext-authz").then_some("inbound"));
+        let side: Option<String> = arguments
+            .parsed("ListenerType")
+            .or_else(|| arguments.parsed("Listener"));
+        let side = side
+            .as_deref()
+            .or((name == "builtin/ext-authz").then_some("inbound"));
         let reason = format!("EnvoyExtensions: {name} is not supported");
         if side != Some("outbound") {
             self.deny_callers(&reason);
@@ -226,36 +282,65 @@ impl ProxySettings {
     /// Notes the fields that never take effect. Without them, the proxy admits no further caller.
     fn note_others(&mut self, merged: &Value, entries: &Entries) {
         let unused: [(&str, &Value, &[&str]); 4] = [
-            ("", merged, &["MeshGateway", "TransparentProxy", "AccessLogs"]),
-            ("proxy-defaults: ", &entries.proxies, &["FailoverPolicy", "PrioritizeByLocality"]),
-            ("service-defaults: ", &entries.service, &["RateLimits", "Destination", "ExternalSNI"]),
+            (
+                "",
+                merged,
+                &["MeshGateway", "TransparentProxy", "AccessLogs"],
+            ),
+            (
+                "proxy-defaults: ",
+                &entries.proxies,
+                &["FailoverPolicy", "PrioritizeByLocality"],
+            ),
+            (
+                "service-defaults: ",
+                &entries.service,
+                &["RateLimits", "Destination", "ExternalSNI"],
+            ),
             (
                 "mesh: ",
                 &entries.mesh,
-                &["TransparentProxy", "AllowEnablingPermissiveMutualTLS", "ValidateClusters", "Peering"],
+                &[
+                    "TransparentProxy",
+                    "AllowEnablingPermissiveMutualTLS",
+                    "ValidateClusters",
+                    "Peering",
+                ],
             ),
         ];
         for (place, object, names) in unused {
             self.ignore(place, names.iter().filter(|name| is_set(&object[**name])));
         }
         for (name, supported) in [("Mode", "direct"), ("MutualTLSMode", "strict")] {
-            self.ignore("", (is_set(&merged[name]) && merged[name] != supported).then_some(name));
+            self.ignore(
+                "",
+                (is_set(&merged[name]) && merged[name] != supported).then_some(name),
+            );
         }
     }
 }
 
 fn protocol(fields: &mut Fields) -> String {
-    fields.parsed::<String>("protocol").unwrap_or_default().to_ascii_lowercase()
+    fields
+        .parsed::<String>("protocol")
+        .unwrap_or_default()
+        .to_ascii_lowercase()
 }
 
 fn ip(text: &str) -> Option<IpAddr> {
-    if text == "localhost" { Some(Ipv4Addr::LOCALHOST.into()) } else { text.parse().ok() }
+    if text == "localhost" {
+        Some(Ipv4Addr::LOCALHOST.into())
+    } else {
+        text.parse().ok()
+    }
 }
 
 fn exposed_path(value: &Value) -> Option<ExposedPath> {
     let mut fields = Fields::of(value);
     Some(ExposedPath {
-        path: fields.parsed::<String>("Path").filter(|path| path.starts_with('/'))?,
+        path: fields
+            .parsed::<String>("Path")
+            .filter(|path| path.starts_with('/'))?,
         listener_port: fields.parsed::<NonZeroU16>("ListenerPort")?.get(),
         local_port: fields.parsed::<NonZeroU16>("LocalPathPort")?.get(),
         protocol: match protocol(&mut fields).as_str() {
@@ -270,7 +355,9 @@ fn socket(upstream: &Upstream) -> Result<Socket, &'static str> {
     if !upstream.local_bind_socket_path.is_empty() {
         let mode = match upstream.local_bind_socket_mode.as_str() {
             "" => Some(0),
-            mode => u32::from_str_radix(mode, 8).ok().filter(|mode| (1..=0o777).contains(mode)),
+            mode => u32::from_str_radix(mode, 8)
+                .ok()
+                .filter(|mode| (1..=0o777).contains(mode)),
         };
         let mode = mode.ok_or("LocalBindSocketMode is not an octal file mode such as 0600")?;
         return Ok(Socket::Unix(upstream.local_bind_socket_path.clone(), mode));

@@ -7,14 +7,38 @@ use super::fields::{Fields, elements, is_set};
 
 /// The cipher suites of TLS 1.2 that Envoy supports: the IANA name and Envoy's.
 const SUITES: [(&str, &str); 10] = [
-    ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256"),
-    ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", "ECDHE-ECDSA-AES256-GCM-SHA384"),
-    ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", "ECDHE-ECDSA-CHACHA20-POLY1305"),
-    ("TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA", "ECDHE-ECDSA-AES128-SHA"),
-    ("TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", "ECDHE-ECDSA-AES256-SHA"),
-    ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "ECDHE-RSA-AES128-GCM-SHA256"),
-    ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "ECDHE-RSA-AES256-GCM-SHA384"),
-    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", "ECDHE-RSA-CHACHA20-POLY1305"),
+    (
+        "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+        "ECDHE-ECDSA-AES128-GCM-SHA256",
+    ),
+    (
+        "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+        "ECDHE-ECDSA-AES256-GCM-SHA384",
+    ),
+    (
+        "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
+        "ECDHE-ECDSA-CHACHA20-POLY1305",
+    ),
+    (
+        "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
+        "ECDHE-ECDSA-AES128-SHA",
+    ),
+    (
+        "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
+        "ECDHE-ECDSA-AES256-SHA",
+    ),
+    (
+        "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        "ECDHE-RSA-AES128-GCM-SHA256",
+    ),
+    (
+        "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
+        "ECDHE-RSA-AES256-GCM-SHA384",
+    ),
+    (
+        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
+        "ECDHE-RSA-CHACHA20-POLY1305",
+    ),
     ("TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA", "ECDHE-RSA-AES128-SHA"),
     ("TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA", "ECDHE-RSA-AES256-SHA"),
 ];
@@ -45,7 +69,11 @@ pub struct TlsLimits {
 
 impl Default for TlsLimits {
     fn default() -> TlsLimits {
-        TlsLimits { min: TlsVersion::V1_2, max: TlsVersion::V1_3, suites: Vec::new() }
+        TlsLimits {
+            min: TlsVersion::V1_2,
+            max: TlsVersion::V1_3,
+            suites: Vec::new(),
+        }
     }
 }
 
@@ -65,55 +93,90 @@ impl MeshTls {
     /// Names the field and the accepted values.
     pub fn validate(entry: &ConfigEntry) -> Result<(), String> {
         match entry {
-            ConfigEntry::Opaque(entry) if entry.kind == EntryKind::Mesh => {
-                entry.fields.get("TLS").map_or(Ok(()), |block| MeshTls::read(block).map(drop))
-            }
+            ConfigEntry::Opaque(entry) if entry.kind == EntryKind::Mesh => entry
+                .fields
+                .get("TLS")
+                .map_or(Ok(()), |block| MeshTls::read(block).map(drop)),
             _ => Ok(()),
         }
     }
 
     pub(super) fn read(block: &Value) -> Result<MeshTls, String> {
         let [incoming, outgoing] = only(block, "TLS", ["Incoming", "Outgoing"])?;
-        Ok(MeshTls { incoming: limits(&incoming, "TLS.Incoming")?, outgoing: limits(&outgoing, "TLS.Outgoing")? })
+        Ok(MeshTls {
+            incoming: limits(&incoming, "TLS.Incoming")?,
+            outgoing: limits(&outgoing, "TLS.Outgoing")?,
+        })
     }
 }
 
 /// The values of an object that has no other fields than these.
-fn only<const N: usize>(block: &Value, place: &str, names: [&str; N]) -> Result<[Value; N], String> {
+fn only<const N: usize>(
+    block: &Value,
+    place: &str,
+    names: [&str; N],
+) -> Result<[Value; N], String> {
     if !matches!(elements(block), [] | [Value::Object(_)]) {
         return Err(format!("{place} must be an object"));
     }
     let mut fields = Fields::of(block);
     let values = names.map(|name| fields.take(name));
     match fields.rest().next() {
-        Some(name) => Err(format!("{place}.{name} is unknown; accepted: {}", names.join(", "))),
+        Some(name) => Err(format!(
+            "{place}.{name} is unknown; accepted: {}",
+            names.join(", ")
+        )),
         None => Ok(values),
     }
 }
 
 fn limits(block: &Value, place: &str) -> Result<TlsLimits, String> {
-    let [min, max, suites] = only(block, place, ["TLSMinVersion", "TLSMaxVersion", "CipherSuites"])?;
+    let [min, max, suites] = only(
+        block,
+        place,
+        ["TLSMinVersion", "TLSMaxVersion", "CipherSuites"],
+    )?;
     let version = |name: &str, value: &Value, default| match value.as_str() {
         Some("TLSv1_0") => Ok(TlsVersion::V1_0),
         Some("TLSv1_1") => Ok(TlsVersion::V1_1),
         Some("TLSv1_2") => Ok(TlsVersion::V1_2),
         Some("TLSv1_3") => Ok(TlsVersion::V1_3),
         text if text == Some("TLS_AUTO") || !is_set(value) => Ok(default),
-        _ => Err(format!("{place}.{name} {value} is invalid; accepted: TLS_AUTO, TLSv1_0, TLSv1_1, TLSv1_2, TLSv1_3")),
+        _ => Err(format!(
+            "{place}.{name} {value} is invalid; accepted: TLS_AUTO, TLSv1_0, TLSv1_1, TLSv1_2, \
+             TLSv1_3"
+        )),
     };
     let default = TlsLimits::default();
-    let (min, max) = (version("TLSMinVersion", &min, default.min)?, version("TLSMaxVersion", &max, default.max)?);
+    let (min, max) = (
+        version("TLSMinVersion", &min, default.min)?,
+        version("TLSMaxVersion", &max, default.max)?,
+    );
     if max < min {
-        return Err(format!("{place}.TLSMaxVersion is below TLSMinVersion, which is TLSv1_2 by default"));
+        return Err(format!(
+            "{place}.TLSMaxVersion is below TLSMinVersion, which is TLSv1_2 by default"
+        ));
     }
     let suite = |name: &Value| {
-        SUITES.iter().find(|(iana, _)| name == iana).map(|(_, own)| *own).ok_or_else(|| {
-            format!("{place}.CipherSuites: {name} is invalid; accepted: {}", SUITES.map(|(iana, _)| iana).join(", "))
-        })
+        SUITES
+            .iter()
+            .find(|(iana, _)| name == iana)
+            .map(|(_, own)| *own)
+            .ok_or_else(|| {
+                format!(
+                    "{place}.CipherSuites: {name} is invalid; accepted: {}",
+                    SUITES.map(|(iana, _)| iana).join(", ")
+                )
+            })
     };
-    let suites: Vec<_> = elements(&suites).iter().map(suite).collect::<Result<_, _>>()?;
+    let suites: Vec<_> = elements(&suites)
+        .iter()
+        .map(suite)
+        .collect::<Result<_, _>>()?;
     if min == TlsVersion::V1_3 && !suites.is_empty() {
-        return Err(format!("{place}.CipherSuites cannot be set with TLSMinVersion TLSv1_3, whose suites are fixed"));
+        return Err(format!(
+            "{place}.CipherSuites cannot be set with TLSMinVersion TLSv1_3, whose suites are fixed"
+        ));
     }
     Ok(TlsLimits { min, max, suites })
 }

@@ -12,7 +12,11 @@ use super::super::respond::{Carrier, Responder, Step};
 use super::super::view::RegistryView;
 use super::*;
 
-const STATUSES: [CheckStatus; 3] = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
+const STATUSES: [CheckStatus; 3] = [
+    CheckStatus::Passing,
+    CheckStatus::Warning,
+    CheckStatus::Critical,
+];
 
 /// Two nodes with checks, and instances on them with checks of their own.
 #[derive(Debug, Clone)]
@@ -23,7 +27,10 @@ struct World {
 
 fn statuses() -> impl Strategy<Value = Vec<CheckStatus>> {
     // Mostly passing; otherwise hardly any instance would be healthy.
-    prop::collection::vec(prop::sample::select(vec![0_usize, 0, 0, 0, 1, 2]).prop_map(|place| STATUSES[place]), 0..3)
+    prop::collection::vec(
+        prop::sample::select(vec![0_usize, 0, 0, 0, 1, 2]).prop_map(|place| STATUSES[place]),
+        0..3,
+    )
 }
 
 fn worlds() -> impl Strategy<Value = World> {
@@ -35,8 +42,16 @@ fn registry(world: &World) -> Registry {
     let mut registry = Registry::default();
     for (place, statuses) in world.nodes.iter().enumerate() {
         let name = format!("n{place}");
-        let checks = statuses.iter().enumerate().map(|(id, status)| check(&name, &format!("node:{id}"), "", *status));
-        register(&mut registry, node(&name, "10.9.0.1"), None, checks.collect());
+        let checks = statuses
+            .iter()
+            .enumerate()
+            .map(|(id, status)| check(&name, &format!("node:{id}"), "", *status));
+        register(
+            &mut registry,
+            node(&name, "10.9.0.1"),
+            None,
+            checks.collect(),
+        );
     }
     for (place, (on, statuses)) in world.instances.iter().enumerate() {
         let (name, id) = (format!("n{on}"), format!("web{place}"));
@@ -45,7 +60,12 @@ fn registry(world: &World) -> Registry {
             .enumerate()
             .map(|(check_id, status)| check(&name, &format!("{id}:{check_id}"), &id, *status));
         let instance = instance(&id, "web", &format!("10.0.0.{place}"), place as u16, &[]);
-        register(&mut registry, node(&name, "10.9.0.1"), Some(instance), checks.collect());
+        register(
+            &mut registry,
+            node(&name, "10.9.0.1"),
+            Some(instance),
+            checks.collect(),
+        );
     }
     registry
 }
@@ -60,7 +80,10 @@ fn shared(registry: Registry, only_passing: bool) -> Shared {
             acl: None,
             diverged: false,
         }),
-        options: Arc::new(DnsOptions { only_passing, ..options() }),
+        options: Arc::new(DnsOptions {
+            only_passing,
+            ..options()
+        }),
         counters: Arc::default(),
         waiting: Arc::new(Semaphore::new(1)),
         tasks: TaskTracker::new(),
@@ -70,8 +93,13 @@ fn shared(registry: Registry, only_passing: bool) -> Shared {
 
 /// The ports and weights in the response to an SRV query.
 fn services_in_response(responder: &mut Responder, carrier: Carrier) -> BTreeSet<(u16, u16)> {
-    let message = question("web.service.consul.", RecordType::SRV).to_vec().unwrap();
-    assert!(matches!(responder.respond(&message, carrier, Ipv4Addr::LOCALHOST.into()), Step::Send));
+    let message = question("web.service.consul.", RecordType::SRV)
+        .to_vec()
+        .unwrap();
+    assert!(matches!(
+        responder.respond(&message, carrier, Ipv4Addr::LOCALHOST.into()),
+        Step::Send
+    ));
     let reply = Message::from_vec(responder.bytes()).unwrap();
     let srv = |record: &Record| match &record.data {
         RData::SRV(srv) => (srv.port, srv.weight),
@@ -110,17 +138,39 @@ proptest! {
 #[tokio::test]
 async fn answers_follow_the_registry() {
     let mut registry = Registry::default();
-    register(&mut registry, node("n1", "10.0.0.1"), Some(instance("web", "web", "", 80, &[])), Vec::new());
+    register(
+        &mut registry,
+        node("n1", "10.0.0.1"),
+        Some(instance("web", "web", "", 80, &[])),
+        Vec::new(),
+    );
     let running = start(registry.clone(), options()).await;
     let asked = question("web.service.consul.", RecordType::A);
-    assert_eq!(dig(&running.ask(&asked).await), ["NoError aa", "web.service.consul. 0 A 10.0.0.1"]);
+    assert_eq!(
+        dig(&running.ask(&asked).await),
+        ["NoError aa", "web.service.consul. 0 A 10.0.0.1"]
+    );
     let critical = check("n1", "_node_maintenance", "", CheckStatus::Critical);
     register(&mut registry, node("n1", "10.0.0.1"), None, vec![critical]);
     running.registry.store(Arc::new(registry));
     let reply = dig(&running.ask(&asked).await);
-    assert_eq!(reply, ["NXDomain aa", "; consul. 0 SOA ns.consul. hostmaster.consul. 0"]);
+    assert_eq!(
+        reply,
+        [
+            "NXDomain aa",
+            "; consul. 0 SOA ns.consul. hostmaster.consul. 0"
+        ]
+    );
     // The node itself can still be resolved.
-    let reply = running.ask(&question("n1.node.consul.", RecordType::A)).await;
+    let reply = running
+        .ask(&question("n1.node.consul.", RecordType::A))
+        .await;
     assert_eq!(reply.answers.len(), 1);
-    assert_eq!((running.counted("A", "NOERROR"), running.counted("A", "NXDOMAIN")), (2, 1));
+    assert_eq!(
+        (
+            running.counted("A", "NOERROR"),
+            running.counted("A", "NXDOMAIN")
+        ),
+        (2, 1)
+    );
 }

@@ -16,7 +16,9 @@ use callboard_proto::check::CheckOwner;
 use callboard_proto::dns::Zone;
 use callboard_proto::instance::Weights;
 use callboard_proto::text::{Meta, Tags, Text};
-use callboard_proto::{Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::{
+    Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName,
+};
 use callboard_registry::{ChangedTopics, Command, NodeUpdate, Outcome, Registration, Registry};
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
@@ -60,7 +62,15 @@ async fn start(registry: Registry, options: DnsOptions) -> Running {
         acl: None,
         diverged: false,
     });
-    tokio::spawn(serve_from(source, None, options, counters, vec![udp], vec![tcp], stop));
+    tokio::spawn(serve_from(
+        source,
+        None,
+        options,
+        counters,
+        vec![udp],
+        vec![tcp],
+        stop,
+    ));
     running
 }
 
@@ -107,16 +117,32 @@ impl Running {
     }
 
     fn counted(&self, record_type: &str, code: &str) -> u64 {
-        self.counters.queries().find(|(one, two, _)| *one == record_type && *two == code).unwrap().2
+        self.counters
+            .queries()
+            .find(|(one, two, _)| *one == record_type && *two == code)
+            .unwrap()
+            .2
     }
 }
 
-/// Formats a response like `dig`. The records of each section are sorted, because their order is random.
+/// Formats a response like `dig`. The records of each section are sorted, because their order is
+/// random.
 fn dig(reply: &Message) -> Vec<String> {
-    let aa = if reply.metadata.authoritative { " aa" } else { "" };
+    let aa = if reply.metadata.authoritative {
+        " aa"
+    } else {
+        ""
+    };
     let mut lines = vec![format!("{:?}{aa}", reply.metadata.response_code)];
-    for (mark, records) in [("", &reply.answers), ("; ", &reply.authorities), ("+ ", &reply.additionals)] {
-        let mut section: Vec<String> = records.iter().map(|record| format!("{mark}{}", show(record))).collect();
+    for (mark, records) in [
+        ("", &reply.answers),
+        ("; ", &reply.authorities),
+        ("+ ", &reply.additionals),
+    ] {
+        let mut section: Vec<String> = records
+            .iter()
+            .map(|record| format!("{mark}{}", show(record)))
+            .collect();
         section.sort();
         lines.extend(section);
     }
@@ -128,7 +154,12 @@ fn show(record: &Record) -> String {
         RData::SOA(soa) => format!("{} {} {}", soa.mname, soa.rname, soa.minimum),
         data => data.to_string(),
     };
-    format!("{} {} {} {data}", record.name, record.ttl, record.record_type())
+    format!(
+        "{} {} {} {data}",
+        record.name,
+        record.ttl,
+        record.record_type()
+    )
 }
 
 fn node(name: &str, address: &str) -> Node {
@@ -147,7 +178,10 @@ fn instance(id: &str, service: &str, address: &str, port: u16, tags: &[&str]) ->
         address: address.into(),
         port,
         tags: tags.iter().copied().map(Text::from).collect::<Tags>(),
-        weights: Weights { passing: 10, warning: 3 },
+        weights: Weights {
+            passing: 10,
+            warning: 3,
+        },
         ..Instance::default()
     }
 }
@@ -171,11 +205,28 @@ fn check(node: &str, id: &str, instance: &str, status: CheckStatus) -> NewCheck 
         created: Index::ZERO,
         modified: Index::ZERO,
     };
-    NewCheck { check, status_given: true }
+    NewCheck {
+        check,
+        status_given: true,
+    }
 }
 
-fn register(registry: &mut Registry, node: Node, instance: Option<Instance>, checks: Vec<NewCheck>) {
-    let registration = Registration { node, node_update: NodeUpdate::Put, instance, checks, checks_replace: false };
-    let outcome = registry.apply(Command::Register(Box::new(registration)), &mut ChangedTopics::default());
+fn register(
+    registry: &mut Registry,
+    node: Node,
+    instance: Option<Instance>,
+    checks: Vec<NewCheck>,
+) {
+    let registration = Registration {
+        node,
+        node_update: NodeUpdate::Put,
+        instance,
+        checks,
+        checks_replace: false,
+    };
+    let outcome = registry.apply(
+        Command::Register(Box::new(registration)),
+        &mut ChangedTopics::default(),
+    );
     assert_eq!(outcome, Outcome::Done);
 }

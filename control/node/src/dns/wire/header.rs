@@ -40,7 +40,9 @@ impl Code {
 
 impl From<callboard_proto::dns::ResponseCode> for Code {
     fn from(code: callboard_proto::dns::ResponseCode) -> Code {
-        use callboard_proto::dns::ResponseCode::{FormErr, NoError, NotImp, NxDomain, Refused, ServFail};
+        use callboard_proto::dns::ResponseCode::{
+            FormErr, NoError, NotImp, NxDomain, Refused, ServFail,
+        };
         match code {
             NoError => Code::NO_ERROR,
             FormErr => Code::FORM_ERR,

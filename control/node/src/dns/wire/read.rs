@@ -1,8 +1,9 @@
 //! Parses queries.
 //!
-//! Only the header, the question and the OPT record are interpreted; other records are skipped. An invalid message is
-//! returned with the code for its response. A message that is itself a response, or too short to have an id, gets none:
-//! responding to it could make two servers send messages to each other for ever.
+//! Only the header, the question and the OPT record are interpreted; other records are skipped. An
+//! invalid message is returned with the code for its response. A message that is itself a response,
+//! or too short to have an id, gets none: responding to it could make two servers send messages to
+//! each other for ever.
 
 use callboard_proto::dns::RecordType;
 
@@ -36,8 +37,8 @@ pub(in crate::dns) struct Request<'a> {
     pub(in crate::dns) flags: u16,
     /// The question section as received.
     pub(in crate::dns) question: &'a [u8],
-    /// The name: labels separated by dots, without the last one. A label that is not text gets a mark, so that it
-    /// equals no registered name.
+    /// The name: labels separated by dots, without the last one. A label that is not text gets a
+    /// mark, so that it equals no registered name.
     pub(in crate::dns) name: String,
     /// The record type.
     pub(in crate::dns) record_type: RecordType,
@@ -51,7 +52,8 @@ pub(in crate::dns) struct Edns<'a> {
     /// The longest datagram that the client accepts, in bytes.
     pub(in crate::dns) size: u16,
     version: u8,
-    /// Whether the client wants DNSSEC records. There are none, but the response repeats the bit (RFC 3225 section 3).
+    /// Whether the client wants DNSSEC records. There are none, but the response repeats the bit
+    /// (RFC 3225 section 3).
     pub(in crate::dns) dnssec_ok: bool,
     /// The data of the client subnet option (RFC 7871), if it is valid.
     pub(in crate::dns) subnet: Option<&'a [u8]>,
@@ -143,7 +145,14 @@ pub(in crate::dns) fn read(bytes: &[u8]) -> Read<'_> {
     if flags & flag::RESPONSE != 0 {
         return Read::Ignored;
     }
-    let mut rejected = Rejected { id, flags, question: &[], record_type: None, edns: None, code: Code::FORM_ERR };
+    let mut rejected = Rejected {
+        id,
+        flags,
+        question: &[],
+        record_type: None,
+        edns: None,
+        code: Code::FORM_ERR,
+    };
     if flags & flag::OPCODE != 0 {
         rejected.code = Code::NOT_IMP;
         return Read::Rejected(rejected);
@@ -151,12 +160,16 @@ pub(in crate::dns) fn read(bytes: &[u8]) -> Read<'_> {
     if questions != 1 {
         return Read::Rejected(rejected);
     }
-    let Some((name, kind, class)) = question(&mut cursor) else { return Read::Rejected(rejected) };
+    let Some((name, kind, class)) = question(&mut cursor) else {
+        return Read::Rejected(rejected);
+    };
     rejected.question = &bytes[HEADER_BYTES..cursor.at];
     let record_type = RecordType::from_code(kind);
     rejected.record_type = Some(record_type);
     let records = usize::from(answers) + usize::from(authority) + usize::from(additional);
-    let Some(edns) = edns(&mut cursor, records) else { return Read::Rejected(rejected) };
+    let Some(edns) = edns(&mut cursor, records) else {
+        return Read::Rejected(rejected);
+    };
     rejected.edns = edns;
     rejected.code = if edns.is_some_and(|edns| edns.version != 0) {
         Code::BAD_VERSION
@@ -165,24 +178,42 @@ pub(in crate::dns) fn read(bytes: &[u8]) -> Read<'_> {
     } else if matches!(kind, TYPE_AXFR | TYPE_IXFR) {
         Code::NOT_IMP
     } else {
-        return Read::Request(Request { id, flags, question: rejected.question, name, record_type, edns });
+        return Read::Request(Request {
+            id,
+            flags,
+            question: rejected.question,
+            name,
+            record_type,
+            edns,
+        });
     };
     Read::Rejected(rejected)
 }
 
 /// Whether a message is the response to a query: the same id, and the same question if it has one.
 pub(in crate::dns) fn is_answer_to(reply: &[u8], id: u16, asked: &[u8]) -> bool {
-    let mut cursor = Cursor { bytes: reply, at: 0 };
-    let Some([reply_id, flags, questions, ..]) = header(&mut cursor) else { return false };
-    if reply_id != id || flags & flag::RESPONSE == 0 || flags & flag::OPCODE != 0 || questions != 1 {
+    let mut cursor = Cursor {
+        bytes: reply,
+        at: 0,
+    };
+    let Some([reply_id, flags, questions, ..]) = header(&mut cursor) else {
+        return false;
+    };
+    if reply_id != id || flags & flag::RESPONSE == 0 || flags & flag::OPCODE != 0 || questions != 1
+    {
         return false;
     }
-    cursor.take(asked.len()).is_some_and(|question| question.eq_ignore_ascii_case(asked))
+    cursor
+        .take(asked.len())
+        .is_some_and(|question| question.eq_ignore_ascii_case(asked))
 }
 
 /// The response code of a message, without the upper bits from EDNS.
 pub(in crate::dns) fn response_code(reply: &[u8]) -> Code {
-    let flags = reply.get(2..4).and_then(|flags| flags.try_into().ok()).map_or(0, u16::from_be_bytes);
+    let flags = reply
+        .get(2..4)
+        .and_then(|flags| flags.try_into().ok())
+        .map_or(0, u16::from_be_bytes);
     Code(flags & flag::CODE)
 }
 
@@ -199,22 +230,29 @@ fn question(cursor: &mut Cursor<'_>) -> Option<(String, u16, u16)> {
     Some((cursor.name()?, cursor.word()?, cursor.word()?))
 }
 
-/// Skips the records and finds the OPT record. The outer `None` means an invalid message, for example with two OPT
-/// records (RFC 6891 section 6.1.1).
+/// Skips the records and finds the OPT record. The outer `None` means an invalid message, for
+/// example with two OPT records (RFC 6891 section 6.1.1).
 fn edns<'a>(cursor: &mut Cursor<'a>, records: usize) -> Option<Option<Edns<'a>>> {
     let mut found = None;
     for _ in 0..records {
         let is_root = cursor.bytes.get(cursor.at) == Some(&0);
         cursor.skip_name()?;
         let (kind, size) = (cursor.word()?, cursor.word()?);
-        let [_, version, flags, _] = *cursor.take(4)? else { return None };
+        let [_, version, flags, _] = *cursor.take(4)? else {
+            return None;
+        };
         let length = cursor.word()?;
         let data = cursor.take(usize::from(length))?;
         if kind == TYPE_OPT {
             if found.is_some() || !is_root {
                 return None;
             }
-            found = Some(Edns { size, version, dnssec_ok: flags & 0x80 != 0, subnet: client_subnet(data)? });
+            found = Some(Edns {
+                size,
+                version,
+                dnssec_ok: flags & 0x80 != 0,
+                subnet: client_subnet(data)?,
+            });
         }
     }
     Some(found)
@@ -222,7 +260,10 @@ fn edns<'a>(cursor: &mut Cursor<'a>, records: usize) -> Option<Option<Edns<'a>>>
 
 /// Finds the client subnet option; the outer `None` means invalid options.
 fn client_subnet(options: &[u8]) -> Option<Option<&[u8]>> {
-    let mut cursor = Cursor { bytes: options, at: 0 };
+    let mut cursor = Cursor {
+        bytes: options,
+        at: 0,
+    };
     let mut found = None;
     while cursor.at < options.len() {
         let (option, length) = (cursor.word()?, cursor.word()?);
@@ -234,10 +275,12 @@ fn client_subnet(options: &[u8]) -> Option<Option<&[u8]>> {
     Some(found)
 }
 
-/// Whether option data consists of a family, two prefix lengths and the address bytes that the first one needs (RFC
-/// 7871 section 6).
+/// Whether option data consists of a family, two prefix lengths and the address bytes that the
+/// first one needs (RFC 7871 section 6).
 fn is_client_subnet(data: &[u8]) -> bool {
-    let [0, family, prefix, scope, address @ ..] = data else { return false };
+    let [0, family, prefix, scope, address @ ..] = data else {
+        return false;
+    };
     let bits_max = match family {
         1 => 32,
         2 => 128,

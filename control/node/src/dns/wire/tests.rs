@@ -1,7 +1,8 @@
 //! Messages compared with hickory-proto, and with random damage.
 
 use callboard_proto::dns::{
-    Found, InstanceRow, NodeRow, Order, Query as Ask, Record, RecordData, RecordType, Settings, Transport, Zone, answer,
+    Found, InstanceRow, NodeRow, Order, Query as Ask, Record, RecordData, RecordType, Settings,
+    Transport, Zone, answer,
 };
 use callboard_proto::text::{Meta, Text};
 use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode};
@@ -36,12 +37,25 @@ fn a_query_is_parsed() {
     let mut message = question("Web.Service.Consul.", WireType::SRV);
     let mut edns = Edns::new();
     edns.set_max_payload(4096).set_dnssec_ok(true);
-    edns.options_mut().insert(EdnsOption::Subnet(ClientSubnet::new([10, 1, 2, 0].into(), 24, 0)));
+    edns.options_mut()
+        .insert(EdnsOption::Subnet(ClientSubnet::new(
+            [10, 1, 2, 0].into(),
+            24,
+            0,
+        )));
     message.set_edns(edns);
     let message = bytes(&message);
-    let Read::Request(request) = read(&message) else { panic!("not a request") };
-    assert_eq!((request.id, &*request.name, request.record_type), (7, "Web.Service.Consul", RecordType::Srv));
-    assert_eq!(request.flags & flag::RECURSION_DESIRED, flag::RECURSION_DESIRED);
+    let Read::Request(request) = read(&message) else {
+        panic!("not a request")
+    };
+    assert_eq!(
+        (request.id, &*request.name, request.record_type),
+        (7, "Web.Service.Consul", RecordType::Srv)
+    );
+    assert_eq!(
+        request.flags & flag::RECURSION_DESIRED,
+        flag::RECURSION_DESIRED
+    );
     let edns = request.edns.unwrap();
     assert!(edns.dnssec_ok && edns.size == 4096);
     assert_eq!(edns.subnet, Some(&[0, 1, 24, 0, 10, 1, 2][..]));
@@ -51,7 +65,10 @@ fn a_query_is_parsed() {
 fn invalid_queries_are_rejected_with_a_code() {
     let good = bytes(&question("web.service.consul.", WireType::A));
     for length in 0..HEADER_BYTES {
-        assert!(matches!(read(&good[..length]), Read::Ignored), "{length} bytes");
+        assert!(
+            matches!(read(&good[..length]), Read::Ignored),
+            "{length} bytes"
+        );
     }
     for length in HEADER_BYTES..good.len() {
         assert_eq!(rejected(&good[..length]), Code::FORM_ERR, "{length} bytes");
@@ -66,9 +83,21 @@ fn invalid_queries_are_rejected_with_a_code() {
     assert_eq!(rejected(&with(5, 0)), Code::FORM_ERR, "no question");
     assert_eq!(rejected(&with(5, 2)), Code::FORM_ERR, "two questions");
     assert_eq!(rejected(&with(11, 1)), Code::FORM_ERR, "a missing record");
-    assert_eq!(rejected(&with(12, 0xc0)), Code::FORM_ERR, "a name with a pointer");
-    assert_eq!(rejected(&with(12, 0x40)), Code::FORM_ERR, "an unknown label type");
-    assert_eq!(rejected(&with(good.len() - 1, 3)), Code::REFUSED, "class CHAOS");
+    assert_eq!(
+        rejected(&with(12, 0xc0)),
+        Code::FORM_ERR,
+        "a name with a pointer"
+    );
+    assert_eq!(
+        rejected(&with(12, 0x40)),
+        Code::FORM_ERR,
+        "an unknown label type"
+    );
+    assert_eq!(
+        rejected(&with(good.len() - 1, 3)),
+        Code::REFUSED,
+        "class CHAOS"
+    );
     for kind in [WireType::AXFR, WireType::IXFR] {
         assert_eq!(rejected(&bytes(&question("consul.", kind))), Code::NOT_IMP);
     }
@@ -83,7 +112,9 @@ fn invalid_queries_are_rejected_with_a_code() {
 fn labels_that_are_not_text_match_no_name() {
     let mut message = bytes(&question("abc.node.consul.", WireType::A));
     message[14] = b'.';
-    let Read::Request(request) = read(&message) else { panic!("not a request") };
+    let Read::Request(request) = read(&message) else {
+        panic!("not a request")
+    };
     assert_eq!(request.name, "\u{fffd}.node.consul");
 }
 
@@ -91,15 +122,29 @@ fn labels_that_are_not_text_match_no_name() {
 fn only_the_response_to_the_query_is_accepted() {
     let asked = question("example.com.", WireType::A);
     let sent = bytes(&asked);
-    let Read::Request(request) = read(&sent) else { panic!("not a request") };
+    let Read::Request(request) = read(&sent) else {
+        panic!("not a request")
+    };
     let mut reply = Message::response(7, OpCode::Query);
     reply.add_query(asked.queries[0].clone());
     assert!(is_answer_to(&bytes(&reply), 7, request.question));
-    assert!(!is_answer_to(&bytes(&reply), 8, request.question), "another id");
-    assert!(!is_answer_to(&sent, 7, request.question), "the query itself");
+    assert!(
+        !is_answer_to(&bytes(&reply), 8, request.question),
+        "another id"
+    );
+    assert!(
+        !is_answer_to(&sent, 7, request.question),
+        "the query itself"
+    );
     let mut other = Message::response(7, OpCode::Query);
-    other.add_query(Query::query(Name::from_ascii("example.org.").unwrap(), WireType::A));
-    assert!(!is_answer_to(&bytes(&other), 7, request.question), "another question");
+    other.add_query(Query::query(
+        Name::from_ascii("example.org.").unwrap(),
+        WireType::A,
+    ));
+    assert!(
+        !is_answer_to(&bytes(&other), 7, request.question),
+        "another question"
+    );
     reply.metadata.response_code = ResponseCode::NXDomain;
     assert_eq!(response_code(&bytes(&reply)), Code::NX_DOMAIN);
 }
@@ -121,7 +166,11 @@ fn converted(record: &hickory_proto::rr::Record) -> Record {
             target: srv.target.to_utf8().into(),
         },
         RData::TXT(text) => {
-            let text = text.txt_data.iter().flat_map(|string| string.iter().copied()).collect();
+            let text = text
+                .txt_data
+                .iter()
+                .flat_map(|string| string.iter().copied())
+                .collect();
             RecordData::Txt(String::from_utf8(text).unwrap())
         }
         RData::CNAME(name) => RecordData::Cname(name.0.to_utf8().into()),
@@ -138,17 +187,34 @@ fn converted(record: &hickory_proto::rr::Record) -> Record {
         },
         other => panic!("{other:?}"),
     };
-    Record { name: record.name.to_utf8().into(), ttl: record.ttl, data }
+    Record {
+        name: record.name.to_utf8().into(),
+        ttl: record.ttl,
+        data,
+    }
 }
 
 /// Writes a response and parses it with hickory-proto.
-fn round_trip(name: &str, record_type: RecordType, found: Found<'_>, compress: bool) -> (usize, Message) {
+fn round_trip(
+    name: &str,
+    record_type: RecordType,
+    found: Found<'_>,
+    compress: bool,
+) -> (usize, Message) {
     let zone = Zone::new("consul", None, "dc1");
     let asked = zone.lookup(name);
-    let ask = Ask { name, record_type, transport: Transport::Tcp, random: 3, serial: 9 };
+    let ask = Ask {
+        name,
+        record_type,
+        transport: Transport::Tcp,
+        random: 3,
+        serial: 9,
+    };
     let reply = answer(&zone, &Settings::default(), &ask, &asked, found);
     let message = bytes(&question(name, WireType::from(record_type.code())));
-    let Read::Request(request) = read(&message) else { panic!("not a request") };
+    let Read::Request(request) = read(&message) else {
+        panic!("not a request")
+    };
     let head = Head {
         id: request.id,
         flags: flag::AUTHORITATIVE,
@@ -164,11 +230,28 @@ fn round_trip(name: &str, record_type: RecordType, found: Found<'_>, compress: b
     }
     let read = Message::from_vec(writer.bytes()).unwrap();
     let show_all = |records: &[hickory_proto::rr::Record]| -> Vec<String> {
-        records.iter().map(|record| show(&converted(record))).collect()
+        records
+            .iter()
+            .map(|record| show(&converted(record)))
+            .collect()
     };
-    assert_eq!(show_all(&read.answers), reply.view().answers().iter().map(show).collect::<Vec<_>>());
-    assert_eq!(show_all(&read.authorities), reply.view().authority().iter().map(show).collect::<Vec<_>>());
-    assert_eq!(show_all(&read.additionals), reply.view().additional().map(show).collect::<Vec<_>>());
+    assert_eq!(
+        show_all(&read.answers),
+        reply.view().answers().iter().map(show).collect::<Vec<_>>()
+    );
+    assert_eq!(
+        show_all(&read.authorities),
+        reply
+            .view()
+            .authority()
+            .iter()
+            .map(show)
+            .collect::<Vec<_>>()
+    );
+    assert_eq!(
+        show_all(&read.additionals),
+        reply.view().additional().map(show).collect::<Vec<_>>()
+    );
     assert!(read.metadata.authoritative && read.queries[0].name.to_utf8() == format!("{name}."));
     (writer.bytes().len(), read)
 }
@@ -176,15 +259,33 @@ fn round_trip(name: &str, record_type: RecordType, found: Found<'_>, compress: b
 #[test]
 fn compressed_responses_have_the_expected_size() {
     let meta = Meta::default();
-    let node = NodeRow { name: "n1", address: "10.0.0.1", meta: &meta };
+    let node = NodeRow {
+        name: "n1",
+        address: "10.0.0.1",
+        meta: &meta,
+    };
     let addresses: Vec<String> = (1..=10).map(|last| format!("10.0.0.{last}")).collect();
-    let rows: Vec<_> = addresses.iter().map(|address| InstanceRow { node, address, port: 80, weight: 1 }).collect();
-    let found = || Found::Instances { rows: rows.clone(), order: Order::Given, ttl: 0 };
+    let rows: Vec<_> = addresses
+        .iter()
+        .map(|address| InstanceRow {
+            node,
+            address,
+            port: 80,
+            weight: 1,
+        })
+        .collect();
+    let found = || Found::Instances {
+        rows: rows.clone(),
+        order: Order::Given,
+        ttl: 0,
+    };
     let (short, _) = round_trip("web.service.consul", RecordType::Srv, found(), true);
     let (long, _) = round_trip("web.service.consul", RecordType::Srv, found(), false);
-    // Header 12, question 24; an answer record of 2 + 10 + 6 and a target of 26 bytes; its address of 2 + 10 + 4.
+    // Header 12, question 24; an answer record of 2 + 10 + 6 and a target of 26 bytes; its address
+    // of 2 + 10 + 4.
     assert_eq!(short, 36 + 10 * (44 + 16));
-    // Uncompressed, the owner of an answer record takes 20 bytes instead of 2, that of an address 26.
+    // Uncompressed, the owner of an answer record takes 20 bytes instead of 2, that of an address
+    // 26.
     assert_eq!(long, short + 10 * (18 + 24));
 }
 

@@ -1,11 +1,12 @@
 //! Writes responses.
 //!
-//! Each socket task has one writer and uses it for every response, so that writing allocates nothing once its buffers
-//! have grown. Names are compressed (RFC 1035 section 4.1.4) except the targets of SRV records (RFC 2782), which later
-//! names may still refer to. Case is kept, so only names of equal case share bytes.
+//! Each socket task has one writer and uses it for every response, so that writing allocates
+//! nothing once its buffers have grown. Names are compressed (RFC 1035 section 4.1.4) except the
+//! targets of SRV records (RFC 2782), which later names may still refer to. Case is kept, so only
+//! names of equal case share bytes.
 //!
-//! hickory-proto is not used here: it allocates for every message, and would more than halve the responses per core. The
-//! parent module has the measurement.
+//! hickory-proto is not used here: it allocates for every message, and would more than halve the
+//! responses per core. The parent module has the measurement.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -59,7 +60,9 @@ impl Hasher for Identity {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        self.0 = bytes.iter().fold(self.0, |hash, byte| mix(hash, u64::from(*byte)));
+        self.0 = bytes
+            .iter()
+            .fold(self.0, |hash, byte| mix(hash, u64::from(*byte)));
     }
 
     fn write_u64(&mut self, hash: u64) {
@@ -67,8 +70,8 @@ impl Hasher for Identity {
     }
 }
 
-/// Mixes a word into a hash (the finalizer of MurmurHash3). A collision costs only compression, because suffixes are
-/// compared before they are referred to.
+/// Mixes a word into a hash (the finalizer of MurmurHash3). A collision costs only compression,
+/// because suffixes are compared before they are referred to.
 fn mix(hash: u64, word: u64) -> u64 {
     let mut hash = (hash ^ word).wrapping_mul(0xff51_afd7_ed55_8ccd);
     hash ^= hash >> 33;
@@ -78,16 +81,29 @@ fn mix(hash: u64, word: u64) -> u64 {
 
 fn label_hash(after: u64, label: &[u8]) -> u64 {
     let (words, rest) = label.as_chunks::<8>();
-    let hash = words.iter().fold(mix(after, label.len() as u64 + 1), |hash, word| mix(hash, u64::from_le_bytes(*word)));
+    let hash = words
+        .iter()
+        .fold(mix(after, label.len() as u64 + 1), |hash, word| {
+            mix(hash, u64::from_le_bytes(*word))
+        });
     let mut last = [0; 8];
     last[..rest.len()].copy_from_slice(rest);
-    if rest.is_empty() { hash } else { mix(hash, u64::from_le_bytes(last)) }
+    if rest.is_empty() {
+        hash
+    } else {
+        mix(hash, u64::from_le_bytes(last))
+    }
 }
 
 impl Writer {
     /// Creates a writer.
     pub(in crate::dns) fn new(compress: bool) -> Writer {
-        Writer { bytes: Vec::with_capacity(1024), offsets: HashMap::default(), labels: Vec::new(), compress }
+        Writer {
+            bytes: Vec::with_capacity(1024),
+            offsets: HashMap::default(),
+            labels: Vec::new(),
+            compress,
+        }
     }
 
     /// The last message.
@@ -95,7 +111,8 @@ impl Writer {
         &self.bytes
     }
 
-    /// Writes a response and returns its length. If it exceeds 65535 bytes, only the length is meaningful.
+    /// Writes a response and returns its length. If it exceeds 65535 bytes, only the length is
+    /// meaningful.
     pub(in crate::dns) fn reply(&mut self, head: &Head<'_>, view: View<'_>) -> usize {
         self.write_header(head);
         for record in view.answers() {
@@ -109,7 +126,10 @@ impl Writer {
             self.record(record, head.name);
             additional += 1;
         }
-        self.finish(head, [view.answers().len(), view.authority().len(), additional])
+        self.finish(
+            head,
+            [view.answers().len(), view.authority().len(), additional],
+        )
     }
 
     /// Writes a response without records.
@@ -143,7 +163,8 @@ impl Writer {
             counts[2] += 1;
         }
         for (section, count) in counts.into_iter().enumerate() {
-            // A record has at least 11 bytes, so a message with more records is too long to be sent anyway.
+            // A record has at least 11 bytes, so a message with more records is too long to be sent
+            // anyway.
             let count = u16::try_from(count).unwrap_or(u16::MAX);
             let at = 6 + 2 * section;
             self.bytes[at..at + 2].copy_from_slice(&count.to_be_bytes());
@@ -155,8 +176,11 @@ impl Writer {
         self.bytes.push(0);
         self.word(TYPE_OPT);
         self.word(edns.size);
-        self.bytes.extend_from_slice(&[(code.0 >> 4) as u8, 0, u8::from(edns.dnssec_ok) << 7, 0]);
-        let Some(subnet) = edns.subnet else { return self.word(0) };
+        self.bytes
+            .extend_from_slice(&[(code.0 >> 4) as u8, 0, u8::from(edns.dnssec_ok) << 7, 0]);
+        let Some(subnet) = edns.subnet else {
+            return self.word(0);
+        };
         // The scope stays 0: the response does not depend on the subnet.
         self.word(subnet.len() as u16 + 4);
         self.bytes.extend_from_slice(&OPTION_CLIENT_SUBNET);
@@ -165,7 +189,11 @@ impl Writer {
     }
 
     fn record(&mut self, record: &Record, asked: &str) {
-        let is_asked = self.compress && record.name.strip_suffix('.').is_some_and(|name| name == asked);
+        let is_asked = self.compress
+            && record
+                .name
+                .strip_suffix('.')
+                .is_some_and(|name| name == asked);
         if is_asked && !asked.is_empty() {
             self.word(0xc000 | HEADER_BYTES as u16);
         } else {
@@ -185,8 +213,15 @@ impl Writer {
         match data {
             RecordData::A(address) => self.bytes.extend_from_slice(&address.octets()),
             RecordData::Aaaa(address) => self.bytes.extend_from_slice(&address.octets()),
-            RecordData::Cname(name) | RecordData::Ns(name) | RecordData::Ptr(name) => self.name(name, self.compress),
-            RecordData::Srv { priority, weight, port, target } => {
+            RecordData::Cname(name) | RecordData::Ns(name) | RecordData::Ptr(name) => {
+                self.name(name, self.compress)
+            }
+            RecordData::Srv {
+                priority,
+                weight,
+                port,
+                target,
+            } => {
                 for word in [priority, weight, port] {
                     self.word(*word);
                 }
@@ -198,7 +233,15 @@ impl Writer {
                     self.bytes.extend_from_slice(string);
                 }
             }
-            RecordData::Soa { mname, rname, serial, refresh, retry, expire, minimum } => {
+            RecordData::Soa {
+                mname,
+                rname,
+                serial,
+                refresh,
+                retry,
+                expire,
+                minimum,
+            } => {
                 self.name(mname, self.compress);
                 self.name(rname, self.compress);
                 for word in [serial, refresh, retry, expire, minimum] {
@@ -222,13 +265,18 @@ impl Writer {
                 return self.word(0xc000 | at);
             }
             self.record_offset(hash, self.bytes.len());
-            end = place.checked_sub(1).map_or(name.len(), |next| self.labels[next].0 - 1);
+            end = place
+                .checked_sub(1)
+                .map_or(name.len(), |next| self.labels[next].0 - 1);
             let label = &name.as_bytes()[begin..end];
             let label = &label[..label.len().min(LABEL_BYTES_MAX)];
             self.bytes.push(label.len() as u8);
             self.bytes.extend_from_slice(label);
         }
-        debug_assert!(end == name.len() || self.labels.is_empty(), "every label was written");
+        debug_assert!(
+            end == name.len() || self.labels.is_empty(),
+            "every label was written"
+        );
         self.bytes.push(0);
     }
 
