@@ -56,7 +56,8 @@ enum Class {
 }
 
 fn main() -> Result<()> {
-    let (mut measurements, mut seed) = (400_000, fastrand::u64(..));
+    let mut measurements = 400_000;
+    let mut seed = fastrand::u64(..);
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         let mut number = || -> Result<u64> {
@@ -283,7 +284,8 @@ fn tell(what: &str, mut times: Times) -> f64 {
     let longest = all[(all.len() as f64 * COUNTED) as usize];
     times.near.retain(|time| *time <= longest);
     times.far.retain(|time| *time <= longest);
-    let (near, far) = (Moments::of(&times.near), Moments::of(&times.far));
+    let near = Moments::of(&times.near);
+    let far = Moments::of(&times.far);
     let t = (near.mean - far.mean) / (near.variance / near.count + far.variance / far.count).sqrt();
     println!("{what:<44} {:>9.2} {:>9.2} {t:>9.2}", near.mean, far.mean);
     t

@@ -49,7 +49,8 @@ impl Dead {
         stop: CancellationToken,
     ) -> Self {
         let dead = Self::default();
-        let (sdk, sidecar) = (dead.clone(), dead.clone());
+        let sdk = dead.clone();
+        let sidecar = dead.clone();
         let admin = open.admin.clone();
         let end = stop.clone();
         tokio::spawn(async move {
@@ -80,7 +81,8 @@ impl Dead {
             let life = &mut seen[0];
             if now > calls {
                 calls = now;
-                (life.calls, life.chosen_last) = (now - before, Some(killed.elapsed()));
+                life.calls = now - before;
+                life.chosen_last = Some(killed.elapsed());
             }
             if snapshot.ejected_len() > 0 {
                 life.aside_first.get_or_insert_with(|| killed.elapsed());

@@ -101,10 +101,11 @@ mod tests {
 
     #[test]
     fn traffic_has_moved_when_both_kinds_of_caller_have() {
-        let (now, calls) = (Instant::now(), |faulty, healthy| Arrivals {
+        let now = Instant::now();
+        let calls = |faulty, healthy| Arrivals {
             faulty,
             healthy: [healthy; 2],
-        });
+        };
         let mut fault = Fault::begin("b", Behavior::Hangs, calls([100, 100], 100), now);
         assert_eq!(
             fault.observe(calls([100, 100], 110), now),

@@ -73,7 +73,8 @@ pub(crate) fn start(
                 Way::Sdk => Caller::Sdk(sdk.clone()),
                 Way::Sidecar => Caller::Plain(Plain::new(&open.upstream)),
             };
-            let (tally, stop) = (Arc::clone(tally), stop.clone());
+            let tally = Arc::clone(tally);
+            let stop = stop.clone();
             tasks.spawn(async move {
                 let mut pace = interval_at(first, every);
                 // A delayed caller does not catch up with a burst.

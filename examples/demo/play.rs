@@ -68,7 +68,8 @@ pub(crate) async fn run(
     told: impl Future<Output = ()>,
 ) -> Result<bool, Error> {
     let open = stage.ways()?;
-    let (screen, mut meter) = (Screen::new(&open.control, flags.run_for), Meter::default());
+    let screen = Screen::new(&open.control, flags.run_for);
+    let mut meter = Meter::default();
     open.instances
         .iter()
         .for_each(|(id, address)| meter.add(id, address));
@@ -89,7 +90,8 @@ pub(crate) async fn run(
         aborted: None,
     };
 
-    let (started, length) = (Instant::now(), flags.run_for.unwrap_or(OPEN_ENDED));
+    let started = Instant::now();
+    let length = flags.run_for.unwrap_or(OPEN_ENDED);
     let mut script = SCRIPT.into_iter().peekable();
     let mut tick = interval(TICK);
     tick.set_missed_tick_behavior(MissedTickBehavior::Skip);

@@ -122,7 +122,8 @@ impl Stage {
         ]);
         command.args(["--admin", "127.0.0.1:0", "--settle", "0s", "--drain", "1s"]);
         let said = self.start("sidecar", command).await?;
-        let (admin, upstream) = (text(&said["admin"])?, text(&said["upstreams"][SERVICE])?);
+        let admin = text(&said["admin"])?;
+        let upstream = text(&said["upstreams"][SERVICE])?;
 
         let client = Client::builder()
             .server(&control)

@@ -174,7 +174,8 @@ mod tests {
 
     fn at(x: f64, y: f64, adjustment: f64, height: f64) -> Coordinate {
         let mut point = [0.0; DIMENSIONS];
-        (point[0], point[1]) = (x, y);
+        point[0] = x;
+        point[1] = y;
         Coordinate::new(point, 1.0, adjustment, height).unwrap()
     }
 

@@ -125,7 +125,8 @@ impl fmt::Display for GoDuration {
             f.write_str("-")?;
         }
         let decimal = |f: &mut fmt::Formatter<'_>, value: u64, unit: u64, name: &str| {
-            let (whole, rest) = (value / unit, value % unit);
+            let whole = value / unit;
+            let rest = value % unit;
             if rest == 0 {
                 return write!(f, "{whole}{name}");
             }

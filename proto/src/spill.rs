@@ -227,8 +227,8 @@ pub fn failover(resolver: &ServiceResolver, subset: &str, caller: &str) -> Vec<F
     let mut common = FailoverTarget::default();
     let mut written = entry.map(|entry| entry.targets.clone()).unwrap_or_default();
     if let Some(entry) = entry.filter(|entry| entry.targets.is_empty()) {
-        (common.service, common.service_subset) =
-            (entry.service.clone(), entry.service_subset.clone());
+        common.service = entry.service.clone();
+        common.service_subset = entry.service_subset.clone();
         if entry.datacenters.is_empty() {
             written.push(std::mem::take(&mut common));
         }

@@ -30,7 +30,9 @@ fn main() {
     );
     for size in [10, 1000, 100_000] {
         let balancer = balancer(size);
-        let (mut picks, mut results, mut calls) = (Vec::new(), Vec::new(), Vec::new());
+        let mut picks = Vec::new();
+        let mut results = Vec::new();
+        let mut calls = Vec::new();
         for round in 0..ROUNDS {
             results.push(fill(&balancer, round));
             picks.push(per(BLOCK, || block(&balancer)));

@@ -127,10 +127,8 @@ impl Directory {
         let own = [service, &selector.service]
             .into_iter()
             .find_map(|name| self.own.get(&name.to_ascii_lowercase()));
-        let (service, settings) = (
-            &*selector.service,
-            selector.narrow(own.unwrap_or(&self.settings).clone()),
-        );
+        let service = &*selector.service;
+        let settings = selector.narrow(own.unwrap_or(&self.settings).clone());
         match &self.source {
             Source::Client(client) => client.balancer(service, settings),
             Source::Fixed(catalog) => Ok(catalog

@@ -144,7 +144,9 @@ impl Endpoint {
     #[must_use]
     pub fn at_path(mut self, path: &str) -> Self {
         self.authority = format!("unix:{path}").into();
-        (self.host_len, self.port, self.socket) = (self.authority.len(), 0, None);
+        self.host_len = self.authority.len();
+        self.port = 0;
+        self.socket = None;
         self
     }
 
@@ -182,7 +184,8 @@ impl Endpoint {
     /// Sets the weight while passing and while warning; 0 means drained: known, never chosen.
     #[must_use]
     pub fn weighted(mut self, passing: u32, warning: u32) -> Self {
-        (self.weight, self.weight_warning) = (passing, warning);
+        self.weight = passing;
+        self.weight_warning = warning;
         self
     }
 

@@ -164,10 +164,8 @@ fn tokens_have_the_permissions_of_their_roles_and_policies() {
     );
     check_contains(&role, &["app", "people", "keys", "web"]);
     let made = json(&node, "acl token create -description one -role-name app");
-    let (accessor, secret) = (
-        made["AccessorID"].as_str().expect("an id"),
-        made["SecretID"].as_str().expect("a secret"),
-    );
+    let accessor = made["AccessorID"].as_str().expect("an id");
+    let secret = made["SecretID"].as_str().expect("a secret");
     assert_eq!(run_as(&node, secret, "kv put app/x 1").code, 0);
     let denied = run_as(&node, secret, "kv put other 1");
     assert!(

@@ -108,10 +108,8 @@ fn kv_supports_check_and_set_and_session_locks() {
         .stdout
         .trim()
         .to_owned();
-    let (lock, unlock) = (
-        format!("-acquire -session={session}"),
-        format!("-release -session={session}"),
-    );
+    let lock = format!("-acquire -session={session}");
+    let unlock = format!("-release -session={session}");
     check(
         &node,
         &format!("kv put {lock} a x"),

@@ -142,7 +142,8 @@ fn commands_with_a_datacenter_act_there_and_not_here() {
     let folder = tempfile::tempdir().unwrap();
     let [one, two] = ["dc1", "dc2"].map(|name| server(name, folder.path(), "dc1"));
     two.link(&one);
-    let (here, there) = (&one.member, &two.member);
+    let here = &one.member;
+    let there = &two.member;
     for member in [here, there] {
         check(member, "services register -name web -port 80", 0, "web");
         until_printed(member, "checks list", &["serfHealth"]);
@@ -240,7 +241,8 @@ fn own_entries_are_discarded_only_on_request() {
 
 #[test]
 fn init_adds_a_datacenter_with_a_name_and_hosts_of_its_own() {
-    let (node, folder) = (Node::dev(), tempfile::tempdir().unwrap());
+    let node = Node::dev();
+    let folder = tempfile::tempdir().unwrap();
     for (line, code, part) in [
         ("init -primary cluster", 1, "-primary names the directory"),
         ("init", 0, "Created"),

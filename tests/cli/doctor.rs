@@ -309,15 +309,12 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
             .unwrap_or_else(|error| panic!("{error} in {made:?}"));
         made["SecretID"].as_str().expect("a secret").to_owned()
     };
-    let (weak, short) = (
-        create("-description weak"),
-        create("-expires-ttl 5m -policy-name global-management"),
-    );
-    let (http, https) = (
-        node.http.address,
-        format!("127.0.0.1:{}", node.https_port()),
-    );
-    let (closed, other) = (closed_port(), Backend::start("hello"));
+    let weak = create("-description weak");
+    let short = create("-expires-ttl 5m -policy-name global-management");
+    let http = node.http.address;
+    let https = format!("127.0.0.1:{}", node.https_port());
+    let closed = closed_port();
+    let other = Backend::start("hello");
     let authority = folder
         .path()
         .join("consul-agent-ca.pem")

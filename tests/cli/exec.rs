@@ -470,11 +470,9 @@ fn exec_needs_permissions_of_the_caller_and_of_the_agent() {
         let made: Value = serde_json::from_str(&made).expect("JSON");
         made["SecretID"].as_str().expect("a secret").to_owned()
     };
-    let (session, keys, event) = (
-        r#"session "n1" { policy = "write" }"#,
-        r#"key_prefix "_rexec/" { policy = "write" }"#,
-        r#"event "_rexec" { policy = "write" }"#,
-    );
+    let session = r#"session "n1" { policy = "write" }"#;
+    let keys = r#"key_prefix "_rexec/" { policy = "write" }"#;
+    let event = r#"event "_rexec" { policy = "write" }"#;
     // The agent's token does not exist yet: the node does not run the job, and logs the reason.
     let caller = token(&format!("{session} {keys} {event}"), "");
     let ignored = run_as(&node, &caller, "exec 'echo hello'");

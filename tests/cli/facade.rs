@@ -58,7 +58,8 @@ fn answer(mut stream: TcpStream, node: Http, changes: &Mutex<Vec<Change>>) -> io
         return Ok(());
     };
     let reply = node.request(method, target, b"")?;
-    let (mut status, mut body) = (reply.status, reply.body);
+    let mut status = reply.status;
+    let mut body = reply.body;
     let mut date = reply
         .headers
         .iter()
@@ -78,7 +79,8 @@ fn answer(mut stream: TcpStream, node: Http, changes: &Mutex<Vec<Change>>) -> io
             value if *changed == path => {
                 let mut answer = serde_json::from_slice(&body).unwrap_or_default();
                 set(&mut answer, place, value.clone());
-                (status, body) = (200, answer.to_string().into_bytes());
+                status = 200;
+                body = answer.to_string().into_bytes();
             }
             _ => {}
         }

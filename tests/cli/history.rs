@@ -12,10 +12,8 @@ const NOT_FOUND: i32 = 3;
 #[test]
 fn an_operator_at_a_client_agent_undoes_mistakes() {
     let directory = tempfile::tempdir().unwrap();
-    let (server, agent) = (
-        bootstrapped("s1", directory.path()),
-        Member::start("agent", directory.path(), &[]),
-    );
+    let server = bootstrapped("s1", directory.path());
+    let agent = Member::start("agent", directory.path(), &[]);
     agent.join(&server);
     wait_for_leader(&agent);
     let bytes = b"\xff\0a\r\n";

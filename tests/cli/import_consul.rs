@@ -19,11 +19,10 @@ fn import_keeps_all_rights_and_lists_what_it_cannot_copy() {
     let acl = format!(
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MANAGEMENT}" }} }}"#
     );
-    let (consul, node) = (Consul::dev_with(&[&acl]), Node::dev_with(&[&acl]));
-    let (from, to) = (
-        consul.http.with_token(MANAGEMENT),
-        node.http.with_token(MANAGEMENT),
-    );
+    let consul = Consul::dev_with(&[&acl]);
+    let node = Node::dev_with(&[&acl]);
+    let from = consul.http.with_token(MANAGEMENT);
+    let to = node.http.with_token(MANAGEMENT);
     wait::until_true("access control", LONG, || from.get(ANONYMOUS).status == 200);
     let post = |path, body: Value| {
         from.request("POST", path, body.to_string().as_bytes())

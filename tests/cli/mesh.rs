@@ -37,10 +37,8 @@ fn intentions_are_created_checked_listed_and_deleted() {
         "{shown}"
     );
     let listed = run(&node, "intention list").stdout;
-    let (exact, any) = (
-        listed.find("web").expect("a row"),
-        listed.find('*').expect("a row"),
-    );
+    let exact = listed.find("web").expect("a row");
+    let any = listed.find('*').expect("a row");
     assert!(
         exact < any,
         "the most specific intention comes first: {listed}"

@@ -33,7 +33,8 @@ fn write_test_data(node: &Node) {
 
 #[test]
 fn import_copies_the_registry_of_a_running_agent_once() {
-    let (source, target) = (Node::dev(), Node::dev());
+    let source = Node::dev();
+    let target = Node::dev();
     write_test_data(&source);
     let _ = target.http.put("/v1/kv/app/b", "old").ok();
     let _ = target.http.put("/v1/kv/mine", "stays").ok();
@@ -120,7 +121,8 @@ fn import_copies_the_registry_of_a_running_agent_once() {
 
 #[test]
 fn import_copies_many_keys_and_large_values() {
-    let (source, target) = (Node::dev(), Node::dev());
+    let source = Node::dev();
+    let target = Node::dev();
     for number in 0..150 {
         let _ = source
             .http
@@ -153,7 +155,8 @@ fn import_copies_many_keys_and_large_values() {
 
 #[test]
 fn import_reads_the_file_that_export_wrote() {
-    let (source, target) = (Node::dev(), Node::dev());
+    let source = Node::dev();
+    let target = Node::dev();
     write_test_data(&source);
     let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("all.json");
@@ -192,10 +195,8 @@ fn import_acl_objects(hides_secrets: bool) {
     let acl =
         format!(r#"acl {{ enabled = true tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
     let hides = format!("acl {{ hide_secrets = {hides_secrets} }}");
-    let (source, target) = (
-        Node::dev_with(&["-hcl", &acl, "-hcl", &hides]),
-        Node::dev_with(&["-hcl", &acl]),
-    );
+    let source = Node::dev_with(&["-hcl", &acl, "-hcl", &hides]);
+    let target = Node::dev_with(&["-hcl", &acl]);
     let put = |node: &Node, method: &str, path: &str, body: serde_json::Value| {
         let reply =
             node.http

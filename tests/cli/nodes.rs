@@ -67,10 +67,8 @@ fn raft_commands_list_the_servers_and_refuse_to_remove_the_only_one() {
         "{listed}"
     );
     let detailed = run(&node, "operator raft list-peers -detailed").stdout;
-    let (head, row) = (
-        detailed.lines().next().expect("a head"),
-        detailed.lines().nth(1).expect("a row"),
-    );
+    let head = detailed.lines().next().expect("a head");
+    let row = detailed.lines().nth(1).expect("a row");
     assert!(
         head.ends_with("Healthy") && row.ends_with("true") && !row.contains("unknown"),
         "{detailed}"

@@ -170,24 +170,21 @@ fn autopilot_settings_are_shown_and_changed_one_at_a_time() {
 
 /// Forwards connections from a Unix socket to the node.
 fn forward_unix_socket(node: &Node, path: &std::path::Path) {
-    let (address, listener) = (
-        node.http.address,
-        UnixListener::bind(path).expect("the socket can be created"),
-    );
+    let address = node.http.address;
+    let listener = UnixListener::bind(path).expect("the socket can be created");
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let Ok(near) = stream else { return };
             let Ok(far) = TcpStream::connect(address) else {
                 return;
             };
-            let (mut from, mut to) = (
-                near.try_clone().expect("a socket"),
-                far.try_clone().expect("a socket"),
-            );
+            let mut from = near.try_clone().expect("a socket");
+            let mut to = far.try_clone().expect("a socket");
             std::thread::spawn(move || {
                 copy(&mut from, &mut to).is_ok() && to.shutdown(Shutdown::Write).is_ok()
             });
-            let (mut from, mut to) = (far, near);
+            let mut from = far;
+            let mut to = near;
             std::thread::spawn(move || {
                 copy(&mut from, &mut to).is_ok() && to.shutdown(Shutdown::Write).is_ok()
             });

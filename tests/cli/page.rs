@@ -239,7 +239,8 @@ const WITHOUT_END: &[&str] = &[
 
 /// The names of all commands, such as `kv get`, from the `--help` texts.
 fn command_names() -> Vec<String> {
-    let (mut open, mut all) = (vec![Vec::<String>::new()], Vec::new());
+    let mut open = vec![Vec::<String>::new()];
+    let mut all = Vec::new();
     while let Some(names) = open.pop() {
         let output = Command::new(binaries::control())
             .args(&names)

@@ -23,7 +23,10 @@ pub(crate) struct CommandOutput {
 
 /// Splits a line at spaces; text in `'…'` stays one argument.
 pub(crate) fn arguments(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quoted, mut begun) = (Vec::new(), String::new(), false, false);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quoted = false;
+    let mut begun = false;
     for letter in line.chars() {
         match letter {
             '\'' => (quoted, begun) = (!quoted, true),

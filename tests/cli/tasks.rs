@@ -109,11 +109,9 @@ fn watches_print_what_changes() {
     let next = |process: &Process| squeezed(&process.line(LONG));
     let mut instances = start("services watch web -status critical");
     let checks = start("checks watch -service web -o json");
-    let (nodes, keys, events) = (
-        start("nodes watch -o name"),
-        start("events tail -kind key -n 1"),
-        start("events tail -user"),
-    );
+    let nodes = start("nodes watch -o name");
+    let keys = start("events tail -kind key -n 1");
+    let events = start("events tail -user");
     assert!(next(&instances).starts_with("ID NODE") && next(&instances).starts_with("web-2"));
     let status = || {
         serde_json::from_str::<Value>(&checks.line(LONG)).expect("a line is JSON")["Status"].clone()
@@ -164,10 +162,8 @@ fn an_interrupted_drain_leaves_the_instance_in_maintenance() {
 
 #[test]
 fn an_instance_of_another_agent_is_changed_from_any_node() {
-    let (node, folder) = (
-        Node::dev(),
-        tempfile::tempdir().expect("a temporary directory can be made"),
-    );
+    let node = Node::dev();
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let gossip = format!(
         "127.0.0.1:{}",
         node.http.get("/v1/agent/members").json()[0]["Port"]

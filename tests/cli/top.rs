@@ -31,7 +31,8 @@ fn services_callers_and_ejections_are_listed() {
             .map(|row| row.split_whitespace().collect::<Vec<_>>().join(" "))
             .collect()
     };
-    let (cart, db) = ("cart 100% 200 0% 3.8ms 5.0ms 0", "db 90.0% 10.0 4.0% - - 1");
+    let cart = "cart 100% 200 0% 3.8ms 5.0ms 0";
+    let db = "db 90.0% 10.0 4.0% - - 1";
     let problem = "db: 10% of calls fail (5 of 50, 2 unanswered); db-1 on a: 5 of 5 calls failed, \
                    2 unanswered, ejected by web (no connection)";
     let heading = "SERVICE SUCCESS CALLS/S UNANSWERED P50 P99 EJECTED";
@@ -62,7 +63,8 @@ fn services_callers_and_ejections_are_listed() {
 
 #[test]
 fn the_sdk_reports_its_latency_and_calls_that_found_no_endpoint() {
-    let (node, runtime) = (Node::dev(), tokio::runtime::Runtime::new().unwrap());
+    let node = Node::dev();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let itself = json!({"Name": "api", "Address": "127.0.0.1", "Port": node.http.address.port()});
     let _ = node
         .http

@@ -50,7 +50,8 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
     let txn = r#"[{"KV": {"Verb": "set", "Key": "t", "Value": "hunter2A"}}, {"KV": {"Verb": "get", "Key": "t"}},
         {"kv": {"verb": "delete-tree", "key": "old/"}}, {"Node": {"Verb": "set", "Node": {"Node": "m", "Address": "m"}}},
         {"Service": {"Verb": "set", "Node": "m", "Service": {"ID": "db-1", "Service": "db"}}}]"#;
-    let (known, anonymous) = (Some(&*secret), None);
+    let known = Some(&*secret);
+    let anonymous = None;
     let requests = [
         (
             anonymous,

@@ -49,10 +49,8 @@ fn assert_measured(coordinate: &Value) {
 fn members_have_coordinates_until_they_leave() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let one = bootstrapped("node1", dir.path());
-    let (mut two, three) = (
-        Member::start("node2", dir.path(), &[]),
-        Member::start("node3", dir.path(), &["-server"]),
-    );
+    let mut two = Member::start("node2", dir.path(), &[]);
+    let three = Member::start("node3", dir.path(), &["-server"]);
     two.join(&one);
     three.join(&one);
     let at = |member: &Member| member.get("/v1/coordinate/nodes").expect("an array");
@@ -236,7 +234,8 @@ fn a_blocking_query_waits_for_a_coordinate() {
         index,
         "both lists have the same index"
     );
-    let (all, other) = ("/v1/coordinate/nodes", "/v1/coordinate/node/d");
+    let all = "/v1/coordinate/nodes";
+    let other = "/v1/coordinate/node/d";
     let waiting = [all, other].map(|path| {
         let path = format!("{path}?index={index}&wait=60s");
         thread::spawn(move || http.get(&path).ok())

@@ -130,7 +130,8 @@ impl Site {
     /// Registers the instances of the agent and of the catalog.
     fn register(&self) {
         for (n, backend) in self.backends.iter().enumerate() {
-            let (address, port) = ("127.0.0.1", backend.address.port());
+            let address = "127.0.0.1";
+            let port = backend.address.port();
             let service = json!({"Name": "agent", "ID": format!("agent-{n}"), "Address": address, "Port": port});
             self.agent.http.put_json(
                 "/v1/agent/service/register?replace-existing-checks",
@@ -151,8 +152,8 @@ impl Site {
             let client = Client::builder()
                 .server(self.server.http.address.to_string())
                 .node("apps", "127.0.0.1");
-            let (client, mut registered) =
-                (client.build().expect("the settings are valid"), Vec::new());
+            let client = client.build().expect("the settings are valid");
+            let mut registered = Vec::new();
             for (n, backend) in self.backends.iter().enumerate() {
                 let service = Service::new("sdk")
                     .id(format!("sdk-{n}"))
@@ -245,7 +246,8 @@ fn drain_under_load(site: &Site, token: &str) {
         .join(" ");
     let (_caller, said) = site.sidecar(&flags);
     let upstreams = OWNERS.map(|name| address(&said["upstreams"][name]));
-    let (ended, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
+    let ended = AtomicBool::new(false);
+    let rounds = AtomicU64::new(0);
     thread::scope(|scope| {
         let _end = End(&ended);
         scope.spawn(|| {
@@ -282,7 +284,9 @@ fn drain_under_load(site: &Site, token: &str) {
 fn decisions_hold_for_every_owner() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut site = Site::start(dir.path());
-    let (server, agent, token) = (site.server.http, site.agent.http, site.operator_token());
+    let server = site.server.http;
+    let agent = site.agent.http;
+    let token = site.operator_token();
     wait_for("at the start", &server, &OWNERS, &["1 passing"; 3]);
     drain_under_load(&site, &token);
 

@@ -118,7 +118,8 @@ fn three_nodes_on_the_default_ports_join() {
             .get(1, "/v1/status/leader")
             .is_some_and(|leader| leader == "127.0.0.1:8300")
     });
-    let (_two, _three) = (world.agent(2, &[]), world.agent(3, &[]));
+    let _two = world.agent(2, &[]);
+    let _three = world.agent(3, &[]);
     for (n, path) in [
         (2, "/v1/agent/join/127.0.0.1"),
         (1, "/v1/agent/join/127.0.0.3"),

@@ -57,10 +57,8 @@ fn healthy_voters(member: &Member) -> Option<Vec<(String, String)>> {
 #[test]
 fn servers_of_two_clusters_refuse_each_other_and_both_say_why() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (one, two) = (
-        bootstrapped("one", dir.path()),
-        bootstrapped("two", dir.path()),
-    );
+    let one = bootstrapped("one", dir.path());
+    let two = bootstrapped("two", dir.path());
     let has_id = |server: &Member| tag(server, &server.name, "cluster").is_some();
     let known = wait::within(LONG, || [&one, &two].into_iter().all(has_id).then_some(()));
     let refused = two
@@ -238,7 +236,8 @@ fn a_server_with_an_old_copy_of_its_data_joins_again_as_a_new_one() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut servers = three_servers(dir.path(), QUICK);
     let before = wait::until("three healthy voters", LONG, || healthy_voters(&servers[0]));
-    let (data, copy) = (dir.path().join("s3"), dir.path().join("copy"));
+    let data = dir.path().join("s3");
+    let copy = dir.path().join("copy");
     // The leader knows at once what another server has acknowledged; the others learn it within
     // seconds.
     wait::until_true("another server to lead", LONG, || {

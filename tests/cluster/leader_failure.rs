@@ -88,7 +88,8 @@ fn write_at_the_others(servers: &[Member]) {
         begun.elapsed()
     };
     let write_all = |server: &Member| {
-        let (http, name) = (server.http, server.name.clone());
+        let http = server.http;
+        let name = server.name.clone();
         move || {
             (0..20)
                 .map(|n| write(http, format!("/v1/kv/{name}/{n}?cas=0")))
@@ -146,7 +147,8 @@ fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
     });
     let servers = joined(started.collect());
     servers[1].put("/v1/kv/counter", b"0");
-    let (process, folder) = (servers[0].process.pid(), dir.path().join(&servers[0].name));
+    let process = servers[0].process.pid();
+    let folder = dir.path().join(&servers[0].name);
     // A slow disk: each write of the leader to its log lasts until a client has its response.
     let mut times = [(); 5].map(|()| {
         let hanging = disk::hang(process, &folder);

@@ -42,7 +42,8 @@ fn wait_for_services(when: &str, server: &Member, node: &str, services: &[impl A
         .iter()
         .map(|service| service.as_ref().to_owned())
         .collect();
-    let (mut last, begun) = (None, Instant::now());
+    let mut last = None;
+    let begun = Instant::now();
     let found = wait::within(REPAIR_MAX, || {
         last = listed(server, node);
         (last.as_ref() == Some(&wanted)).then_some(())
@@ -129,7 +130,8 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
 
     let ended = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let (caller, ended) = (other.http, &ended);
+        let caller = other.http;
+        let ended = &ended;
         let _end = End(ended);
         scope.spawn(move || call_until(ended, caller));
 

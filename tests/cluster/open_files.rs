@@ -46,7 +46,8 @@ fn server(dir: &Path) -> Member {
 #[test]
 fn the_log_checks_and_peers_go_on_while_clients_are_refused() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (server, backend) = (server(dir.path()), Backend::start("up"));
+    let server = server(dir.path());
+    let backend = Backend::start("up");
     let own = server.http.get("/v1/agent/self").ok().json();
     let mut early = Connection::open(server.http.address).expect("connecting succeeds");
     let mut put = |path: &str, body: &[u8]| {

@@ -33,7 +33,8 @@ fn listed(server: &Member) -> Option<BTreeSet<String>> {
 
 fn wait_for(when: &str, server: &Member, wanted: &[&str]) {
     let wanted: BTreeSet<String> = wanted.iter().map(|id| (*id).to_owned()).collect();
-    let (mut last, begun) = (None, Instant::now());
+    let mut last = None;
+    let begun = Instant::now();
     let found = wait::within(LONG, || {
         last = listed(server);
         (last.as_ref() == Some(&wanted)).then_some(())

@@ -14,10 +14,8 @@ const SERVER: &[&str] = &["-server", "-bootstrap"];
 #[test]
 fn a_stopped_client_agent_ends_its_waits_and_leaves_only_when_it_stays_away() {
     let dir = tempfile::tempdir().unwrap();
-    let (server, mut agent) = (
-        bootstrapped("s1", dir.path()),
-        Member::start("c1", dir.path(), &[]),
-    );
+    let server = bootstrapped("s1", dir.path());
+    let mut agent = Member::start("c1", dir.path(), &[]);
     agent.join(&server);
     wait_for_leader(&agent);
     agent.put("/v1/agent/service/register", br#"{"Name": "web"}"#);
@@ -181,10 +179,8 @@ fn after_a_restore_every_watcher_sees_a_higher_index() {
     };
     server.put("/v1/kv/same", b"");
     write("http");
-    let (snapshot, same) = (
-        server.http.get("/v1/snapshot").body,
-        server.get("/v1/kv/same"),
-    );
+    let snapshot = server.http.get("/v1/snapshot").body;
+    let same = server.get("/v1/kv/same");
     write("grpc");
     assert_eq!(server.http.delete("/v1/kv/a/http").status, 200);
     let paths = "kv/a/changed kv/a/http kv/a/grpc kv/a?recurse config/service-defaults/web \

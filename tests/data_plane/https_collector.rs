@@ -19,7 +19,8 @@ use crate::sidecar::{LIMIT, Sidecar};
 
 #[test]
 fn spans_reach_only_a_trusted_collector() {
-    let (node, folder) = (Node::dev(), tempfile::tempdir().unwrap());
+    let node = Node::dev();
+    let folder = tempfile::tempdir().unwrap();
     let file = |name| folder.path().join(name);
     certificates(folder.path());
     let chain = vec![CertificateDer::from_pem_file(file("dc1-server-consul-0.pem")).unwrap()];

@@ -18,10 +18,8 @@ use crate::sidecar::{LIMIT, Sidecar};
 
 /// Starts a sidecar whose application does not listen on the port of its service.
 fn in_front_of(node: &Node, directory: &Path, application: &str, check: &str) -> Sidecar {
-    let (file, other) = (
-        directory.join("sidecar.toml"),
-        callboard_tests::port::free_port(),
-    );
+    let file = directory.join("sidecar.toml");
+    let other = callboard_tests::port::free_port();
     let settings = format!(
         "service = {{ name = 'web', port = {other}, address = '127.0.0.1', check_interval = \
          '100ms', {check} }}\ninbound = {{ listen = '127.0.0.1:0', application = '{application}' \
@@ -42,7 +40,8 @@ fn until_check(node: &Node, field: &str, part: &str) {
 #[test]
 fn an_application_on_a_unix_socket_is_checked_there() {
     for check in ["check_http = '/health'", "check_tcp = true"] {
-        let (node, directory) = (Node::dev(), tempfile::tempdir().unwrap());
+        let node = Node::dev();
+        let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("web.sock");
         let _sidecar = in_front_of(
             &node,
@@ -70,11 +69,9 @@ fn an_application_on_a_unix_socket_is_checked_there() {
 
 #[test]
 fn an_application_on_another_port_is_checked_there() {
-    let (node, directory, application) = (
-        Node::dev(),
-        tempfile::tempdir().unwrap(),
-        Backend::start("web"),
-    );
+    let node = Node::dev();
+    let directory = tempfile::tempdir().unwrap();
+    let application = Backend::start("web");
     let checks = "check_http = '/', check_tcp = true";
     let _sidecar = in_front_of(
         &node,
@@ -136,7 +133,8 @@ fn run(node: &Node, directory: &Path, flags: &[&str], traps: &str) -> Process {
 
 #[test]
 fn the_signals_of_the_sidecar_do_not_end_the_application() {
-    let (node, directory) = (Node::dev(), tempfile::tempdir().unwrap());
+    let node = Node::dev();
+    let directory = tempfile::tempdir().unwrap();
     let mut sidecar = run(&node, directory.path(), &[], "trap 'exit 3' TERM");
     let log = directory.path().join("access.log");
     fs::rename(&log, log.with_extension("1")).unwrap();
@@ -157,7 +155,8 @@ fn the_signals_of_the_sidecar_do_not_end_the_application() {
 
 #[test]
 fn signals_are_passed_on_by_request() {
-    let (node, directory) = (Node::dev(), tempfile::tempdir().unwrap());
+    let node = Node::dev();
+    let directory = tempfile::tempdir().unwrap();
     let traps = "for name in HUP USR1 USR2; do trap \"echo $name\" $name; done";
     let sidecar = run(
         &node,

@@ -40,11 +40,10 @@ fn assert_limited(inbound: Http, path: &str) {
 
 #[test]
 fn limits_follow_the_registry_with_access_control_and_outlast_it() {
-    let (directory, application) = (tempfile::tempdir().unwrap(), Backend::start("web"));
-    let (file, cache) = (
-        directory.path().join("sidecar.toml"),
-        directory.path().join("cache"),
-    );
+    let directory = tempfile::tempdir().unwrap();
+    let application = Backend::start("web");
+    let file = directory.path().join("sidecar.toml");
+    let cache = directory.path().join("cache");
     let mut node = Node::guarded(directory.path(), json!({"default_policy": "deny"}));
     let http = node.http.with_token(MANAGEMENT);
     http.put_json(
@@ -144,7 +143,8 @@ fn limits_that_cannot_be_applied_are_refused() {
 
 #[test]
 fn the_entry_of_the_manual_is_accepted() {
-    let (node, file) = (Node::dev(), tempfile::NamedTempFile::new().unwrap());
+    let node = Node::dev();
+    let file = tempfile::NamedTempFile::new().unwrap();
     let page = fs::read_to_string(binaries::workspace().join("sdk/docs/rate-limits.md")).unwrap();
     fs::write(
         &file,

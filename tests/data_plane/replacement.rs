@@ -223,13 +223,19 @@ fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
     let config = folder.path().join("shop.toml");
     fs::write(&config, shop(0)).expect("writing succeeds");
     let mut caller = Sidecar::start(&node, config);
-    let (wanted, done, failures) = (AtomicBool::new(true), AtomicU64::new(0), Mutex::default());
-    let (mut reloads, mut changes, mut renewals) = (0, 0, 0);
+    let wanted = AtomicBool::new(true);
+    let done = AtomicU64::new(0);
+    let failures = Mutex::default();
+    let mut reloads = 0;
+    let mut changes = 0;
+    let mut renewals = 0;
     let begun = Instant::now();
     thread::scope(|scope| {
         for service in ["web", "users", "web", "users"] {
             let address = caller.address(service);
-            let (wanted, done, failures) = (&wanted, &done, &failures);
+            let wanted = &wanted;
+            let done = &done;
+            let failures = &failures;
             scope.spawn(move || call(address, wanted, done, failures));
         }
         // The clients end when the events do, also after a panic.
@@ -318,7 +324,9 @@ fn no_request_fails_during_a_restart_with_a_socket_unit() {
         config: PathBuf::new(),
     };
     let address = sidecar.address("web");
-    let (wanted, done, failures) = (AtomicBool::new(true), AtomicU64::new(0), Mutex::default());
+    let wanted = AtomicBool::new(true);
+    let done = AtomicU64::new(0);
+    let failures = Mutex::default();
     thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| call(address, &wanted, &done, &failures));

@@ -155,7 +155,8 @@ fn the_shared_port_routes_by_name() {
 fn the_local_application_is_registered_and_drained() {
     let node = Node::dev();
     let app = Backend::start("app");
-    let (port, name) = (app.address.port().to_string(), "payments");
+    let port = app.address.port().to_string();
+    let name = "payments";
     let flags = [
         "--service",
         name,

@@ -55,7 +55,8 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 #[test]
 fn spans_of_two_services_form_one_trace() {
-    let (node, runtime) = (Node::dev(), tokio::runtime::Runtime::new().unwrap());
+    let node = Node::dev();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
     let collector = format!("http://{}/v1/traces", listener.local_addr().unwrap());
     let (sender, received) = mpsc::channel();

@@ -93,7 +93,8 @@ fn long_the_images_run_without_any_library() {
             folder.path().join(name),
         )
     };
-    let (control, sidecar) = (build("callboard"), build("callboard-sidecar"));
+    let control = build("callboard");
+    let sidecar = build("callboard-sidecar");
     let start = |image: &Image| {
         let mut command = image.command(&network, &["ENTRYPOINT", "CMD"]);
         let process = Process::start(command.env("CALLBOARD_HTTP_ADDR", "control:8500"));

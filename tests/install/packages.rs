@@ -19,7 +19,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 fn the_units_of_the_packages_start_both_programs() {
     let dpkg = needs::program("dpkg-deb");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (out, root) = (folder.path().join("out"), folder.path().join("root"));
+    let out = folder.path().join("out");
+    let root = folder.path().join("root");
     let control = binaries::control();
     let programs = control.parent().expect("a program is in a directory");
     let mut build = Command::new(programs.join("debian"));

@@ -61,10 +61,8 @@ impl Site {
 
     #[track_caller]
     pub(crate) fn check(&mut self, name: &str, commands: &str, expected: &str) {
-        let (is_read, start) = (
-            READS.iter().any(|read| commands.starts_with(read)),
-            Instant::now(),
-        );
+        let is_read = READS.iter().any(|read| commands.starts_with(read));
+        let start = Instant::now();
         loop {
             match self.host(name).run(commands) {
                 Ok(printed) if shows(&printed, expected) => return,
@@ -95,10 +93,8 @@ impl Site {
             let output = blocks
                 .get(at + 1)
                 .filter(|next| next.is_adjacent && next.language == "text");
-            let (block, expected) = (
-                block.text.as_str(),
-                output.map_or("", |output| &output.text),
-            );
+            let block = block.text.as_str();
+            let expected = output.map_or("", |output| &output.text);
             let (names, commands) = block
                 .strip_prefix("# On ")
                 .and_then(|it| it.split_once('\n'))

@@ -328,7 +328,8 @@ fn grpc_in_go_follows_instances_and_rules() {
 #[test]
 #[ignore = "needs Java: cargo verify long clients"]
 fn long_grpc_in_java_follows_instances_and_rules() {
-    let (libraries, java) = (tools::JAVA_GRPC.file("*"), needs::program("java"));
+    let libraries = tools::JAVA_GRPC.file("*");
+    let java = needs::program("java");
     let project =
         std::fs::read_to_string(file("java_calls/pom.xml")).expect("reading pom.xml succeeds");
     let version = project

@@ -33,7 +33,8 @@ fn the_introduction_runs_with_py_consul() {
 }
 
 fn introduction(tool: Tool) {
-    let (python, package) = (tool.python(), tool.name);
+    let python = tool.python();
+    let package = tool.name;
     let redis_server = needs::program("redis-server");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     // python-consul lists the services of the agent without its token.

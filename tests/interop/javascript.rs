@@ -61,7 +61,8 @@ fn version() -> String {
 
 /// Runs a script with the package, prints its figures, and returns its output.
 fn run(script: &str, arguments: &[&str]) -> String {
-    let (program, modules) = (needs::program("node"), tools::NPM.file("node_modules"));
+    let program = needs::program("node");
+    let modules = tools::NPM.file("node_modules");
     let mut command = Command::new(program);
     command.arg(file(script)).arg(modules).args(arguments);
     let mut process = Process::start(&mut command);

@@ -63,10 +63,8 @@ fn long_ansible_creates_changes_and_removes_everything() {
 #[test]
 #[ignore = "needs a large client: cargo verify long clients"]
 fn long_the_suite_of_py_consul_passes() {
-    let (python, folder) = (
-        tools::PYTEST.python(),
-        tempfile::tempdir().expect("creating a temporary directory succeeds"),
-    );
+    let python = tools::PYTEST.python();
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let download = [
         "-m",
         "pip",

@@ -94,7 +94,8 @@ impl Guest {
 /// Runs a script with the Python environment of a client, prints its figures, and writes the
 /// section of the page.
 fn every_method(tool: Tool, script: &str, settings: &Value) {
-    let (python, package) = (tool.python(), tool.name);
+    let python = tool.python();
+    let package = tool.name;
     // Read before the script runs, because its last case stops the node.
     let port = settings["http"]
         .as_u64()

@@ -156,7 +156,8 @@ struct Proxy {
 impl Proxy {
     /// Starts HAProxy with the DNS server of a node.
     fn start(program: &Path, folder: &Path, node: &Node) -> (Proxy, Process) {
-        let (port, stats) = (free_port(), free_port());
+        let port = free_port();
+        let stats = free_port();
         let dns = node.dns().address.port();
         let fields = [
             ("dns", dns.to_string()),

@@ -243,7 +243,8 @@ impl Member {
         let folder = home.join(name);
         std::fs::create_dir(&folder).expect("creating the directory succeeds");
         user.own(&folder);
-        let (port, rest) = (free_port(), free_port());
+        let port = free_port();
+        let rest = free_port();
         let settings = std::fs::read_to_string(file("patroni.yml"))
             .expect("reading the configuration succeeds")
             .replace("{name}", name)

@@ -28,7 +28,8 @@ impl Watcher {
     fn start(http: Http, path: &'static str, wait: &'static str) -> Self {
         let (tell, told) = channel();
         let thread = std::thread::spawn(move || {
-            let (mut index, mut answers) = (0, 0);
+            let mut index = 0;
+            let mut answers = 0;
             loop {
                 let sign = if path.contains('?') { '&' } else { '?' };
                 let reply = http.get(&format!("{path}{sign}stale=&index={index}{wait}"));

@@ -59,7 +59,8 @@ fn long_psql_reaches_a_database_on_a_unix_socket() {
     let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
     std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755))
         .expect("setting the mode succeeds");
-    let (folder, user) = (home.path().join("db"), User::of_postgres());
+    let folder = home.path().join("db");
+    let user = User::of_postgres();
     std::fs::create_dir(&folder).expect("creating the directory succeeds");
     user.own(&folder);
     let mut create = user.command(&programs.join("initdb"));

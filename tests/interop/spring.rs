@@ -23,7 +23,8 @@ const REFRESH_MAX: Duration = Duration::from_secs(30);
 #[test]
 #[ignore = "needs Java: cargo verify long clients"]
 fn long_spring_refreshes_a_bean_at_the_first_change() {
-    let (application, java) = (tools::SPRING.file("shop-1.jar"), needs::program("java"));
+    let application = tools::SPRING.file("shop-1.jar");
+    let java = needs::program("java");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Spring Cloud Consul, settings", folder.path());
     let put = |value: &str| drop(node.http.put("/v1/kv/config/shop/greeting", value).ok());

@@ -124,7 +124,8 @@ fn follows_the_catalog(watch: bool) {
 #[ignore = "needs Traefik: cargo verify"]
 fn traefik_follows_its_keys() {
     let mut stage = Stage::start(true);
-    let (first, second) = (Backend::start("first"), Backend::start("second"));
+    let first = Backend::start("first");
+    let second = Backend::start("second");
     let http = stage.node.http;
     let set = |key: &str, value: &str| {
         let _ = http.put(&format!("/v1/kv/traefik/http/{key}"), value).ok();
@@ -182,7 +183,8 @@ impl Stage {
                 "/none",
             )
             .ok();
-        let (port, api) = (free_port(), free_port());
+        let port = free_port();
+        let api = free_port();
         let settings = std::fs::read_to_string(file("traefik.yml"))
             .expect("reading the configuration succeeds")
             .replace("{port}", &port.to_string())

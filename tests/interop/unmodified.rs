@@ -46,7 +46,8 @@ impl Stage {
     fn passes(&self, client: &mut Command) {
         let mut process = Process::start(client.arg(&self.address));
         let status = process.wait(LIMIT);
-        let (said, log) = (process.stdout(), process.stderr());
+        let said = process.stdout();
+        let log = process.stderr();
         assert!(
             status.success() && said.ends_with("done\n"),
             "{client:?}: {status}\n{said}{log}"
@@ -62,7 +63,8 @@ fn http(python: &Path) -> Stage {
 }
 
 fn grpc() -> (Stage, PathBuf, PathBuf) {
-    let (node, modules) = (needs::program("node"), tools::NPM.file("node_modules"));
+    let node = needs::program("node");
+    let modules = tools::NPM.file("node_modules");
     let stage = Stage::of(
         Command::new(&node)
             .arg(file("grpc_js.mjs"))

@@ -79,10 +79,8 @@ fn start(python: &Path, part: &str, node: &Node, flags: &[&str]) -> Child {
 /// Waits for the script, and returns its output before the last line.
 fn finish(script: Child) -> String {
     let output = script.wait_with_output().expect("the script ends");
-    let (said, errors) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
+    let said = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
     said.strip_suffix("done\n")
         .unwrap_or_else(|| panic!("{said}{errors}"))
         .to_owned()
@@ -92,7 +90,8 @@ fn finish(script: Child) -> String {
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_in_python_follows_instances_and_rules() {
     let python = tools::PYTHON_CLIENTS.python();
-    let (one, other) = (node(), node());
+    let one = node();
+    let other = node();
     let scripts = [
         start(&python, "rules", &one, &[]),
         start(&python, "zones", &other, &["-zone", "x"]),
@@ -240,7 +239,8 @@ fn the_python_example_calls_a_server_with_the_sdk() {
 #[ignore = "needs Envoy: cargo verify"]
 fn envoy_is_the_proxy_of_both_sides_of_a_call() {
     let program = tools::ENVOY.program();
-    let (node, application) = (node(), Backend::start("hello"));
+    let node = node();
+    let application = Backend::start("hello");
     node.http.put_json(
         "/v1/config",
         &json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}),

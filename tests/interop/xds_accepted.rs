@@ -91,7 +91,8 @@ impl Generator {
         let mut refusal = String::new();
         for _ in 0..1000 {
             let mut entry = self.expand(template);
-            (entry["Kind"], entry["Name"]) = (kind.into(), name.into());
+            entry["Kind"] = kind.into();
+            entry["Name"] = name.into();
             let reply = http.put("/v1/config", entry.to_string());
             if reply.status == 200 {
                 return entry;
@@ -103,20 +104,16 @@ impl Generator {
 }
 
 fn clients_accept(cases: usize) {
-    let (python, program, node) = (
-        tools::PYTHON_CLIENTS.python(),
-        tools::ENVOY.program(),
-        node(),
-    );
+    let python = tools::PYTHON_CLIENTS.python();
+    let program = tools::ENVOY.program();
+    let node = node();
     let grammar = std::fs::read(file("xds_entries.json")).expect("reading the grammar succeeds");
     let grammar = serde_json::from_slice(&grammar).expect("the grammar is JSON");
-    let (http, mut generator) = (
-        &node.http,
-        Generator {
-            grammar,
-            random: fastrand::Rng::with_seed(seed()),
-        },
-    );
+    let http = &node.http;
+    let mut generator = Generator {
+        grammar,
+        random: fastrand::Rng::with_seed(seed()),
+    };
     let _instances = [
         ("a", "greeter", 1),
         ("b", "greeter", 65535),
@@ -198,7 +195,8 @@ fn long_clients_accept_many_more_entries() {
 #[test]
 #[ignore = "needs Python packages and Envoy: cargo verify"]
 fn unusable_parts_of_stored_entries_stop_no_client() {
-    let (python, program) = (tools::PYTHON_CLIENTS.python(), tools::ENVOY.program());
+    let python = tools::PYTHON_CLIENTS.python();
+    let program = tools::ENVOY.program();
     let routes = json!([
         {"Match": {"HTTP": {"PathRegex": "/a{1001}"}}},
         {"Match": {"HTTP": {"PathExact": "/b"}}, "Destination": {"Service": "no\tname", "PrefixRewrite": "\n"}},

@@ -30,11 +30,9 @@ struct Stage {
 
 impl Stage {
     fn start() -> Stage {
-        let (program, node, instances) = (
-            tools::ENVOY.program(),
-            node(),
-            ["a", "b", "c", "d"].map(Greeter::start),
-        );
+        let program = tools::ENVOY.program();
+        let node = node();
+        let instances = ["a", "b", "c", "d"].map(Greeter::start);
         for (instance, service) in instances
             .iter()
             .zip(["greeter", "greeter", "other", "other"])

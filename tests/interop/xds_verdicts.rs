@@ -31,12 +31,11 @@ fn report(http: &Http, errors: u8) {
 #[test]
 #[ignore = "needs Python packages and Envoy: cargo verify"]
 fn clients_follow_a_verdict_and_leave_an_empty_subset() {
-    let (python, program, node) = (
-        tools::PYTHON_CLIENTS.python(),
-        tools::ENVOY.program(),
-        node(),
-    );
-    let (http, instances) = (&node.http, ["a", "b"].map(Greeter::start));
+    let python = tools::PYTHON_CLIENTS.python();
+    let program = tools::ENVOY.program();
+    let node = node();
+    let http = &node.http;
+    let instances = ["a", "b"].map(Greeter::start);
     instances
         .iter()
         .for_each(|instance| instance.register(http, "greeter", &json!({})));

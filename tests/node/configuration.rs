@@ -32,7 +32,8 @@ fn services(http: &Http) -> Vec<String> {
 
 #[test]
 fn definition_files_are_applied_and_reloaded_by_a_signal() {
-    let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let files = tempfile::tempdir().unwrap();
     let files = files.path();
     write(files, "a.hcl", "node_meta {\n  rack = \"one\"\n}\n");
     write(
@@ -406,7 +407,8 @@ fn http_is_served_on_a_unix_socket() {
 
 #[test]
 fn config_entries_of_the_configuration_are_written_once() {
-    let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let files = tempfile::tempdir().unwrap();
     let rules = |protocol: &str| {
         let entry = json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol});
         write(

@@ -18,10 +18,8 @@ const SERVICE: &str = r#"service {
 
 #[test]
 fn types_are_loose_in_files_and_commands() {
-    let (node, folder) = (
-        Node::dev_with(&["-hcl", &SERVICE.replace("NAME", "a")]),
-        tempfile::tempdir().unwrap(),
-    );
+    let node = Node::dev_with(&["-hcl", &SERVICE.replace("NAME", "a")]);
+    let folder = tempfile::tempdir().unwrap();
     let run = |command: [&str; 2], text: &str| {
         let file = folder.path().join("a.hcl");
         std::fs::write(&file, text).unwrap();
@@ -56,7 +54,8 @@ fn types_are_loose_in_files_and_commands() {
 
 #[test]
 fn empty_values_are_absent_and_a_tiny_duration_is_named() {
-    let (node, tag) = (Node::dev(), "t".repeat(5000));
+    let node = Node::dev();
+    let tag = "t".repeat(5000);
     let service = json!({"Name": "a", "Tags": [null, tag], "Meta": {"b": null}, "Check": {"TTL": null}, "Checks": [{"TTL": 60}]});
     let _ = node
         .http
@@ -80,7 +79,8 @@ fn the_log_reaches_a_syslog_daemon_that_starts_later() {
     let node = Node::dev_with(&["-syslog", "-log-level=info", "-hcl", &settings]);
     let daemon = UnixDatagram::bind(path).unwrap();
     daemon.set_nonblocking(true).unwrap();
-    let (mut lines, mut buffer) = (Vec::new(), [0; 4096]);
+    let mut lines = Vec::new();
+    let mut buffer = [0; 4096];
     let line = wait::until("a line", LONG, || {
         let _ = node.http.put("/v1/agent/reload", "").ok();
         while let Ok(length) = daemon.recv(&mut buffer) {

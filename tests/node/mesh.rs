@@ -81,7 +81,8 @@ fn a_blocking_query_returns_a_new_certificate_after_a_root_rotation() {
     let same = http.get("/v1/agent/connect/ca/leaf/web").ok();
     assert_eq!(leaf.json(), same.json(), "the certificate is cached");
 
-    let (leaf_index, roots_index) = (leaf.index(), roots.index());
+    let leaf_index = leaf.index();
+    let roots_index = roots.index();
     let waits = [
         format!("/v1/agent/connect/ca/leaf/web?index={leaf_index}&wait=60s"),
         format!("/v1/agent/connect/ca/roots?index={roots_index}&wait=60s"),

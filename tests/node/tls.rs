@@ -53,10 +53,8 @@ fn ask(port: u16, trusted: &Path, arguments: &[&str], more: &[&str]) -> Result<S
 #[test]
 #[ignore = "slow: cargo verify"]
 fn certificates_are_replaced_while_the_node_runs() {
-    let (served, other) = (
-        tempfile::tempdir().expect("creating a temporary directory succeeds"),
-        tempfile::tempdir().expect("creating a temporary directory succeeds"),
-    );
+    let served = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let other = tempfile::tempdir().expect("creating a temporary directory succeeds");
     certificates(served.path());
     certificates(other.path());
     let before = tempfile::tempdir().expect("creating a temporary directory succeeds");

@@ -58,7 +58,8 @@ impl Scenario {
                 "{}",
             )
         };
-        let (mut node, mut server) = (start("server", &["-server", "-bootstrap"]), None);
+        let mut node = start("server", &["-server", "-bootstrap"]);
+        let mut server = None;
         if matches!(change, Change::AgentCheck | Change::DrainedJob) {
             let agent = start("agent", &[]);
             agent.join(&node);
@@ -79,7 +80,8 @@ impl Scenario {
     /// # Panics
     /// When a write fails.
     pub fn grow_to(&mut self, rows: usize) {
-        let (change, http) = (self.change, self.node.http);
+        let change = self.change;
+        let http = self.node.http;
         let numbers: Vec<usize> = (std::mem::replace(&mut self.rows, rows)..rows).collect();
         // Concurrent writers share the writes to disk.
         std::thread::scope(|scope| {

@@ -122,10 +122,8 @@ pub fn tls(folder: &Path, datacenter: &str, role: &str) -> Value {
                 .args(line.split(' ')),
         )
     };
-    let (ca, stem) = (
-        folder.join("consul-agent-ca.pem"),
-        format!("{datacenter}-{role}-consul-0"),
-    );
+    let ca = folder.join("consul-agent-ca.pem");
+    let stem = format!("{datacenter}-{role}-consul-0");
     if !ca.exists() {
         run("tls ca create");
     }

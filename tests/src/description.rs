@@ -38,7 +38,8 @@ pub fn template<'a>(paths: &'a Map<String, Value>, path: &str) -> Option<&'a str
 /// A parameter matches one path segment; at the end of a template it matches the rest, because keys
 /// and ids may contain slashes.
 fn fits(template: &str, path: &str) -> bool {
-    let (mut template, mut path) = (template.split('/').peekable(), path.split('/'));
+    let mut template = template.split('/').peekable();
+    let mut path = path.split('/');
     loop {
         match (template.next(), path.next()) {
             (None, None) => return true,

@@ -33,7 +33,8 @@ impl FailingService {
     pub fn start(node: Http) -> Self {
         let backends = [1, 2, 3].map(|number| {
             let backend = Backend::start("");
-            let (id, port) = (format!("api-{number}"), backend.address.port());
+            let id = format!("api-{number}");
+            let port = backend.address.port();
             let instance = json!({"ID": id, "Name": "api", "Address": "127.0.0.1", "Port": port});
             let _ = node.put_json("/v1/agent/service/register", &instance).ok();
             backend

@@ -236,7 +236,8 @@ impl Connection {
         path: &str,
         body: &[u8],
     ) -> io::Result<Reply> {
-        let (host, length) = (self.host, body.len());
+        let host = self.host;
+        let length = body.len();
         let more: String = headers
             .iter()
             .map(|(name, value)| format!("{name}: {value}\r\n"))

@@ -30,9 +30,11 @@ impl Network {
         // machine.
         let own = thread_id();
         // A /30 subnet derived from it, so that concurrent tests do not collide.
-        let (part, first) = (own / 64 % 256, own % 64 * 4);
+        let part = own / 64 % 256;
+        let first = own % 64 * 4;
         let address = |nth: u32| format!("10.213.{part}.{}", first + nth);
-        let (near, far) = (address(1), address(2));
+        let near = address(1);
+        let far = address(2);
         let namespace = Namespace::make(purpose);
         // From here on, dropping the value cleans up.
         let network = Self {
@@ -42,11 +44,9 @@ impl Network {
             near,
             far,
         };
-        let (name, cable, far_end) = (
-            network.namespace.name(),
-            network.cable.as_str(),
-            network.far_end.as_str(),
-        );
+        let name = network.namespace.name();
+        let cable = network.cable.as_str();
+        let far_end = network.far_end.as_str();
         ip(&[
             "link", "add", cable, "type", "veth", "peer", "name", far_end, "netns", name,
         ])?;

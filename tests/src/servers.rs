@@ -14,10 +14,8 @@ use crate::network::Network;
 #[must_use]
 pub fn three_servers(purpose: &str, folder: &Path, flags: &[&str]) -> (Network, Vec<Member>) {
     let network = Network::make(purpose).expect("creating a network succeeds");
-    let (program, flags) = (
-        binaries::control(),
-        [&["-server", "-bootstrap-expect", "3"], flags].concat(),
-    );
+    let program = binaries::control();
+    let flags = [&["-server", "-bootstrap-expect", "3"], flags].concat();
     let start = |name: &str, inside: bool| {
         let (address, command) = match inside {
             true => (&network.far, network.inside(&program)),

@@ -83,7 +83,8 @@ fn stated(text: &str) -> Option<u64> {
 fn the_page_lists_every_limit_as_the_code_has_it() {
     let page = std::fs::read_to_string(workspace().join("control/docs/limits.md"))
         .expect("the page exists");
-    let (mut constants, mut wrong) = (constants(), Vec::new());
+    let mut constants = constants();
+    let mut wrong = Vec::new();
     let links = page
         .split('[')
         .filter_map(|link| link.split_once(')')?.0.split_once("]("));

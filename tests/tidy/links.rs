@@ -100,7 +100,8 @@ fn follow(from: &Path, link: &str) -> Option<PathBuf> {
 
 #[test]
 fn links_and_images_lead_somewhere() {
-    let (mut broken, mut checked) = (Vec::new(), 0);
+    let mut broken = Vec::new();
+    let mut checked = 0;
     for (page, text) in sources("md") {
         for link in links(&text) {
             checked += 1;
@@ -116,7 +117,8 @@ fn links_and_images_lead_somewhere() {
 /// Code names a page by its path from a directory above the file, or by its name in a manual.
 #[test]
 fn the_pages_that_code_names_exist() {
-    let (mut broken, mut checked) = (Vec::new(), 0);
+    let mut broken = Vec::new();
+    let mut checked = 0;
     for (file, text) in sources("")
         .into_iter()
         .filter(|(file, _)| !file.contains("/vendor/"))

@@ -76,7 +76,8 @@ async fn until(what: &str, at: SocketAddr, path: &str, fits: impl Fn(&str) -> bo
 
 /// The share of a core that a process uses, in percent.
 async fn load(pid: u32) -> Result<f64> {
-    let (before, begun) = (cpu(pid)?, Instant::now());
+    let before = cpu(pid)?;
+    let begun = Instant::now();
     tokio::time::sleep(IDLE).await;
     Ok((cpu(pid)? - before).as_secs_f64() / begun.elapsed().as_secs_f64() * 100.0)
 }

@@ -17,7 +17,8 @@ use tokio::net::{TcpListener, TcpStream};
 pub(crate) fn serve(response: Response<Bytes>) -> Result<SocketAddr> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     listener.set_nonblocking(true)?;
-    let (address, listener) = (listener.local_addr()?, TcpListener::from_std(listener)?);
+    let address = listener.local_addr()?;
+    let listener = TcpListener::from_std(listener)?;
     let response = Arc::new(response);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {

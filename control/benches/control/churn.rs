@@ -22,11 +22,9 @@ const ALIVE: usize = 500;
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     let node = Node::start().await?;
     let mut connection = Connection::open(node.http).await?;
-    let (begun, mut ticks, mut alive) = (
-        Instant::now(),
-        tokio::time::interval(INTERVAL),
-        VecDeque::new(),
-    );
+    let begun = Instant::now();
+    let mut ticks = tokio::time::interval(INTERVAL);
+    let mut alive = VecDeque::new();
     for name in (0_u64..)
         .take_while(|_| begun.elapsed() < effort.time)
         .map(|number| format!("job-{number}"))

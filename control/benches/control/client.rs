@@ -59,7 +59,8 @@ impl Connection {
         instance: usize,
         status: &str,
     ) -> Result<()> {
-        let (node, port) = (instance / 10, 20_000 + instance);
+        let node = instance / 10;
+        let port = 20_000 + instance;
         let body = format!(
             r#"{{"Node": "host-{service}-{node}", "Address": "10.0.{node}.1",
                 "Service": {{"ID": "{service}-{instance}", "Service": "{service}", "Port": {port},
@@ -161,7 +162,8 @@ fn head(bytes: &[u8]) -> Result<Option<(u16, u64, usize, usize)>> {
         .and_then(|line| line.split(' ').nth(1))
         .context("the response has no status line")?
         .parse()?;
-    let (mut index, mut length) = (0, None);
+    let mut index = 0;
+    let mut length = None;
     for line in lines {
         let Some((name, value)) = line.split_once(':') else {
             bail!("malformed header: {line}")

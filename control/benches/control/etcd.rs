@@ -56,11 +56,10 @@ impl Etcd {
     }
 
     fn spawn(peer: u16, cluster: &str) -> Result<Etcd> {
-        let (dir, client) = (folder()?, free_port());
-        let (client_url, peer_url) = (
-            format!("http://127.0.0.1:{client}"),
-            format!("http://127.0.0.1:{peer}"),
-        );
+        let dir = folder()?;
+        let client = free_port();
+        let client_url = format!("http://127.0.0.1:{client}");
+        let peer_url = format!("http://127.0.0.1:{peer}");
         let process = Process::start(
             Command::new("etcd")
                 .args([
@@ -109,7 +108,8 @@ impl Etcd {
     }
 
     async fn leads(&self) -> Result<bool> {
-        let (mut stream, mut metrics) = (TcpStream::connect(self.address).await?, String::new());
+        let mut stream = TcpStream::connect(self.address).await?;
+        let mut metrics = String::new();
         stream
             .write_all(b"GET /metrics HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")
             .await?;

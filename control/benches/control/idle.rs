@@ -26,7 +26,8 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
         member("follower"),
     ];
     for ((node, before), (name, share_aim, wakes_aim)) in nodes.iter().zip(before).zip(rows) {
-        let (mut nanos, mut wakes) = (0.0, 0.0);
+        let mut nanos = 0.0;
+        let mut wakes = 0.0;
         for (thread, now) in threads(node)? {
             let before = before.get(&thread).copied().unwrap_or_default();
             nanos += now.0 - before.0;

@@ -32,13 +32,11 @@ pub(crate) fn program(name: &str, package: &str) -> Result<()> {
 
 /// Runs a load generator to its end and returns its output.
 pub(crate) async fn output(name: &str, arguments: &[&str]) -> Result<String> {
-    let (program, owned): (String, Vec<String>) = (
-        name.to_owned(),
-        arguments
-            .iter()
-            .map(|&argument| argument.to_owned())
-            .collect(),
-    );
+    let program: String = name.to_owned();
+    let owned: Vec<String> = arguments
+        .iter()
+        .map(|&argument| argument.to_owned())
+        .collect();
     let output = tokio::task::spawn_blocking(move || Command::new(program).args(owned).output())
         .await?
         .with_context(|| format!("running {name}"))?;

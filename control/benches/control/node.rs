@@ -95,7 +95,9 @@ impl Node {
     fn spawn(program: &Path, role: &str, server: u16, gossip: u16) -> Result<Node> {
         let dir = folder()?;
         let config = dir.path().join("config.json");
-        let (http, dns, grpc) = (free_port(), free_port(), free_port());
+        let http = free_port();
+        let dns = free_port();
+        let grpc = free_port();
         let settings = format!(
             r#"{{"data_dir": {:?}, "server": true, {role},
                 "ports": {{"http": {http}, "dns": {dns}, "grpc": {grpc}, "server": {server}, "serf_lan": {gossip}, "serf_wan": -1}},

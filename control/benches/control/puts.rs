@@ -40,8 +40,10 @@ struct Round {
 /// Measures clusters of `size` servers. Writes go to the leader; the CPU time is that of all
 /// servers.
 pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> Result<()> {
-    let (nodes, members) = (Node::cluster(size).await?, Etcd::cluster(size).await?);
-    let (node, etcd) = (&nodes[0], &members[0]);
+    let nodes = Node::cluster(size).await?;
+    let members = Etcd::cluster(size).await?;
+    let node = &nodes[0];
+    let etcd = &members[0];
     let our_pids: Vec<u32> = nodes.iter().map(Node::pid).collect();
     let their_pids: Vec<u32> = members.iter().map(Etcd::pid).collect();
     let title = if size == 1 {
@@ -77,7 +79,8 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> R
     for (place, writers) in WRITERS.iter().enumerate() {
         let take =
             |rounds: &[Round], get: fn(&Round) -> f64| rounds.iter().map(get).collect::<Vec<_>>();
-        let (ours, theirs) = (&ours[place], &theirs[place]);
+        let ours = &ours[place];
+        let theirs = &theirs[place];
         let aim = if *writers >= 16 {
             Aim::Times(1.0)
         } else {
@@ -174,8 +177,9 @@ async fn round(server: Server, pids: &[u32], writers: usize, time: Duration) -> 
             anyhow::Ok(times)
         }));
     }
-    let (begun, server_before, client_before) =
-        (Instant::now(), server_cpu()?, cpu(std::process::id())?);
+    let begun = Instant::now();
+    let server_before = server_cpu()?;
+    let client_before = cpu(std::process::id())?;
     let mut times = tasks
         .run_until(async {
             tokio::time::sleep(time).await;

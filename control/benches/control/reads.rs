@@ -51,7 +51,8 @@ pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: b
     for (name, path, aim) in asked {
         let response = bare::record(node.http, path).await?;
         let floor = runtime.spawn(async { bare::serve(response) }).await??;
-        let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
+        let mut ours = Rounds::default();
+        let mut theirs = Rounds::default();
         for _ in 0..effort.rounds {
             wrk(&mut ours, node.pid(), node.http, path, effort).await?;
             wrk(&mut theirs, std::process::id(), floor, path, effort).await?;
@@ -83,10 +84,8 @@ async fn wrk(
     path: &str,
     effort: Effort,
 ) -> Result<()> {
-    let (time, url) = (
-        format!("-d{}s", effort.time.as_secs()),
-        format!("http://{server}{path}"),
-    );
+    let time = format!("-d{}s", effort.time.as_secs());
+    let url = format!("http://{server}{path}");
     let before = cpu(pid)?;
     let text = output("wrk", &["-t1", "-c32", &time, "--latency", &url]).await?;
     ensure!(!text.contains("Non-2xx"), "{text}");
@@ -123,7 +122,8 @@ pub(crate) async fn dns(table: &mut Table, effort: Effort) -> Result<()> {
     node.register("web", 10).await?;
     let questions = node.dir().join("questions");
     std::fs::write(&questions, "web.service.consul SRV\n")?;
-    let (questions, port) = (questions.display().to_string(), node.dns.port().to_string());
+    let questions = questions.display().to_string();
+    let port = node.dns.port().to_string();
     let time = effort.time.as_secs().to_string();
     let common = [
         "-s",

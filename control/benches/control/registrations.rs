@@ -27,7 +27,8 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         ("application", "?node=host&node-address=127.0.0.1"),
         ("agent", ""),
     ] {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for _ in 0..effort.rounds {
             ours.push(round(Node::start().await?, query).await?);
             if let Some(program) = &released {
@@ -65,11 +66,9 @@ async fn round(node: Node, query: &'static str) -> Result<[Cost; 2]> {
     // Named after their services, so that consecutive ones are far apart in the tables.
     let name = |number: usize| format!("s{}-{}", number % SERVICES, number / SERVICES);
     let register = move |number: usize| {
-        let (id, service, check) = (
-            name(number),
-            number % SERVICES,
-            r#"{"TTL": "1h", "Status": "passing"}"#,
-        );
+        let id = name(number);
+        let service = number % SERVICES;
+        let check = r#"{"TTL": "1h", "Status": "passing"}"#;
         let body = format!(
             r#"{{"ID": "{id}", "Name": "s{service}", "Address": "127.0.0.1", "Port": {number}, "Check": {check}}}"#
         );
@@ -89,7 +88,8 @@ async fn send(
     node: &Node,
     request: impl Fn(usize) -> (String, String) + Copy + Send + 'static,
 ) -> Result<Cost> {
-    let (begun, before) = (Instant::now(), cpu(node.pid())?);
+    let begun = Instant::now();
+    let before = cpu(node.pid())?;
     let mut senders = JoinSet::new();
     for first in 0..CONNECTIONS {
         let mut connection = Connection::open(node.http).await?;

@@ -18,7 +18,8 @@ const WRITERS: usize = 16;
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     let mut node = Node::start().await?;
     fill(&node, KEYS).await?;
-    let (mut times, mut missed) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut missed = Vec::new();
     for _ in 0..effort.rounds.max(5) {
         let writers = write(&node).await?;
         tokio::time::sleep(Duration::from_millis(500)).await;

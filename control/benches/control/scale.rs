@@ -25,7 +25,8 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         services: services.context("CALLBOARD_BENCH_SERVICES")?,
     };
     let mut nodes = Node::cluster(3).await?;
-    let (instances, begun) = (catalog.services * INSTANCES, Instant::now());
+    let instances = catalog.services * INSTANCES;
+    let begun = Instant::now();
     let load = async |loader| {
         let mut connection = Connection::open(nodes[0].http).await?;
         for number in (loader..instances).step_by(LOADERS) {
@@ -53,7 +54,8 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         Aim::AtMost(600.0),
     );
 
-    let (mut pauses, mut restarts) = (Vec::new(), Vec::new());
+    let mut pauses = Vec::new();
+    let mut restarts = Vec::new();
     for _ in 0..effort.rounds {
         match tokio::time::timeout(effort.time * 10, longest_write(&nodes[0])).await {
             Ok(longest) => pauses.push(longest?.as_secs_f64() * 1e3),
@@ -104,7 +106,8 @@ async fn longest_write(node: &Node) -> Result<Duration> {
     };
     let write = async {
         // Long values, because a checkpoint is due when the log is as large as the state.
-        let (mut connection, value) = (Connection::open(node.http).await?, "v".repeat(8192));
+        let mut connection = Connection::open(node.http).await?;
+        let value = "v".repeat(8192);
         let mut longest = Duration::ZERO;
         for flags in (0_u64..).take_while(|_| !ended.get()) {
             let begun = Instant::now();

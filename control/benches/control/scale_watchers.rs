@@ -44,10 +44,8 @@ impl Catalog {
         revision: usize,
     ) -> Result<()> {
         let host = (service * INSTANCES + instance) % (self.services * 10);
-        let (id, address) = (
-            format!("s{service}-{instance}"),
-            format!("10.1.{}.{}", host / 256, host % 256),
-        );
+        let id = format!("s{service}-{instance}");
+        let address = format!("10.1.{}.{}", host / 256, host % 256);
         let version = if revision == 0 {
             "1.2.3".to_owned()
         } else {
@@ -90,9 +88,11 @@ pub(crate) async fn measure(
         Watch::Stream => ("streams", 1),
         Watch::BlockingQuery => ("blocking queries", 1 + seconds),
     };
-    let (revisions, mut watchers) = (first..first + seconds, Vec::new());
+    let revisions = first..first + seconds;
+    let mut watchers = Vec::new();
     for number in 0..catalog.services * WATCHERS {
-        let (node, service) = (nodes[number % nodes.len()].http, number / WATCHERS);
+        let node = nodes[number % nodes.len()].http;
+        let service = number / WATCHERS;
         watchers.push(match watch {
             Watch::Stream => stream(node, service, revisions.clone()).await?,
             Watch::BlockingQuery => query(node, service, revisions.clone()).await?,
@@ -102,8 +102,8 @@ pub(crate) async fn measure(
     let change = async |service: usize| {
         let mut due = begun + Duration::from_secs_f64(service as f64 / catalog.services as f64);
         sleep_until(due).await;
-        let (mut connection, mut acknowledged) =
-            (Connection::open(nodes[0].http).await?, Vec::new());
+        let mut connection = Connection::open(nodes[0].http).await?;
+        let mut acknowledged = Vec::new();
         for revision in revisions.clone() {
             sleep_until(due).await;
             catalog
@@ -152,10 +152,8 @@ pub(crate) async fn measure(
 }
 
 async fn query(node: SocketAddr, service: usize, revisions: Range<usize>) -> Result<Watcher> {
-    let (mut connection, path) = (
-        Connection::open(node).await?,
-        format!("/v1/health/service/s{service}"),
-    );
+    let mut connection = Connection::open(node).await?;
+    let path = format!("/v1/health/service/s{service}");
     let mut index = connection.get(&path).await?.index;
     Ok(tokio::spawn(async move {
         let mut seen = Vec::new();

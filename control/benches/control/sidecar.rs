@@ -56,9 +56,11 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     let pid = sidecar.pid();
     until_called(upstream, b"old").await?;
 
-    let (mut busy, mut late) = (Vec::new(), Vec::new());
+    let mut busy = Vec::new();
+    let mut late = Vec::new();
     for _ in 0..effort.rounds {
-        let (before, mut ticks) = (cpu(pid)?, tokio::time::interval(INTERVAL));
+        let before = cpu(pid)?;
+        let mut ticks = tokio::time::interval(INTERVAL);
         for _ in 0..CHANGES / 2 {
             ticks.tick().await;
             register(&mut writer, 0, joining, 1).await?;
@@ -98,7 +100,8 @@ async fn register(
     address: SocketAddr,
     weight: u16,
 ) -> Result<()> {
-    let (node, port) = (id / 10, address.port());
+    let node = id / 10;
+    let port = address.port();
     let body = format!(
         r#"{{"Node": "host-{node}", "Address": "127.0.0.1",
             "Service": {{"ID": "web-{id}", "Service": "web", "Port": {port}, "Weights": {{"Passing": {weight}, "Warning": 1}}}},

@@ -40,7 +40,9 @@ async fn readers(
         stream.follow("/v1/health/service/web").await?;
         streams.push(stream);
     }
-    let (mut busy, mut bytes, mut late) = (Vec::new(), Vec::new(), Vec::new());
+    let mut busy = Vec::new();
+    let mut bytes = Vec::new();
+    let mut late = Vec::new();
     for _ in 0..effort.rounds {
         let round = changes(&node, &mut writer, &mut streams).await?;
         let reads = (CHANGES * count) as f64;
@@ -81,7 +83,8 @@ async fn changes(
     streams: &mut Vec<Connection>,
 ) -> Result<Round> {
     let before = processor_time(node.pid())?;
-    let (mut bytes, mut times) = (0, Vec::with_capacity(CHANGES));
+    let mut bytes = 0;
+    let mut times = Vec::with_capacity(CHANGES);
     for change in 0..CHANGES {
         let mut lines = JoinSet::new();
         for mut stream in streams.drain(..) {
@@ -102,7 +105,8 @@ async fn changes(
                 },
             )
             .await?;
-        let (done, mut last) = (Instant::now(), Duration::ZERO);
+        let done = Instant::now();
+        let mut last = Duration::ZERO;
         while let Some(line) = lines.join_next().await {
             let (stream, size, read) = line??;
             bytes += size;

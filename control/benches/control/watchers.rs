@@ -36,7 +36,8 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         Aim::None,
     );
     let mut writer = Connection::open(node.http).await?;
-    let (mut waited, mut memory) = (Vec::new(), Vec::new());
+    let mut waited = Vec::new();
+    let mut memory = Vec::new();
     // The first round is excluded, because the first response on a connection is slower.
     for round in 0..=effort.rounds * 3 {
         watchers = ask(watchers, index).await?;

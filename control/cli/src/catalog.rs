@@ -199,7 +199,8 @@ async fn services(flags: Services) -> Result<(), Failure> {
                 .into_iter()
                 .flat_map(|rows| rows.values())
             {
-                let (name, more): (_, Vec<String>) = (text(row, "Service"), tags(&row["Tags"]));
+                let name = text(row, "Service");
+                let more: Vec<String> = tags(&row["Tags"]);
                 match found.iter_mut().find(|(known, _)| *known == name) {
                     Some((_, known)) => known.extend(more),
                     None => found.push((name, more)),

@@ -62,7 +62,8 @@ pub(crate) struct Reload {
 /// Joins every address; succeeds if at least one does.
 pub(crate) async fn join(join: Join) -> CommandResult {
     let api = join.client.api()?;
-    let (mut joined, mut last) = (0, None);
+    let mut joined = 0;
+    let mut last = None;
     for address in &join.addresses {
         let target = Target::of("/v1/agent/join/", address).parameter_if("wan", "1", join.wan);
         match api

@@ -72,10 +72,8 @@ fn time(flag: &str, text: &str) -> Result<Duration, Failure> {
 
 /// Runs `debug`.
 pub(crate) async fn run(debug: Debug) -> CommandResult {
-    let (duration, interval) = (
-        time("-duration", &debug.duration)?,
-        time("-interval", &debug.interval)?,
-    );
+    let duration = time("-duration", &debug.duration)?;
+    let interval = time("-interval", &debug.interval)?;
     let rounds = (duration.as_nanos() / interval.as_nanos()).max(1);
     let rounds = u32::try_from(rounds)
         .ok()
@@ -117,7 +115,8 @@ pub(crate) async fn run(debug: Debug) -> CommandResult {
     };
     let numbers = async {
         let mut progress = Progress::new("capturing", Some(u64::from(rounds)), Unit::Items);
-        let (mut pieces, mut missing) = (Vec::new(), Map::new());
+        let mut pieces = Vec::new();
+        let mut missing = Map::new();
         let start = Instant::now();
         for round in 0..rounds {
             if wants(Capture::Metrics) {
@@ -196,7 +195,8 @@ async fn log(api: &Api, duration: Duration) -> Result<Vec<u8>, Failure> {
             &answer.whole().await?,
         ));
     }
-    let (end, mut bytes) = (Instant::now() + duration, Vec::new());
+    let end = Instant::now() + duration;
+    let mut bytes = Vec::new();
     while let Ok(piece) = tokio::time::timeout_at(end, answer.piece()).await {
         let Some(piece) = piece? else { break };
         bytes.extend_from_slice(&piece);

@@ -59,7 +59,10 @@ pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
             .map_err(|error| Failure::caused_by(Kind::Usage, "reading a row", &error)),
         false => Ok(()),
     };
-    let (mut level, mut rows, mut start, mut is_quoted) = (0_usize, 1, 0, false);
+    let mut level = 0_usize;
+    let mut rows = 1;
+    let mut start = 0;
+    let mut is_quoted = false;
     let mut bytes = text.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
         match byte {
@@ -70,7 +73,8 @@ pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
             b']' | b'}' => level = level.saturating_sub(1),
             b',' if level == depth => {
                 check(&text[start..at])?;
-                (rows, start) = (rows + 1, at);
+                rows = rows + 1;
+                start = at;
                 if rows > ROWS_MAX {
                     return Err(Failure::usage(format!(
                         "the document has too many rows; at most {ROWS_MAX} are accepted"

@@ -167,7 +167,8 @@ async fn put(create: Create) -> CommandResult {
     }
     let api = create.client.api()?;
     for row in &wanted {
-        let (source, destination) = (text(row, "SourceName"), text(row, "DestinationName"));
+        let source = text(row, "SourceName");
+        let destination = text(row, "DestinationName");
         let doing = format!("Error creating intention {:?}", line(row));
         if !create.replace {
             let found: Option<Value> = api.json_if(&doing, exact(&source, &destination)).await?;

@@ -91,7 +91,8 @@ impl Held {
 
 /// Acquires the lock, runs the command, and releases the lock.
 pub(crate) async fn run(lock: Lock) -> CommandResult {
-    let (timeout, ttl) = (time("-timeout", &lock.timeout)?, time("-ttl", &lock.ttl)?);
+    let timeout = time("-timeout", &lock.timeout)?;
+    let ttl = time("-ttl", &lock.ttl)?;
     let by_shell = lock.shell.by_shell()?;
     if lock.n == 0 {
         return Err(Failure::usage("Lock holder limit must be positive"));
@@ -122,10 +123,8 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
         }
     };
     talk(&format!("Setting up lock at path: {}", lock.prefix));
-    let (mut terminate, mut interrupt) = (
-        listen(SignalKind::terminate())?,
-        listen(SignalKind::interrupt())?,
-    );
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     settings.name = lock
         .name
         .clone()

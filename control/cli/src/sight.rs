@@ -28,7 +28,8 @@ impl Source for Api {
         match answer.map_err(Failure::from) {
             Ok(answer) => {
                 let mut response = Response::new(answer.body);
-                (*response.status_mut(), *response.headers_mut()) = (answer.status, answer.headers);
+                *response.status_mut() = answer.status;
+                *response.headers_mut() = answer.headers;
                 Ok(Ok(response))
             }
             Err(failure) if matches!(failure.kind, Kind::Unreachable) => Err(failure),

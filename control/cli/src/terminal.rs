@@ -137,7 +137,8 @@ impl Terminal {
         let mut out = String::new();
         for (row, texts) in rows.iter().zip(&texts) {
             let mut line = " ".repeat(indent);
-            let (mut gap, mut start) = (0, indent);
+            let mut gap = 0;
+            let mut start = indent;
             for (column, ((cell, text), width)) in row.iter().zip(texts).zip(&widths).enumerate() {
                 let lines = if column + 1 == columns {
                     broken(text, *width)

@@ -27,10 +27,8 @@ pub(crate) fn print(
     };
     let [old, new] =
         [old, new].map(|(label, value)| if value.is_some() { label } else { "/dev/null" });
-    let (text, terminal) = (
-        format!("--- {old}\n+++ {new}\n{body}"),
-        Terminal::of_stdout(),
-    );
+    let text = format!("--- {old}\n+++ {new}\n{body}");
+    let terminal = Terminal::of_stdout();
     for line in printable::lines(&text).lines() {
         let tone = match line.chars().next() {
             Some('+') => Tone::Good,

@@ -41,10 +41,8 @@ pub(crate) struct Watch {
 /// Runs `watch` until it has its result, or until a signal ends it, which is a success as with
 /// Consul.
 pub(crate) async fn run(watch: Watch) -> CommandResult {
-    let (mut terminate, mut interrupt) = (
-        listen(SignalKind::terminate())?,
-        listen(SignalKind::interrupt())?,
-    );
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     tokio::select! {
         ended = follow(watch) => ended,
         _ = terminate.recv() => Ok(0),
@@ -62,7 +60,8 @@ async fn follow(watch: Watch) -> CommandResult {
     }
     let by_shell = watch.shell.by_shell()?;
     let api = watch.client.api()?;
-    let (mut progress, mut failures) = (Progress::new(watch.query.kind), 0);
+    let mut progress = Progress::new(watch.query.kind);
+    let mut failures = 0;
     loop {
         let next = Instant::now() + ROUND_MIN;
         match poll(&api, watch.query.kind, &target, progress.index()).await {

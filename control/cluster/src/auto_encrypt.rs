@@ -127,7 +127,8 @@ impl AutoEncrypt {
         unless_root: Option<String>,
     ) -> Result<Option<AgentCertificate>, Failure> {
         let key = KeyPair::generate()?;
-        let (names, addresses) = (self.names.clone(), self.addresses.clone());
+        let names = self.names.clone();
+        let addresses = self.addresses.clone();
         let request = CertificateRequest {
             public_key: key.public_key_pem(),
             names,

@@ -67,7 +67,8 @@ impl Descriptor {
     /// minute.
     pub fn take(purpose: Purpose) -> io::Result<Descriptor> {
         let limit = LIMIT.load(Relaxed);
-        let (connections, descriptor) = (TAKEN.fetch_add(1, Relaxed), Descriptor(()));
+        let connections = TAKEN.fetch_add(1, Relaxed);
+        let descriptor = Descriptor(());
         if connections < purpose.bound(limit) {
             return Ok(descriptor);
         }

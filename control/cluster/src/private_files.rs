@@ -150,7 +150,8 @@ mod tests {
     #[test]
     fn a_new_and_an_existing_file_are_private() {
         let folder = tempfile::tempdir().unwrap();
-        let (new, old) = (folder.path().join("new"), folder.path().join("old"));
+        let new = folder.path().join("new");
+        let old = folder.path().join("old");
         write_public(&old);
         for path in [&new, &old] {
             create(path).unwrap().write_all(b"x").unwrap();
@@ -174,11 +175,9 @@ mod tests {
         secure_data_folder(&folder).unwrap();
         assert_eq!(mode(&folder), 0o700);
         fs::set_permissions(&folder, Permissions::from_mode(0o755)).unwrap();
-        let (log, state, pid) = (
-            folder.join("log.redb"),
-            folder.join("state-1.ckpt"),
-            folder.join("node.pid"),
-        );
+        let log = folder.join("log.redb");
+        let state = folder.join("state-1.ckpt");
+        let pid = folder.join("node.pid");
         write_public(&log);
         write_public(&state);
         secure_data_folder(&folder).unwrap();

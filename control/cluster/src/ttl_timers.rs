@@ -158,7 +158,8 @@ mod tests {
 
     #[test]
     fn a_start_reports_whether_the_next_timer_is_earlier() {
-        let (now, mut timers) = (Instant::now(), TtlTimers::<u8>::default());
+        let now = Instant::now();
+        let mut timers = TtlTimers::<u8>::default();
         let starts = [(1, 5), (2, 7), (1, 5), (2, 3), (2, 9), (3, 4)];
         let sooner =
             starts.map(|(key, seconds)| timers.start(key, Duration::from_secs(seconds), now));

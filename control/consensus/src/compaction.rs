@@ -76,11 +76,9 @@ async fn spill(log: &LogStore, state: &State) -> io::Result<()> {
     let mut failures = Vec::new();
     for directory in spill_directories() {
         let (meta, writer) = state.freeze().into_parts()?;
-        let (log, store, shown) = (
-            log.clone(),
-            Arc::clone(&state.checkpoints),
-            directory.display().to_string(),
-        );
+        let log = log.clone();
+        let store = Arc::clone(&state.checkpoints);
+        let shown = directory.display().to_string();
         let write = move || {
             let room = log.bytes_before(meta.last_log_id.next_index())? + store.newest_len();
             store.spill(meta, writer, &directory, room)

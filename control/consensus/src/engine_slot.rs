@@ -55,7 +55,8 @@ impl EngineSlot {
     pub(crate) async fn discard_history(&self) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         self.has_discarded.store(true, Ordering::Release);
-        let (old, log) = (self.get(), self.network.log.clone());
+        let old = self.get();
+        let log = self.network.log.clone();
         let state = old
             .with_state_machine(|state| Box::pin(std::future::ready(state.start_over())))
             .await;

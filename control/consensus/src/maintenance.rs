@@ -105,7 +105,8 @@ impl Maintenance {
     pub(crate) async fn run(mut self) {
         let mut discarding = self.engine.discarding.subscribe();
         loop {
-            let (abstention, applied) = (Arc::clone(&self.abstention), Arc::clone(&self.applied));
+            let abstention = Arc::clone(&self.abstention);
+            let applied = Arc::clone(&self.applied);
             let may_lead = move || !abstention.is_repairing() && !*applied.diverged.borrow();
             let timers = timers::run(
                 self.engine.get(),
@@ -125,7 +126,8 @@ impl Maintenance {
             }
             let _no_checkpoint = self.checkpointer.one.lock().await;
             if let Err(error) = self.engine.discard_history().await {
-                let (last, fatal) = (self.published.status.borrow().clone(), Some(chain(&error)));
+                let last = self.published.status.borrow().clone();
+                let fatal = Some(chain(&error));
                 let status = Status {
                     role: Role::Stopped,
                     ready: false,
@@ -163,7 +165,8 @@ impl Maintenance {
             };
             status.checkpoint_failure.clone_from(&progress.failure);
             self.report(&status);
-            let (stopped, applied) = (status.role == Role::Stopped, status.applied);
+            let stopped = status.role == Role::Stopped;
+            let applied = status.applied;
             self.published.publish(status);
             if stopped {
                 return;

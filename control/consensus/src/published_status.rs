@@ -14,10 +14,8 @@ pub(crate) struct PublishedStatus {
 
 impl PublishedStatus {
     pub(crate) fn new(first: Status) -> Self {
-        let (leadership, changes) = (
-            watch::Sender::new(first.leadership()),
-            watch::Sender::new(first.clone()),
-        );
+        let leadership = watch::Sender::new(first.leadership());
+        let changes = watch::Sender::new(first.clone());
         Self {
             status: watch::Sender::new(first),
             changes,
@@ -35,8 +33,9 @@ impl PublishedStatus {
             changed
         });
         self.changes.send_if_modified(|known| {
-            (known.last_log, known.committed, known.applied) =
-                (status.last_log, status.committed, status.applied);
+            known.last_log = status.last_log;
+            known.committed = status.committed;
+            known.applied = status.applied;
             known.matched.clone_from(&status.matched);
             let changed = *known != status;
             if changed {

@@ -51,7 +51,8 @@ impl QuorumContact {
         let answered = leads.and_then(|(_, answered)| answered);
         self.heard = answered.map_or(self.heard, |answered| answered.max(self.heard));
         if term.is_none() || now < self.heard + self.lease {
-            (self.overdue, self.lost) = (None, false);
+            self.overdue = None;
+            self.lost = false;
             return false;
         }
         let overdue = *self.overdue.get_or_insert(now);

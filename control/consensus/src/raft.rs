@@ -496,12 +496,10 @@ impl Raft {
         rpc: Rpc,
         request: VoteRequest<Types>,
     ) -> Result<VoteResponse<Types>, Error> {
-        let (
-            Shared {
-                abstention, log, ..
-            },
-            engine,
-        ) = (&*self.shared, self.engine());
+        let Shared {
+            abstention, log, ..
+        } = &*self.shared;
+        let engine = self.engine();
         if !abstention.may_vote(request.leadership_transfer) {
             return Ok(VoteResponse::new(
                 log.vote().unwrap_or(Vote::new(0, self.node_id())),

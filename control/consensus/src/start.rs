@@ -152,7 +152,8 @@ pub(crate) fn run(
             warn!("this server neither votes nor leads until a leader has repaired its log");
         }
         let published = PublishedStatus::new(Status::read(&engine.metrics().borrow_watched()));
-        let (status, changes) = (published.status.subscribe(), published.changes.subscribe());
+        let status = published.status.subscribe();
+        let changes = published.changes.subscribe();
         let leadership = published.leadership.subscribe();
         let (alive, gone) = oneshot::channel();
         let slot = Arc::new(EngineSlot::new(engine.clone(), config, network));

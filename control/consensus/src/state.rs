@@ -307,7 +307,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
             .lock()
             .take()
             .ok_or_else(|| io::Error::other("the state is being restored"))?;
-        let (meta, checkpoints) = (self.meta.clone(), Arc::clone(&self.checkpoints));
+        let meta = self.meta.clone();
+        let checkpoints = Arc::clone(&self.checkpoints);
         let write = move || checkpoints.write(meta, state);
         let snapshot = unblock(self.checkpoints.folder(), write).await??;
         Ok(Snapshot {

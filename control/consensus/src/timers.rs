@@ -39,7 +39,8 @@ pub(crate) async fn run(
     may_lead: impl Fn() -> bool,
 ) {
     let mut server = engine.server_metrics();
-    let (mut ticking, mut heartbeat) = (false, Instant::now());
+    let mut ticking = false;
+    let mut heartbeat = Instant::now();
     loop {
         let (leads, alone) = {
             let server = server.borrow_and_update();
@@ -51,7 +52,8 @@ pub(crate) async fn run(
                     .all(|(id, _)| *id == server.id),
             )
         };
-        let (now, quiet_until) = (Instant::now(), *quiet.0.lock());
+        let now = Instant::now();
+        let quiet_until = *quiet.0.lock();
         let may_elect = !leads && now >= quiet_until && may_lead();
         if std::mem::replace(&mut ticking, may_elect) != may_elect {
             engine.runtime_config().tick(may_elect);

@@ -415,7 +415,8 @@ mod tests {
 
     #[test]
     fn differences_are_found() {
-        let (mut source, mut target) = (RegistryContents::default(), RegistryContents::default());
+        let mut source = RegistryContents::default();
+        let mut target = RegistryContents::default();
         source.put(RowKind::Key, "a", json!({"Value": "x"}));
         source.put(RowKind::Key, "b", json!({"Value": "x"}));
         source.put(

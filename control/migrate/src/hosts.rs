@@ -72,8 +72,8 @@ pub(crate) struct Host {
 
 impl Host {
     fn parse(mut found: Value) -> Host {
-        let (mut services, mut checks) =
-            (rows(found["Services"].take()), rows(found["Checks"].take()));
+        let mut services = rows(found["Services"].take());
+        let mut checks = rows(found["Checks"].take());
         let has_id = !text(&found, "ID").is_empty();
         let has_agent = has_id && checks.iter().any(|check| check["CheckID"] == SERF_HEALTH);
         let leftovers = if has_agent {
@@ -219,7 +219,8 @@ pub(super) async fn write(
     changes: &[&(Change, Row)],
 ) -> Result<(), Error> {
     let mut body = json!({"Node": node, "SkipNodeUpdate": true});
-    let (mut checks, mut removals) = (Vec::new(), Vec::new());
+    let mut checks = Vec::new();
+    let mut removals = Vec::new();
     for (change, row) in changes.iter().copied() {
         let value = row.value.unpack();
         match (change, row.noun) {

@@ -140,7 +140,8 @@ impl<'a> RulesReader<'a> {
                 .json("reading prepared queries", Target::new("/v1/query"))
                 .await?,
         ) {
-            let (id, name) = (text(&query, "ID"), text(&query, "Name"));
+            let id = text(&query, "ID");
+            let name = text(&query, "Name");
             let mut row = kept(&query, &QUERY);
             if !text(&query, "Session").is_empty() {
                 contents.lose(format!(

@@ -123,7 +123,8 @@ impl<'a> Writer<'a> {
         }
         pending.sort_by_cached_key(|(change, row)| {
             // A token is revoked before any other write; other objects are deleted after them.
-            let (deletes, is_token) = (*change == Change::Extra, row.noun == RowKind::Token);
+            let deletes = *change == Change::Extra;
+            let is_token = row.noun == RowKind::Token;
             (
                 !(deletes && is_token),
                 deletes,
@@ -180,7 +181,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn put(&mut self, row: &Row) -> Result<(), Error> {
-        let (mut value, (path, field)) = (row.value.unpack(), endpoint(row.noun));
+        let mut value = row.value.unpack();
+        let (path, field) = endpoint(row.noun);
         if self.is_legacy_intention(&value) {
             if !value["JWT"].is_null() {
                 return Err(Error::failed(
@@ -247,7 +249,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn create(&self, row: &Row) -> Result<(), Error> {
-        let (value, target) = (row.value.unpack(), Target::new(endpoint(row.noun).0));
+        let value = row.value.unpack();
+        let target = Target::new(endpoint(row.noun).0);
         let method = if row.noun == RowKind::Query {
             Method::POST
         } else {

@@ -216,7 +216,8 @@ impl ConfigServices {
         let node = &self.identity.node_name;
         for id in all.services.difference(&wanted.services) {
             if let Ok(instance) = InstanceId::parse(id) {
-                let (node, missing) = (node.clone(), Missing::Ignore);
+                let node = node.clone();
+                let missing = Missing::Ignore;
                 let command = Command::DeregisterInstance {
                     node,
                     id: instance,
@@ -254,14 +255,16 @@ impl ConfigServices {
 
     /// Adds a row for each proxy, with its present or a free port.
     fn with_sidecars(&self, rows: Vec<Definition>) -> Result<Vec<Definition>, DefinitionError> {
-        let (registry, node) = (self.local.view(), &self.identity.node_name);
+        let registry = self.local.view();
+        let node = &self.identity.node_name;
         let mut used: BTreeSet<u16> = registry
             .instances_on(node)
             .map(|instance| instance.port)
             .collect();
         let mut all = Vec::with_capacity(rows.len());
         for mut row in rows {
-            let (sidecar, token) = (row.sidecar.take(), row.token.clone());
+            let sidecar = row.sidecar.take();
+            let token = row.token.clone();
             all.push(row);
             let Some(sidecar) = sidecar else { continue };
             let id = sidecar.id().to_owned();

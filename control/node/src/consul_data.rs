@@ -159,7 +159,8 @@ impl ConsulData {
                 .extend(checks.iter().map(|new| new.check.id.to_string()));
             let token = file["Token"].as_str().filter(|token| !token.is_empty());
             let writer = token.map_or(Writer::Client, |token| Writer::Token(token.into()));
-            let (node, node_update) = (node.clone(), NodeUpdate::Ensure);
+            let node = node.clone();
+            let node_update = NodeUpdate::Ensure;
             let registration = Registration {
                 node,
                 node_update,
@@ -178,7 +179,8 @@ impl ConsulData {
                 .await
                 .map_err(io::Error::other)?;
         }
-        let (services, checks) = (adopted.services.len(), adopted.checks.len());
+        let services = adopted.services.len();
+        let checks = adopted.checks.len();
         info!(
             services,
             checks, "adopted the registrations of Consul; its files are unchanged"
@@ -221,7 +223,8 @@ fn has_any(folder: &Path, names: &[&str]) -> bool {
 
 /// Removes what was deregistered while the host was back with Consul.
 fn removals(before: &Adopted, now: &Adopted, node: &Node) -> Vec<Command> {
-    let (node, missing) = (|| node.name.clone(), Missing::Ignore);
+    let node = || node.name.clone();
+    let missing = Missing::Ignore;
     let checks = before
         .checks
         .difference(&now.checks)
@@ -289,7 +292,8 @@ fn check(file: &Value, states: &[Value], node: &Node) -> Result<NewCheck, Invali
     let request: CheckRequest = from_slice(&serde_json::to_vec(&request)?, Unknown::Ignore)?;
     let mut new = request.validate(&node.name, instance, row["CheckID"].as_str(), None)?;
     if is_maintenance {
-        (new.check.kind, new.check.definition) = ("maintenance".into(), None);
+        new.check.kind = "maintenance".into();
+        new.check.definition = None;
     }
     Ok(new)
 }

@@ -102,11 +102,9 @@ pub struct ReplicationReport {
 #[must_use]
 pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterReport> {
     let links = copies.links();
-    let (name, servers, primary) = (
-        links.own().to_owned(),
-        links.own_servers().len(),
-        links.primary(),
-    );
+    let name = links.own().to_owned();
+    let servers = links.own_servers().len();
+    let primary = links.primary();
     let mut all = vec![DatacenterReport {
         name,
         local: true,
@@ -166,7 +164,8 @@ fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
         last_contact_seconds: status.last_contact.as_ref().map(Duration::as_secs_f64),
         error: status.error,
     };
-    let (name, servers) = (status.datacenter, status.servers.len());
+    let name = status.datacenter;
+    let servers = status.servers.len();
     let following = status.following.map(|result| FollowingReport {
         error: result.err(),
     });

@@ -53,7 +53,8 @@ impl VersionShown {
     /// A version without its value.
     #[must_use]
     pub fn of(subject: &Subject, version: &Version, is_newest: bool) -> VersionShown {
-        let (author, content) = (version.author.as_deref(), version.content.as_ref());
+        let author = version.author.as_deref();
+        let content = version.content.as_ref();
         VersionShown {
             key: subject.name().clone(),
             version: version.index.0,

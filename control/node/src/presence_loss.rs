@@ -16,7 +16,8 @@ use crate::session::Sessions;
 
 /// Runs until `stop` is cancelled.
 pub async fn watch(cluster: Cluster, checks: Checks, sessions: Sessions, stop: CancellationToken) {
-    let (presences, mut leads) = (checks.shared_presences(), false);
+    let presences = checks.shared_presences();
+    let mut leads = false;
     loop {
         let next = presences.table.lock().next();
         tokio::select! {

@@ -87,8 +87,8 @@ impl ScheduledSnapshots {
         report.error.clone_from(&self.failure.lock());
         match self.in_directory(schedule, Series::newest).await {
             Ok(Some((age, file))) => {
-                (report.age_seconds, report.file) =
-                    (Some(age.as_secs()), Some(file.display().to_string()));
+                report.age_seconds = Some(age.as_secs());
+                report.file = Some(file.display().to_string());
             }
             Ok(None) => {}
             Err(error) => report.error = Some(error),
@@ -176,7 +176,8 @@ impl Series {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
-        let (now, mut files) = (SystemTime::now(), Vec::new());
+        let now = SystemTime::now();
+        let mut files = Vec::new();
         for entry in entries {
             let path = entry?.path();
             match is_own(&path).then(|| path.metadata()?.modified()) {

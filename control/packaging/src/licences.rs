@@ -49,7 +49,8 @@ pub(crate) fn of(root: &str, target: &str) -> Result<Licences> {
     let packages = metadata["packages"]
         .as_array()
         .context("the metadata lists no crates")?;
-    let (mut crates, mut owners) = (String::new(), BTreeMap::<String, Vec<String>>::new());
+    let mut crates = String::new();
+    let mut owners = BTreeMap::<String, Vec<String>>::new();
     for (name, version) in linked {
         let package = packages
             .iter()
@@ -143,10 +144,8 @@ fn licence_files(directory: &Path) -> Result<BTreeSet<PathBuf>> {
         fs::read_dir(directory).with_context(|| format!("reading {}", directory.display()))?
     {
         let entry = entry?;
-        let (path, name) = (
-            entry.path(),
-            entry.file_name().to_string_lossy().to_ascii_uppercase(),
-        );
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().to_ascii_uppercase();
         if entry.file_type()?.is_dir() {
             if !path.join("Cargo.toml").exists() {
                 found.extend(licence_files(&path)?);

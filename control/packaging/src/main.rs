@@ -178,7 +178,8 @@ impl Package {
         maintainer: &str,
         out: &Path,
     ) -> Result<PathBuf> {
-        let (version, architecture) = (VERSION, architecture_of(target)?);
+        let version = VERSION;
+        let architecture = architecture_of(target)?;
         let root = out.join(self.name);
         empty(&root)?;
         let program = programs.packed.join(self.name);
@@ -204,7 +205,9 @@ impl Package {
         self.document(target, maintainer, &root)?;
         self.describe(&programs.native.join(self.name), &root)?;
         self.container_folder(&bytes, &root, out)?;
-        let (name, about, size) = (self.name, self.about, bytes.len() / 1024);
+        let name = self.name;
+        let about = self.about;
+        let size = bytes.len() / 1024;
         // The scripts call useradd, and the units /bin/kill.
         let control = format!(
             "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: \
@@ -271,7 +274,8 @@ impl Package {
 
     /// Adds the licences, and the files that Debian's policy asks for.
     fn document(&self, target: &str, maintainer: &str, root: &Path) -> Result<()> {
-        let (name, licences) = (self.name, licences::of(self.source, target)?);
+        let name = self.name;
+        let licences = licences::of(self.source, target)?;
         let time = std::env::var("SOURCE_DATE_EPOCH")
             .map_or("now".to_owned(), |seconds| format!("@{seconds}"));
         let date = output(Command::new("date").args(["--utc", "-R", "--date", &time]))?;

@@ -143,7 +143,8 @@ fn read_key(from: &mut Decoder<'_>) -> Result<KvEntry, CheckpointError> {
 
 /// Reads keys as changes to the present ones, so that only the differences need memory.
 fn read_keys(from: &mut Decoder<'_>, present: &Keys) -> Result<Keys, CheckpointError> {
-    let (mut keys, mut unmatched) = (present.clone(), present.iter().peekable());
+    let mut keys = present.clone();
+    let mut unmatched = present.iter().peekable();
     for _ in 0..from.value::<usize>()?? {
         let mut entry = read_key(from)?;
         let place = KvKey::from(&entry.key);
@@ -360,7 +361,8 @@ impl Registry {
         if format >= FORMAT_WITH_FACTS {
             postcard::to_io(&self.federation, &mut to)?;
         }
-        let (limits, rows) = (self.history.limits, self.history.rows());
+        let limits = self.history.limits;
+        let rows = self.history.rows();
         if !rows.is_empty() || limits != HistoryLimits::default() {
             postcard::to_io(&(HISTORY_FORMAT, limits, rows.len()), &mut to)?;
             rows.iter()

@@ -93,14 +93,13 @@ impl Registry {
 
     /// The decisions about what is registered at a place; an empty row if there are none.
     fn current(&self, place: &(NodeName, InstanceId)) -> Result<DecisionRow, Refusal> {
-        let (node, instance) = (
-            self.nodes
-                .get(&place.0)
-                .ok_or(Refusal::MissingNode)?
-                .name
-                .clone(),
-            place.1.clone(),
-        );
+        let node = self
+            .nodes
+            .get(&place.0)
+            .ok_or(Refusal::MissingNode)?
+            .name
+            .clone();
+        let instance = place.1.clone();
         let service = match self.instances.get(place) {
             Some(row) => row.service.clone(),
             None if instance.is_none() => ServiceName::none(),

@@ -81,14 +81,18 @@ impl Registry {
         secrets: &[SecretHash],
         known: ExcerptVersion,
     ) -> (ExcerptChanges, BTreeSet<NodeName>) {
-        let (mut changes, mut hashes, mut older) = (ExcerptChanges::default(), Vec::new(), 0);
+        let mut changes = ExcerptChanges::default();
+        let mut hashes = Vec::new();
+        let mut older = 0;
         let mut is_news = |hash: u64, created: Index, modified: Index| {
             hashes.push(hash);
             older += usize::from(created <= known.newest);
             modified > known.newest
         };
-        let (own, mut readers) = (own.folded(), Vec::new());
-        let (mut nodes, mut open) = (BTreeSet::from([own.clone()]), vec![own.clone()]);
+        let own = own.folded();
+        let mut readers = Vec::new();
+        let mut nodes = BTreeSet::from([own.clone()]);
+        let mut open = vec![own.clone()];
         while let Some(name) = open.pop() {
             let instances = self
                 .instances_on(&name)

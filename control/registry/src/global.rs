@@ -37,7 +37,9 @@ impl Registry {
     /// The global entries. They are equal in datacenters that are up to date.
     #[must_use]
     pub fn global_rows(&self) -> BTreeMap<GlobalKey, GlobalRow> {
-        let (mut rows, created, modified) = (BTreeMap::new(), Index::ZERO, Index::ZERO);
+        let mut rows = BTreeMap::new();
+        let created = Index::ZERO;
+        let modified = Index::ZERO;
         for (id, row) in &self.acl.policies {
             rows.insert(
                 GlobalKey::Policy(id.clone()),
@@ -116,7 +118,8 @@ impl Registry {
         {
             return Outcome::Conflict;
         }
-        let (mut next, mut touched) = (self.clone(), ChangedTopics::default());
+        let mut next = self.clone();
+        let mut touched = ChangedTopics::default();
         if let Err(reason) = next.take_over(
             command,
             &mut Change {
@@ -254,7 +257,8 @@ impl Registry {
         secret: Option<Hidden>,
         change: &mut Change<'_>,
     ) {
-        let (modified, acl) = (self.acl_touch(AclTopic::Tokens, change), &mut self.acl);
+        let modified = self.acl_touch(AclTopic::Tokens, change);
+        let acl = &mut self.acl;
         let created = acl
             .tokens
             .get(&token.accessor)

@@ -190,7 +190,8 @@ impl Registry {
             |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
         let mut locked = 0;
         for entry in self.kv.values().filter(|entry| !entry.session.is_empty()) {
-            let (key, session) = (&entry.key, &entry.session);
+            let key = &entry.key;
+            let session = &entry.session;
             locked += 1;
             fact(self.sessions.contains_key(session), &|| {
                 format!("key {key} is held by no session: {session}")

@@ -205,7 +205,8 @@ impl Registry {
     /// known, or if looking at all keys below the prefix is less work.
     #[must_use]
     pub fn kv_changed_since(&self, prefix: &str, index: Index) -> Option<BTreeSet<&Text>> {
-        let (mut all, mut changed) = (self.kv_under(prefix), BTreeSet::new());
+        let mut all = self.kv_under(prefix);
+        let mut changed = BTreeSet::new();
         for (_, key) in self
             .recent_keys
             .newest_first()
@@ -233,7 +234,8 @@ impl Registry {
             return self.table_indexes.kv;
         }
         // Two searches run in step, so that the cost is that of the shorter one.
-        let (mut recent, mut newest) = (self.recent_keys.newest_first(), Index::ZERO);
+        let mut recent = self.recent_keys.newest_first();
+        let mut newest = Index::ZERO;
         for index in self
             .kv_under(prefix)
             .map(|entry| entry.modified)

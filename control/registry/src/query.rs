@@ -160,7 +160,8 @@ impl Registry {
         fact(table.changed <= self.index, &|| {
             "queries are past the index".to_owned()
         })?;
-        let (mut named, mut bound) = (0, 0);
+        let mut named = 0;
+        let mut bound = 0;
         for (id, row) in &table.rows {
             let definition = &row.definition;
             fact(**id == *definition.id, &|| {

@@ -86,7 +86,9 @@ impl Registry {
             self.queries.changed,
             self.coordinates.changed,
         ] = [at; 3];
-        (self.tombstones.floor, self.recent_keys, self.index) = (at, RecentKeys::starting(at), at);
+        self.tombstones.floor = at;
+        self.recent_keys = RecentKeys::starting(at);
+        self.index = at;
     }
 
     pub(crate) fn apply_restore(

@@ -121,11 +121,9 @@ fn write_with(
     // The length precedes the state, so the state is encoded twice.
     let mut measured = Measured::default();
     registry.write_to(&mut measured)?;
-    let (index, size, format) = (
-        registry.index().0,
-        measured.size,
-        measured.format.unwrap_or_default(),
-    );
+    let index = registry.index().0;
+    let size = measured.size;
+    let format = measured.format.unwrap_or_default();
     let meta = SnapshotMeta {
         id: format!("callboard-{index}"),
         index,
@@ -173,13 +171,13 @@ pub fn read<E: From<SnapshotError>>(
         from: &mut unpacked,
         left: &left,
     });
-    let (mut meta, mut state, mut sums) = (None, None, None);
+    let mut meta = None;
+    let mut state = None;
+    let mut sums = None;
     for entry in tar.entries().map_err(SnapshotError::Read)? {
         let mut entry = entry.map_err(SnapshotError::Read)?;
-        let (path, size) = (
-            String::from_utf8_lossy(&entry.path_bytes()).into_owned(),
-            entry.size(),
-        );
+        let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        let size = entry.size();
         let read = match path.as_str() {
             META if meta.is_none() => entry
                 .take(ENVELOPE_MAX)
@@ -361,7 +359,8 @@ mod tests {
     fn registry() -> Registry {
         let mut registry = Registry::default();
         for n in 0..50_u8 {
-            let (key, value) = (format!("key/{n}").into(), Arc::from([n; 32]));
+            let key = format!("key/{n}").into();
+            let value = Arc::from([n; 32]);
             let command = Command::KvSet {
                 key,
                 value,

@@ -72,7 +72,9 @@ impl Registry {
     }
 
     fn run(&mut self, ops: &[TxnOp], change: &mut Change<'_>) -> TxnOutcome {
-        let (mut rows, mut faults, mut size) = (Vec::new(), Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut faults = Vec::new();
+        let mut size = 0;
         for (op, operation) in ops.iter().enumerate() {
             let before = rows.len();
             if let Err(what) = self.run_one(operation, &mut rows, change) {

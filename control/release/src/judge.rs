@@ -54,7 +54,8 @@ pub(crate) fn judge(
     evidence: &Evidence,
     now: Instant,
 ) -> Judgment {
-    let (errors, latency) = (more_errors(plan, evidence), slower(plan, evidence));
+    let errors = more_errors(plan, evidence);
+    let latency = slower(plan, evidence);
     let (Suspicion { score, calls }, fault) = if errors.score >= latency.score {
         (errors, "fails more often")
     } else {
@@ -94,8 +95,10 @@ pub(crate) fn judge(
 
 /// Compares the failures of the new version with a Poisson number of allowed ones.
 fn more_errors(plan: &ReleasePlan, evidence: &Evidence) -> Suspicion {
-    let (mut worst, mut sum) = (Suspicion::default(), Window::default());
-    let (mut allowed, mut uncertainty) = (0.0, 0.0);
+    let mut worst = Suspicion::default();
+    let mut sum = Window::default();
+    let mut allowed = 0.0;
+    let mut uncertainty = 0.0;
     for window @ Window { old, new } in evidence
         .windows
         .iter()
@@ -117,8 +120,11 @@ fn more_errors(plan: &ReleasePlan, evidence: &Evidence) -> Suspicion {
 /// Compares the logarithms of the latencies, assuming a standard deviation of 1: a 99th percentile
 /// at ten times the median.
 fn slower(plan: &ReleasePlan, evidence: &Evidence) -> Suspicion {
-    let (mut worst, mut sum) = (Suspicion::default(), Window::default());
-    let (mut excess, mut weights, mut slow_windows) = (0.0, 0.0, 0);
+    let mut worst = Suspicion::default();
+    let mut sum = Window::default();
+    let mut excess = 0.0;
+    let mut weights = 0.0;
+    let mut slow_windows = 0;
     for window @ Window { old, new } in &evidence.windows {
         let (Some(old_ms), Some(new_ms)) = (old.latency_ms(), new.latency_ms()) else {
             continue;

@@ -237,7 +237,8 @@ impl Releases {
             return;
         };
         let fleet = Fleet::read(registry, rules, &release);
-        let (key, now) = (rules.service().to_ascii_lowercase(), Instant::now());
+        let key = rules.service().to_ascii_lowercase();
+        let now = Instant::now();
         let mut watched = self.watched.lock();
         let continues = |last: &Watched| {
             last.release.id == release.id

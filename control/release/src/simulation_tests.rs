@@ -99,7 +99,8 @@ fn serve(random: &mut Rng, all: f64, version: Scenario, outage: f64) -> (Calls, 
 
 /// Returns the end of a release, its seconds and its bad calls.
 fn guarded(scenario: Scenario, rate: f64, seed: u64) -> (ReleaseState, u64, f64) {
-    let (mut random, began) = (Rng::with_seed(seed), Instant::now());
+    let mut random = Rng::with_seed(seed);
+    let began = Instant::now();
     let group = || Group {
         usable: 10,
         ..Group::default()

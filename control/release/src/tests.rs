@@ -122,7 +122,8 @@ impl Web {
 
     /// Takes the leader's turn after an hour with these calls.
     fn after(&mut self, windows: &[Window]) -> Option<(ReleaseState, u8)> {
-        let (rules, began) = (self.rules(), Instant::now());
+        let rules = self.rules();
+        let began = Instant::now();
         let mut evidence = Evidence::new(began);
         windows
             .iter()

@@ -138,7 +138,8 @@ impl Clients {
 async fn create_session(at: &Process, id: Text) -> Option<Text> {
     let name = NodeName::parse("holder").expect("it is a name");
     let address = [192, 0, 2, 100].into();
-    let (node, node_update) = (node_row(&name, "", address, address), NodeUpdate::Put);
+    let node = node_row(&name, "", address, address);
+    let node_update = NodeUpdate::Put;
     let registration = Registration {
         node,
         node_update,

@@ -61,7 +61,8 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
     );
     let mut saved: [Vec<Arc<Registry>>; 2] = Default::default();
     let restores = fastrand::bool();
-    let (mut promotions, mut shared) = (JoinSet::new(), BTreeSet::new());
+    let mut promotions = JoinSet::new();
+    let mut shared = BTreeSet::new();
     for _ in 0..EVENTS {
         let side = fastrand::usize(..2);
         saved[side].extend(sides[side][0].process().map(|at| at.cluster.registry()));

@@ -234,7 +234,8 @@ impl File for OpenFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut disk = self.mount.change()?;
         let free = disk.free().unwrap_or(usize::MAX);
-        let (now, offset) = (&mut disk.contents[self.number].now, offset as usize);
+        let now = &mut disk.contents[self.number].now;
+        let offset = offset as usize;
         now.resize(
             (offset + bytes.len()).clamp(now.len(), now.len().saturating_add(free)),
             0,

@@ -97,7 +97,8 @@ impl Faults {
                     .is_some_and(|process| process.cluster.is_leader())
             });
         }
-        let (fault, node) = (self.kinds[fastrand::usize(..self.kinds.len())], &nodes[0]);
+        let fault = self.kinds[fastrand::usize(..self.kinds.len())];
+        let node = &nodes[0];
         info!(?fault, nodes = ?nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>());
         let effect = if fastrand::u8(..4) == 0 {
             Effect::None
@@ -172,7 +173,9 @@ impl Faults {
         *self.network.links.lock() = Links::default();
         for node in &self.nodes {
             let mut disk = node.disk.lock();
-            (disk.slowness, disk.capacity, disk.dies_after) = (0, None, None);
+            disk.slowness = 0;
+            disk.capacity = None;
+            disk.dies_after = None;
         }
     }
 

@@ -56,7 +56,8 @@ impl Invariants {
             let Some(process) = node.process() else {
                 continue;
             };
-            let (name, registry) = (&node.name, process.cluster.registry());
+            let name = &node.name;
+            let registry = process.cluster.registry();
             let term = process.cluster.leadership().borrow().term;
             assert!(
                 term >= *led,

@@ -118,19 +118,22 @@ impl Dialer for Interface {
     fn connect(&self, to: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
         let Interface { network, ip, dead } = self.clone();
         Box::pin(async move {
-            let (out, back) = ((ip, to.ip()), (to.ip(), ip));
+            let out = (ip, to.ip());
+            let back = (to.ip(), ip);
             network.deliver(out).await?;
             network.deliver(back).await?;
             let listener = network.listeners.lock().get(&to).cloned();
             let listener = listener
                 .filter(|(_, other_dead)| !other_dead.is_cancelled() && !dead.is_cancelled());
             let (accept, other_dead) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
-            let ((client, near), (server, far)) = (duplex(WINDOW), duplex(WINDOW));
+            let (client, near) = duplex(WINDOW);
+            let (server, far) = duplex(WINDOW);
             accept
                 .send((Box::new(server), (ip, 0).into()))
                 .map_err(|_| io::ErrorKind::ConnectionRefused)?;
             tokio::spawn(async move {
-                let (near, far) = (split(near), split(far));
+                let near = split(near);
+                let far = split(far);
                 let both = async {
                     tokio::try_join!(
                         network.pump(out, near.0, far.1),
@@ -181,8 +184,9 @@ impl Datagrams for Socket<Vec<u8>> {
         datagram: &'a [u8],
         to: SocketAddr,
     ) -> BoxFuture<'a, io::Result<usize>> {
-        let (Interface { network, ip, dead }, port, bytes) =
-            (self.interface.clone(), self.port, datagram.to_vec());
+        let Interface { network, ip, dead } = self.interface.clone();
+        let port = self.port;
+        let bytes = datagram.to_vec();
         tokio::spawn(async move {
             if !dead.is_cancelled()
                 && network.carries((ip, to.ip())).await

@@ -191,10 +191,8 @@ impl Node {
             watched: 0.into(),
         });
         *self.process.lock() = Some(process.clone());
-        let (mut status, mut key) = (
-            cluster.subscribe(),
-            cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]),
-        );
+        let mut status = cluster.subscribe();
+        let mut key = cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]);
         loop {
             *process.watched.lock() = value(&cluster.registry(), KEYS[0]);
             tokio::select! {
@@ -239,11 +237,9 @@ impl Node {
         };
         let links = Links::new(cluster.clone(), options);
         let acl = Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"));
-        let (datacenter, primary, first) = (
-            links.own().into(),
-            "dc1".into(),
-            std::iter::empty().collect(),
-        );
+        let datacenter = links.own().into();
+        let primary = "dc1".into();
+        let first = std::iter::empty().collect();
         let mesh = AuthorityOptions {
             datacenter,
             primary,

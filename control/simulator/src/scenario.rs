@@ -56,7 +56,8 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
                     .with_timer(uptime())
                     .init();
             }
-            let (invariants, start) = (Arc::new(Mutex::new(Invariants::default())), Instant::now());
+            let invariants = Arc::new(Mutex::new(Invariants::default()));
+            let start = Instant::now();
             let checked = invariants.clone();
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             runtime.enable_time().start_paused(true);
@@ -121,13 +122,11 @@ async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
     load.join_all().await;
     let answers = clients.history.lock().check();
     let history = Arc::new(Mutex::new(clients.history.lock().after_recovery()));
-    let (survivors, clients) = (
-        recovery::recover(&members),
-        Clients {
-            history,
-            ..Clients::default()
-        },
-    );
+    let survivors = recovery::recover(&members);
+    let clients = Clients {
+        history,
+        ..Clients::default()
+    };
     invariants.lock().observe(&survivors);
     answers
         + endure(

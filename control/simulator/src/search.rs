@@ -68,7 +68,8 @@ pub(crate) fn expect_findings(
 
 /// Runs seeds on all cores until there are enough findings.
 fn search(seeds: &Range<u64>, arguments: &[&str], enough: usize) -> Result<Vec<(u64, String)>> {
-    let (seeds, findings) = (Mutex::new(seeds.clone()), Mutex::new(Vec::new()));
+    let seeds = Mutex::new(seeds.clone());
+    let findings = Mutex::new(Vec::new());
     let next = || {
         seeds
             .lock()

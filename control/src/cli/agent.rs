@@ -201,7 +201,8 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     }
     // A reader of a JSON log expects nothing else on standard error.
     let greets = config.dev && !config.log.json;
-    let (domain, has_console) = (config.domain.clone(), config.console);
+    let domain = config.domain.clone();
+    let has_console = config.console;
     let pid_file = config.pid_file.clone();
     let on_sockets = config.net.http.first().map(ToString::to_string);
     let on_terminate = match (

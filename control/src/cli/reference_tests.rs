@@ -75,7 +75,8 @@ fn every_help_text_has_valid_examples() {
 
 #[test]
 fn the_commands_on_all_pages_are_valid() {
-    let (mut root, workspace) = (built(), Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    let mut root = built();
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let folders = [".", "control/docs", "sdk", "sdk/docs", "sidecar/docs"];
     let paths = folders
         .iter()

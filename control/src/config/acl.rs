@@ -43,7 +43,8 @@ impl AclKeys {
                 format!("{policy:?} is invalid; accepted: allow, deny, extend-cache, async-cache");
             return Err(invalid("acl.down_policy", reason));
         }
-        let (texts, files) = (&self.tokens, self.token_files);
+        let texts = &self.tokens;
+        let files = self.token_files;
         let given = [
             (TokenUse::Default, texts.default.as_ref(), files.default),
             (TokenUse::Agent, texts.agent.as_ref(), files.agent),
@@ -67,7 +68,8 @@ impl AclKeys {
             ),
             (TokenUse::Dns, texts.dns.as_ref(), files.dns),
         ];
-        let (mut tokens, mut token_files) = (AgentTokens::default(), Vec::new());
+        let mut tokens = AgentTokens::default();
+        let mut token_files = Vec::new();
         for (token_use, text, path) in given {
             let file = path
                 .as_deref()

@@ -95,7 +95,8 @@ pub(super) fn recursors(given: &[String], warnings: &mut Vec<String>) -> Vec<Soc
 
 /// An empty text resets what an earlier file has set, so it is removed only after merging.
 fn drop_empty(file: &mut FileConfig) {
-    let (addresses, tokens) = (&mut file.addresses, &mut file.acl.tokens);
+    let addresses = &mut file.addresses;
+    let tokens = &mut file.acl.tokens;
     let texts = [
         &mut file.node_name,
         &mut file.datacenter,
@@ -136,7 +137,8 @@ fn drop_empty(file: &mut FileConfig) {
         .retain(|_, address| !address.is_empty());
     let rates = &mut file.limits.request_limits;
     if matches!(rates.mode.as_deref(), None | Some("" | "disabled")) {
-        (rates.read_rate, rates.write_rate) = (None, None);
+        rates.read_rate = None;
+        rates.write_rate = None;
     }
 }
 

@@ -28,7 +28,8 @@ impl AutoEncryptSettings {
         dev: bool,
         warnings: &mut Vec<String>,
     ) -> Self {
-        let (keys, rpc) = (&file.auto_encrypt, &tls.internal_rpc);
+        let keys = &file.auto_encrypt;
+        let rpc = &tls.internal_rpc;
         let is_replica = file
             .read_replica
             .or(file.non_voting_server)

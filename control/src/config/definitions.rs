@@ -99,7 +99,8 @@ impl Definitions {
     /// Keeps the last of the services with one id, as Consul does. Returns a warning for each other
     /// one.
     pub(super) fn drop_replaced(&mut self) -> Vec<String> {
-        let (mut seen, mut warnings) = (std::collections::BTreeSet::new(), Vec::new());
+        let mut seen = std::collections::BTreeSet::new();
+        let mut warnings = Vec::new();
         self.services.reverse();
         self.services.retain(|(service, _)| {
             let id = if service.id.is_empty() {

@@ -31,7 +31,8 @@ const MOVED: [(&str, &str); 19] = [
 /// Removes the old keys from a file. Returns their settings under the present keys, and a warning
 /// for each.
 pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
-    let (mut present, mut warnings) = (Value::Object(Map::new()), Vec::new());
+    let mut present = Value::Object(Map::new());
+    let mut warnings = Vec::new();
     let Some(keys) = tree.as_object_mut() else {
         return (present, warnings);
     };

@@ -59,7 +59,9 @@ fn described(key: &Key) -> (&str, &str) {
 #[test]
 fn the_reference_is_up_to_date() {
     const HEAD: &str = "| Key | Type | Default | Meaning |\n| --- | --- | --- | --- |\n";
-    let (mut top, mut sections, mut ignored) = (String::new(), String::new(), String::new());
+    let mut top = String::new();
+    let mut sections = String::new();
+    let mut ignored = String::new();
     for (path, key) in keys(&FileConfig::SHAPE, "") {
         let (about, default) = described(key);
         let kind = match key.shape {
@@ -110,7 +112,8 @@ fn a_stated_default_changes_nothing() {
         };
         format!("{:?}", Config::load(&flags).unwrap())
     };
-    let (unset, mut count) = (load(String::new()), 0);
+    let unset = load(String::new());
+    let mut count = 0;
     // The DNS server applies the defaults of its section itself.
     for (path, key) in keys(&FileConfig::SHAPE, "")
         .iter()

@@ -36,7 +36,9 @@ pub(crate) struct Certificates {
 impl Certificates {
     /// Tries every interface, so that a missing file of one does not hide a mistake in another.
     pub(crate) fn load(config: &Config) -> Certificates {
-        let (mut loaded, tls, auto) = (Certificates::default(), &config.tls, &config.auto_encrypt);
+        let mut loaded = Certificates::default();
+        let tls = &config.tls;
+        let auto = &config.auto_encrypt;
         loaded.renewal_file = config
             .data_dir
             .as_ref()

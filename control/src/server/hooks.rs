@@ -62,7 +62,8 @@ pub(super) fn reload_history(
 /// Node metadata is also written to the node's row in the catalog.
 pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, cluster: Cluster) {
     reloader.on_reload("node_meta", move |config| {
-        let (identity, cluster) = (identity.clone(), cluster.clone());
+        let identity = identity.clone();
+        let cluster = cluster.clone();
         Box::pin(async move {
             identity.settings.store(Arc::new(settings::shown(&config)));
             let row = node_row(

@@ -74,11 +74,11 @@ impl Listeners {
             },
             bound => bound?,
         };
-        let (grpc, grpc_tls) = (
-            listen_if_free(&config.net.grpc),
-            listen_if_free(&config.net.grpc_tls),
-        );
-        let (http, https, dns) = (Vec::new(), Vec::new(), Vec::new());
+        let grpc = listen_if_free(&config.net.grpc);
+        let grpc_tls = listen_if_free(&config.net.grpc_tls);
+        let http = Vec::new();
+        let https = Vec::new();
+        let dns = Vec::new();
         let mut listeners = Listeners {
             http,
             https,

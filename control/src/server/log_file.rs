@@ -99,7 +99,8 @@ fn with_consul_fields(event: &str) -> String {
         .to_ascii_lowercase();
     let same = |from: Option<&Value>| from.cloned().unwrap_or_default();
     let message = same(event.get("fields").and_then(|fields| fields.get("message")));
-    let (module, timestamp) = (same(event.get("target")), same(event.get("timestamp")));
+    let module = same(event.get("target"));
+    let timestamp = same(event.get("timestamp"));
     let added = [
         ("@level", level.into()),
         ("@message", message),

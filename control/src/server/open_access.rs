@@ -15,7 +15,8 @@ use crate::config::{Address, Config};
 /// Each kind of access that the settings leave open, with the setting that closes it.
 fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
     let needs_no_token = !config.acl.enabled || config.acl.fallback == Fallback::Allow;
-    let (net, rpc) = (&config.net, &config.tls.internal_rpc);
+    let net = &config.net;
+    let rpc = &config.tls.internal_rpc;
     let on_network =
         |address: &Address| matches!(address, Address::Ip(address) if !address.ip().is_loopback());
     let node_port = !net.bind.is_loopback();

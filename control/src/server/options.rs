@@ -109,10 +109,8 @@ pub(super) fn cluster_options(
         accept_plain: !cluster.encrypt_verify_incoming,
         send_plain: !cluster.encrypt_verify_outgoing,
     })?;
-    let (mut gossip, allowed) = (
-        GossipSockets::new(gossip.0, gossip.1),
-        config.net.gossip_from.clone(),
-    );
+    let mut gossip = GossipSockets::new(gossip.0, gossip.1);
+    let allowed = config.net.gossip_from.clone();
     if !allowed.is_empty() {
         gossip = callboard_cluster::only_from(gossip, move |ip| {
             allowed.iter().any(|network| network.contains(&ip))
@@ -137,7 +135,8 @@ pub(super) fn cluster_options(
         },
     };
     let raft_multiplier = u32::try_from(cluster.raft_multiplier).unwrap_or(1);
-    let (leader_wait, autopilot) = (cluster.leader_wait, cluster.autopilot.clone());
+    let leader_wait = cluster.leader_wait;
+    let autopilot = cluster.autopilot.clone();
     let consensus = callboard_consensus::Options::default();
     Ok(ClusterOptions {
         data_dir,

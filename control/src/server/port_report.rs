@@ -127,7 +127,8 @@ mod tests {
                 "verify_server_hostname is not set",
             ],
         );
-        (tls.verify_incoming, tls.verify_server_hostname) = (true, true);
+        tls.verify_incoming = true;
+        tls.verify_server_hostname = true;
         check(
             &tls,
             &["a certificate of ca_file; for consensus a certificate for server.dc1.consul"],

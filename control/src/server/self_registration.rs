@@ -81,7 +81,8 @@ pub(super) async fn keep_registered(
         let registration = if leads && !led && identity.server {
             Some(identity.registration())
         } else if known && !written(&cluster, &identity) {
-            let (node, node_update) = (identity.node(), NodeUpdate::Put);
+            let node = identity.node();
+            let node_update = NodeUpdate::Put;
             Some(Registration {
                 node,
                 node_update,
@@ -104,7 +105,8 @@ pub(super) async fn keep_registered(
             );
             led = false;
         }
-        let (mut changes, leader) = (status.clone(), status.borrow().leader.clone());
+        let mut changes = status.clone();
+        let leader = status.borrow().leader.clone();
         tokio::select! {
             () = stop.cancelled() => return,
             () = subscription.changed() => {}
@@ -157,7 +159,8 @@ async fn write_config_entries(cluster: &Cluster, first: &[ConfigEntry]) {
             })
             .await
         {
-            let (kind, name) = (entry.kind().as_str(), entry.name());
+            let kind = entry.kind().as_str();
+            let name = entry.name();
             error!(
                 kind,
                 name,

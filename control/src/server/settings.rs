@@ -13,7 +13,8 @@ use crate::config::{Config, RateMode};
 
 /// Limits and headers of the HTTP API.
 pub(crate) fn http_limits(config: &Config) -> HttpLimits {
-    let (limits, http) = (&config.limits, &config.http);
+    let limits = &config.limits;
+    let http = &config.http;
     let mut response_headers = http.response_headers.clone();
     if http.translate_addresses {
         let name = HeaderName::from_static("x-consul-translate-addresses");
@@ -78,7 +79,9 @@ pub(crate) fn receivers(config: &Config) -> impl Iterator<Item = Receiver> {
 
 /// The settings shown by `/v1/agent/self`, without secrets.
 pub(crate) fn shown(config: &Config) -> Value {
-    let (net, cluster, tls) = (&config.net, &config.cluster, &config.tls);
+    let net = &config.net;
+    let cluster = &config.cluster;
+    let tls = &config.tls;
     let texts =
         |list: &[crate::config::Address]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
     let client: Vec<String> = net.client.iter().map(ToString::to_string).collect();

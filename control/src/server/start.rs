@@ -496,7 +496,8 @@ impl Server {
             ));
         }
         port_report::log(&config, http, https, dns_address, grpc);
-        let (node_name, leave_later) = (config.node_name.clone(), CancellationToken::new());
+        let node_name = config.node_name.clone();
+        let leave_later = CancellationToken::new();
         Ok(Server {
             http,
             https,

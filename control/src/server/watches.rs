@@ -66,8 +66,10 @@ impl Watches {
 
 async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationToken) {
     let watch = definition.target.as_str();
-    let (mut progress, context) = (Progress::new(definition.kind), Context::new());
-    let (mut next, mut last_failure) = (Instant::now(), None);
+    let mut progress = Progress::new(definition.kind);
+    let context = Context::new();
+    let mut next = Instant::now();
+    let mut last_failure = None;
     loop {
         let round = async {
             sleep_until(next).await;
@@ -87,7 +89,8 @@ async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationTo
                 if last_failure.as_ref() != Some(&error) {
                     warn!(watch, error, "the query of a watch failed; retrying");
                 }
-                (next, last_failure) = (Instant::now() + RETRY, Some(error));
+                next = Instant::now() + RETRY;
+                last_failure = Some(error);
                 continue;
             }
         };

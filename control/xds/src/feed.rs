@@ -257,13 +257,11 @@ impl Feed {
         } else {
             String::new()
         };
-        let (service, request) = (
-            self.key.called().0,
-            &ChainRequest {
-                override_protocol,
-                ..ChainRequest::default()
-            },
-        );
+        let service = self.key.called().0;
+        let request = &ChainRequest {
+            override_protocol,
+            ..ChainRequest::default()
+        };
         let (service, datacenter) = spill::split(service);
         let datacenter = datacenter.unwrap_or(source.datacenter);
         let asked = Asked {
@@ -280,7 +278,8 @@ impl Feed {
         ignored.extend(remove_unusable(&mut chain));
         let mut backends = BTreeMap::new();
         let mut is_known = false;
-        let (mut capacities, mut triggers) = (BTreeMap::new(), Triggers::default());
+        let mut capacities = BTreeMap::new();
+        let mut triggers = Triggers::default();
         for target in chain.targets.values() {
             let mut copy = None;
             if !target.datacenter.eq_ignore_ascii_case(source.datacenter) {
@@ -365,7 +364,8 @@ impl Feed {
             ClientKind::Envoy => registry.mesh_service(&name).collect(),
             _ => registry.service(&name).collect(),
         };
-        let (mut callable, mut listed) = (Vec::new(), Addresses::new());
+        let mut callable = Vec::new();
+        let mut listed = Addresses::new();
         for (node, instance) in rows {
             let translated = translates.then(|| {
                 (
@@ -452,18 +452,17 @@ impl Feed {
             return Vec::new();
         }
         removals.checked.insert(target.id.clone());
-        let (service, instances) = (target.service.as_str(), missing.len());
+        let service = target.service.as_str();
+        let instances = missing.len();
         warn!(
             service,
             instances,
             "nearly all instances disappeared at once; clients keep them while they accept \
              connections"
         );
-        let (removals, hub, id) = (
-            self.removals.clone(),
-            cluster.hub().clone(),
-            target.id.clone(),
-        );
+        let removals = self.removals.clone();
+        let hub = cluster.hub().clone();
+        let id = target.id.clone();
         let topic = ServiceName::parse(service)
             .map_or(Topic::Services, |name| Topic::Service(name.folded()));
         let addresses = missing

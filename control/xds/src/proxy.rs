@@ -264,7 +264,8 @@ fn add_upstream(
         Socket::Port(address) => Address::of(address.ip(), address.port()),
         Socket::Unix(path, mode) => Address::unix(path, *mode),
     };
-    let (backends, settings) = (std::collections::BTreeMap::new(), UpstreamConfig::default());
+    let backends = std::collections::BTreeMap::new();
+    let settings = UpstreamConfig::default();
     let input = Input {
         service: name,
         chain: &built.chain,

@@ -104,11 +104,9 @@ impl Triggers {
         // Not the topic of the service itself, which would wake all its watchers.
         let topic = ServiceName::parse(&spill::in_datacenter(service, ALL))
             .map_or(Topic::Services, |name| Topic::Service(name.folded()));
-        let (is_over, end, hub) = (
-            Arc::<AtomicBool>::default(),
-            CancellationToken::new(),
-            cluster.hub().clone(),
-        );
+        let is_over = Arc::<AtomicBool>::default();
+        let end = CancellationToken::new();
+        let hub = cluster.hub().clone();
         let expiry = Expiry {
             topic: topic.clone(),
             is_over: is_over.clone(),

@@ -95,7 +95,8 @@ mod tests {
     }
 
     fn lost(before: std::ops::Range<u16>, after: std::ops::Range<u16>) -> usize {
-        let (before, after) = (backends(before), backends(after));
+        let before = backends(before);
+        let after = backends(after);
         let missing = missing(
             &before,
             &after

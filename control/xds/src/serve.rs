@@ -79,10 +79,8 @@ pub fn serve(
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (permits, connections) = (
-            Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            TaskTracker::new(),
-        );
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let connections = TaskTracker::new();
         let loops = listeners
             .iter()
             .map(|listener| accept(&xds, listener, &permits, &connections, &stop));
@@ -138,7 +136,8 @@ async fn accept(
             GrpcListener::Plain(_) => None,
             GrpcListener::Tls(_, tls) => Some(TlsAcceptor::from(tls.server_config())),
         };
-        let (xds, stop) = (xds.clone(), stop.clone());
+        let xds = xds.clone();
+        let stop = stop.clone();
         connections.spawn(async move {
             tokio::select! {
                 () = connection(xds, stream, from, acceptor) => {}
@@ -173,7 +172,8 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     from: SocketAddr,
 ) {
     let begun = CancellationToken::new();
-    let (begins, cluster) = (begun.clone(), xds.cluster.clone());
+    let begins = begun.clone();
+    let cluster = xds.cluster.clone();
     let service = service_fn(move |request| {
         begins.cancel();
         let xds = xds.clone();

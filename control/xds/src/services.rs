@@ -49,7 +49,8 @@ pub(crate) fn view(
         .acl
         .access(&registry, client.token.as_ref())
         .map_err(|error| denied(error.to_string()))?;
-    let (mut errors, mut feeds) = (Vec::new(), Vec::new());
+    let mut errors = Vec::new();
+    let mut feeds = Vec::new();
     services.retain(|service, listeners| {
         let refusal = match ServiceName::parse(service) {
             Err(error) => Some((

@@ -31,7 +31,8 @@ impl Shares {
         chain: &mut Chain,
         capacities: &BTreeMap<String, Capacity>,
     ) -> Shares {
-        let (mut next, now) = (Shares::default(), Instant::now());
+        let mut next = Shares::default();
+        let now = Instant::now();
         for node in chain.nodes.values_mut() {
             let Some(end) = &node.resolver else { continue };
             let ids = std::iter::once(&end.target)

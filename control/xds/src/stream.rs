@@ -393,10 +393,8 @@ impl ClientStream {
 
     /// The resources of a type that the client should have now.
     fn due_of(&self, kind: Kind) -> ByName {
-        let (interest, wanted) = (
-            &self.interests[kind as usize],
-            &self.wanted.0[kind as usize],
-        );
+        let interest = &self.interests[kind as usize];
+        let wanted = &self.wanted.0[kind as usize];
         let retired = |name: &String| {
             let one = self.retiring.get(name)?;
             match kind {

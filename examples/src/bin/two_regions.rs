@@ -22,10 +22,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let other = std::env::args()
         .nth(1)
         .ok_or("usage: two_regions HTTP_ADDRESS_IN_THE_OTHER_DATACENTER")?;
-    let (near, far) = (
-        Client::from_env()?,
-        Client::builder().server(other).build()?,
-    );
+    let near = Client::from_env()?;
+    let far = Client::builder().server(other).build()?;
     let datacenter = far
         .catalog_datacenters()
         .await?

@@ -110,7 +110,8 @@ impl Template {
         let one = |resource, name: &str, grant| rule(resource, Label::Exact(name.into()), grant);
         let all = |resource, grant| rule(resource, Label::Prefix("".into()), grant);
         let plain = |resource, grant| rule(resource, Label::Exact("".into()), grant);
-        let (read, write) = (Grant::Read, Grant::Write);
+        let read = Grant::Read;
+        let write = Grant::Write;
         RuleSet::of(match self {
             Template::ApiGateway => {
                 vec![
@@ -188,7 +189,8 @@ fn all_with(grant: Grant) -> RuleSet {
 pub fn hcl(rules: &RuleSet) -> String {
     let mut text = String::new();
     for rule in rules.iter() {
-        let (resource, grant) = (rule.resource, rule.grant.as_str());
+        let resource = rule.resource;
+        let grant = rule.grant.as_str();
         // Writing to a String cannot fail.
         let _ = match &rule.label {
             _ if !resource.is_named() => writeln!(text, "{resource} = \"{grant}\""),

@@ -29,7 +29,8 @@ impl<'de> Deserialize<'de> for ConfigShown {
                     .unwrap_or_default(),
             )
         };
-        let (create_index, modify_index) = (index("CreateIndex"), index("ModifyIndex"));
+        let create_index = index("CreateIndex");
+        let modify_index = index("ModifyIndex");
         let entry = ConfigEntry::deserialize(value).map_err(serde::de::Error::custom)?;
         Ok(ConfigShown {
             entry,

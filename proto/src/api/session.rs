@@ -161,7 +161,8 @@ fn ttl(given: &str, min: Duration) -> Result<crate::text::Text, InvalidRequest> 
         ))
     };
     let ttl = GoDuration::parse(given).map_err(invalid)?;
-    let (low, high) = (GoDuration::from(min), GoDuration::from(TTL_MAX));
+    let low = GoDuration::from(min);
+    let high = GoDuration::from(TTL_MAX);
     if ttl.0 != 0 && (ttl < low || ttl > high) {
         return Err(InvalidRequest(format!(
             "Invalid Session TTL '{}', must be between [{low}={high}]",

@@ -29,10 +29,8 @@ const NAMED: [(&str, &str); 5] = [
 /// the one for the proxied service, both in the form of responses.
 pub fn merge(proxy: &mut Value, proxies: Option<&Value>, service: Option<&Value>) {
     let Value::Object(proxy) = proxy else { return };
-    let (proxies, service) = (
-        proxies.unwrap_or(&Value::Null),
-        service.unwrap_or(&Value::Null),
-    );
+    let proxies = proxies.unwrap_or(&Value::Null);
+    let service = service.unwrap_or(&Value::Null);
     merge_config(proxy, proxies, service);
     for (name, said_by) in WHOLE {
         let is_said = |value: &Value| match said_by {

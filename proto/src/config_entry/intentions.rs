@@ -244,7 +244,8 @@ impl ServiceIntentions {
                 "Permissions cannot be given for the wildcard service, whose protocol is not known",
             );
         }
-        let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut ids = BTreeSet::new();
         for (number, source) in self.sources.iter().enumerate() {
             let place = format!("Sources[{number}]");
             source.validate(&place)?;

@@ -248,7 +248,8 @@ impl<'a> View<'a> {
 
     /// Returns the records of the additional section, without OPT.
     pub fn additional(&self) -> impl Iterator<Item = &'a Record> + use<'a> {
-        let (answers, wanted) = (self.answers, self.extras);
+        let answers = self.answers;
+        let wanted = self.extras;
         self.reply
             .extras
             .iter()
@@ -334,7 +335,8 @@ impl Reply {
             }) <= size_max
         };
         // Invariant: `most` answers do not fit; fewer than `least` do, or nothing does.
-        let (mut least, mut most) = (0, self.answers.len());
+        let mut least = 0;
+        let mut most = self.answers.len();
         while most - least > 1 {
             let middle = least + (most - least) / 2;
             if fits(middle, true) {

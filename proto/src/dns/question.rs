@@ -290,7 +290,8 @@ fn thing(parts: &[&str], kind: &str) -> Option<Lookup> {
 /// Parses `_<name>._<protocol>` (RFC 2782).
 fn underscored<'n>(parts: &[&'n str]) -> Option<(&'n str, &'n str)> {
     let [name, protocol] = parts else { return None };
-    let (name, protocol) = (name.strip_prefix('_')?, protocol.strip_prefix('_')?);
+    let name = name.strip_prefix('_')?;
+    let protocol = protocol.strip_prefix('_')?;
     (!name.is_empty() && !protocol.is_empty()).then_some((name, protocol))
 }
 

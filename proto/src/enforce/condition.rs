@@ -125,7 +125,8 @@ pub(super) fn condition(http: &HttpPermission, action: Action) -> Option<Conditi
         all.push(path(comparison, text, action));
     }
     if !http.methods.is_empty() {
-        let (part, ignore_case) = (Part::Header(":method".to_owned()), action == Action::Deny);
+        let part = Part::Header(":method".to_owned());
+        let ignore_case = action == Action::Deny;
         let method = |text: &String| Condition::Text {
             part: part.clone(),
             comparison: Exact,

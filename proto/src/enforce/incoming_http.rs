@@ -120,8 +120,8 @@ impl IncomingHttp {
                 );
             }
         };
-        let (hides_caller, merges_slashes) =
-            (http.sanitize_x_forwarded_client_cert, given.merge_slashes);
+        let hides_caller = http.sanitize_x_forwarded_client_cert;
+        let merges_slashes = given.merge_slashes;
         Ok(Self {
             hides_caller,
             merges_slashes,

@@ -34,7 +34,9 @@ impl Count {
 /// # Errors
 /// If it has more than [`VALUES_MAX`] values, or more than [`CONTAINERS_MAX`] lists and objects.
 pub fn check_json_size(text: &str) -> Result<(), Error> {
-    let (mut count, mut is_quoted, mut bytes) = (Count::default(), false, text.bytes());
+    let mut count = Count::default();
+    let mut is_quoted = false;
+    let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_quoted = !is_quoted,

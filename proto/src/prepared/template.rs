@@ -114,7 +114,8 @@ fn fill_text(text: &str, names: &Names<'_>) -> Result<String, InvalidQuery> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(place) = rest.find("${") {
-        let (before, after) = (&rest[..place], &rest[place + 2..]);
+        let before = &rest[..place];
+        let after = &rest[place + 2..];
         if let Some(before) = before.strip_suffix('$') {
             filled.push_str(before);
             filled.push_str("${");

@@ -85,7 +85,9 @@ fn kinds(name: &str, policy: Policy, size: usize) -> Vec<(f64, f64)> {
             (first as f64 / 1e3, all.as_nanos() as f64 / 1e3)
         };
         for round in 0..ROUNDS {
-            let (one, new, old) = (size / 2 + round, size + round, size / 4 + round);
+            let one = size / 2 + round;
+            let new = size + round;
+            let old = size / 4 + round;
             let results = [
                 change(Some(row(one, 0)), None),
                 change(Some(row(one, 1)), None),

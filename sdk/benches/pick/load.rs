@@ -56,7 +56,8 @@ pub(crate) fn bound() {
         let mut random = fastrand::Rng::with_seed(2);
         for _ in 0..ROUNDS {
             let keys = keys(20_000);
-            let (mut spent, mut empty) = (0.0, 0.0);
+            let mut spent = 0.0;
+            let mut empty = 0.0;
             for key in &keys {
                 let ask = PickRequest::key(&key.to_le_bytes());
                 let began = busy();
@@ -131,7 +132,8 @@ pub(crate) fn threads() {
 
 fn report(name: &str, alone: impl Fn() -> f64, together: impl Fn() -> f64) {
     let (mut one, mut many): (Vec<f64>, Vec<f64>) = (0..5).map(|_| (alone(), together())).unzip();
-    let (one, many) = (median(&mut one), median(&mut many));
+    let one = median(&mut one);
+    let many = median(&mut many);
     println!("{name:<20} {one:>9.1} {many:>9.1}  {:+.1}", many - one);
 }
 

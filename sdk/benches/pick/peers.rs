@@ -86,7 +86,8 @@ impl Tower {
         } = self;
         let loads = nanos(|| {
             for _ in 0..PICKS {
-                let (first, second) = (fastrand::usize(..*size), fastrand::usize(..*size));
+                let first = fastrand::usize(..*size);
+                let second = fastrand::usize(..*size);
                 black_box(services[first].load() < services[second].load());
             }
         });
@@ -107,7 +108,8 @@ impl Tower {
     }
 
     pub(crate) fn print(mut self) {
-        let (size, build) = (self.size, self.build_ms);
+        let size = self.size;
+        let build = self.build_ms;
         println!(
             "{:<20} {size:>8} {:>9} {:>9.1}",
             "tower p2c + 2 loads",

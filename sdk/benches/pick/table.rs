@@ -242,7 +242,8 @@ impl Misses {
     }
 
     fn round(&self, chained: bool) -> f64 {
-        let (mut place, mut sum) = (1u64, 0u64);
+        let mut place = 1u64;
+        let mut sum = 0u64;
         nanos(|| {
             for _ in 0..PICKS {
                 place = place

@@ -153,10 +153,8 @@ pub(crate) async fn enforce(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let (is_grpc, is_connect) = (
-        is_grpc(request.headers()),
-        request.method() == Method::CONNECT,
-    );
+    let is_grpc = is_grpc(request.headers());
+    let is_connect = request.method() == Method::CONNECT;
     request.extensions_mut().insert(ConnectInfo(peer.address()));
     let caller = match peer {
         Peer::Authenticated(caller) => caller,

@@ -285,7 +285,8 @@ impl Registering {
         if let Some(protocol) = self.serve.protocol {
             service = service.default_meta("protocol", protocol);
         }
-        let (in_flight, unsent) = (InFlight::default(), Unsent::default());
+        let in_flight = InFlight::default();
+        let unsent = Unsent::default();
         let probes = Probes {
             flight: FlightLayer::new(in_flight.clone()),
             standing: Arc::default(),

@@ -84,7 +84,8 @@ pub(crate) fn log2(x: u64) -> u64 {
     let fraction = (x << (63 - whole)) << 1;
     let stretch = (fraction >> (64 - LOG2_TABLE_BITS)) as usize;
     let within = (fraction << LOG2_TABLE_BITS) >> 32;
-    let (low, high) = (LOG2_TABLE[stretch], LOG2_TABLE[stretch + 1]);
+    let low = LOG2_TABLE[stretch];
+    let high = LOG2_TABLE[stretch + 1];
     (u64::from(whole) << LOG2_BITS) + low + (((high - low) * within) >> 32)
 }
 

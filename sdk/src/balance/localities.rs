@@ -89,7 +89,8 @@ impl Localities {
         let mut built = parts
             .into_iter()
             .filter_map(|part| locality(part.policy, part.set));
-        let (first, others) = (built.next()?, built.collect::<Box<[_]>>());
+        let first = built.next()?;
+        let others = built.collect::<Box<[_]>>();
         let (zone_of, zones_len) = number_zones(&snapshot);
         let relief = before
             .and_then(|before| before.zones.as_ref())
@@ -163,7 +164,8 @@ impl Localities {
     /// Reports whether one of the endpoints may still be called according to a newer snapshot.
     pub(super) fn serves(&self, newer: &Snapshot) -> bool {
         self.all().any(|locality| {
-            let (set, snapshot) = (locality.set(), locality.set().snapshot());
+            let set = locality.set();
+            let snapshot = locality.set().snapshot();
             let mut members = (0..set.len()).filter_map(|nth| snapshot.member(set.at(nth)));
             members.any(|member| callable_in(newer, member).is_some())
         })
@@ -243,10 +245,12 @@ impl Localities {
     pub(super) fn update_shares(&self, by_load: bool) {
         let Some(zones) = &self.zones else { return };
         let mut zone_weights = vec![0.0; zones.zones_len];
-        let (mut weights, mut loads) = (Vec::new(), Vec::new());
+        let mut weights = Vec::new();
+        let mut loads = Vec::new();
         for set in self.all().map(LocalityPicker::set) {
             let now = set.snapshot().ejections().clock().coarse();
-            let (mut weight, mut load) = (0.0, ZoneLoad::default());
+            let mut weight = 0.0;
+            let mut load = ZoneLoad::default();
             for (position, own) in set.weighted() {
                 let position = position as usize;
                 let Some(endpoint) = set.stats(position).filter(|stats| !stats.is_avoided(now))

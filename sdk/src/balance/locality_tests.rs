@@ -155,10 +155,8 @@ fn a_key_comes_to_a_new_endpoint_once_and_for_all_clients() {
     };
     let (clock, snapshot) = snapshot((0..10).map(|n| row(n).started_at(started(n))));
     let settings = || BalancerSettings::new(Policy::RING_HASH).slow_start(SlowStart::default());
-    let (one, two) = (
-        Balancer::with_seed(settings(), Arc::clone(&snapshot), 1),
-        Balancer::with_seed(settings(), snapshot, 2),
-    );
+    let one = Balancer::with_seed(settings(), Arc::clone(&snapshot), 1);
+    let two = Balancer::with_seed(settings(), snapshot, 2);
     let owner = |b: &Balancer, key: u64| {
         b.choose(&PickRequest::key(&key.to_le_bytes()), |m| {
             m.endpoint().id().to_owned()
@@ -347,7 +345,8 @@ fn round_robin_stays_round_within_a_zone_that_spills() {
         3,
     );
     let counted = counts(&balancer, 40_000);
-    let (first, second) = (share(&counted, [0]), share(&counted, [1]));
+    let first = share(&counted, [0]);
+    let second = share(&counted, [1]);
     assert!((first - second).abs() < 0.02, "{first} {second}");
 }
 

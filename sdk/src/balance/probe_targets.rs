@@ -58,7 +58,8 @@ impl Balancer {
     /// Records the load that a server reported with its response.
     #[doc(hidden)]
     pub fn note_load(&self, picked: &PickGuard, load: Load) {
-        let (endpoint, stats) = (picked.endpoint(), picked.stats());
+        let endpoint = picked.endpoint();
+        let stats = picked.stats();
         let now = stats.clock().exact();
         let snapshot = &self.shared.current.load().snapshot;
         let is_probed =

@@ -98,7 +98,8 @@ impl SlowStartState {
         before: &[&Self],
     ) -> Option<Self> {
         let clock = set.snapshot().ejections().clock();
-        let (now, wall) = (clock.exact() as i64, clock.wall() as i64);
+        let now = clock.exact() as i64;
+        let wall = clock.wall() as i64;
         let window = rule.window.as_millis() as i64;
         let seen: HashMap<EndpointKey, (u64, i64)> = before
             .iter()
@@ -166,7 +167,8 @@ impl SlowStartState {
         };
         let endpoint = &self.new[at];
         let share = |began: i64| self.rule.share((now as i64 - began).max(0) as u64);
-        let (own, full) = (share(endpoint.began), self.oldest.map_or(1.0, share));
+        let own = share(endpoint.began);
+        let full = self.oldest.map_or(1.0, share);
         let chance = own / full / self.offers;
         own >= full
             || f64::from((hash::mix(salt ^ endpoint.name) >> 32) as u32) < chance * 4_294_967_296.0

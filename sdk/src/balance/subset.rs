@@ -115,7 +115,9 @@ impl Subset {
             self.places.remove(rank);
         }
         let wanted = canonical(&self.places, self.size);
-        let (n, k, r) = (more as i128, self.size as i128, rank as i128);
+        let n = more as i128;
+        let k = self.size as i128;
+        let r = rank as i128;
         if k >= n - 1 {
             // One of the two subsets is the whole set, so there is nothing to keep.
             self.turn = wanted;
@@ -219,7 +221,8 @@ mod tests {
     #[test]
     fn a_client_more_moves_few_connections() {
         let subset = Subset::default().follow((0..100).map(slotted).collect(), 20);
-        let (before, after) = (connections(&subset, 100), connections(&subset, 101));
+        let before = connections(&subset, 100);
+        let after = connections(&subset, 101);
         for (old, new) in before.iter().zip(&after) {
             assert!(old.difference(new).count() <= 1, "less than N/C ranks");
         }

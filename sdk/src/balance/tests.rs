@@ -153,7 +153,8 @@ proptest! {
         for number in 0..2000u64 {
             let ask = PickRequest::key(&number.to_le_bytes());
             let owner = |b: &Balancer| b.choose(&ask, |m| m.endpoint().id().to_owned()).unwrap();
-            let (old, new) = (owner(&before), owner(&after));
+            let old = owner(&before);
+            let new = owner(&after);
             prop_assert!(old == new || old == row(gone).id());
         }
     }
@@ -280,10 +281,8 @@ fn sequential_shares(policy: &Policy, weights: &[u32], calls: u32) -> Vec<f64> {
             .enumerate()
             .map(|(n, weight)| row(n).weighted(*weight, 1)),
     );
-    let (balancer, mut random) = (
-        Balancer::with_seed(policy.clone(), Arc::clone(&snapshot), 1),
-        fastrand::Rng::with_seed(1),
-    );
+    let balancer = Balancer::with_seed(policy.clone(), Arc::clone(&snapshot), 1);
+    let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..calls {
         let picked = balancer.pick(&PickRequest::any()).unwrap();
         clock.advance(Duration::from_micros(random.u64(1..200)));

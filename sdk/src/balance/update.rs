@@ -32,7 +32,8 @@ impl Balancer {
         if snapshot.generation() < newest.snapshot.generation() {
             return false;
         }
-        (newest.snapshot, newest.is_built) = (snapshot, false);
+        newest.snapshot = snapshot;
+        newest.is_built = false;
         let localities = self.shared.current.load().localities.clone();
         self.shared.replace(&newest, localities);
         self.confirm();
@@ -83,10 +84,8 @@ impl Balancer {
     pub fn set_ordinal(&self, client: Ordinal) {
         let mut newest = self.shared.newest.lock();
         if newest.client != client {
-            (newest.client, newest.is_built) = (
-                client,
-                self.shared.settings.subset.is_none() && newest.is_built,
-            );
+            newest.client = client;
+            newest.is_built = self.shared.settings.subset.is_none() && newest.is_built;
         }
         drop(newest);
         self.build_picker();
@@ -216,7 +215,8 @@ mod tests {
     #[test]
     fn changes_that_arrive_while_a_picker_is_built_share_the_next_one() {
         let (_clock, first) = snapshot(rows(3));
-        let ((started, starts), (go_on, waits)) = (channel(), channel());
+        let (started, starts) = channel();
+        let (go_on, waits) = channel();
         let waits = parking_lot::Mutex::new(waits);
         let policy = Policy::custom("slow", move |set| {
             started.send(set.len()).unwrap();

@@ -35,16 +35,16 @@ impl Runtime {
             setting: "runtime",
             reason: format!("could not be started: {error}"),
         };
-        let (client, end) = (
-            settings.watch_thread(false).build()?,
-            CancellationToken::new(),
-        );
+        let client = settings.watch_thread(false).build()?;
+        let end = CancellationToken::new();
         let runtime = Builder::new_current_thread()
             .enable_all()
             .build()
             .map_err(failed)?;
         let (running, ended) = mpsc::channel();
-        let (handle, closing, ending) = (runtime.handle().clone(), client.clone(), end.clone());
+        let handle = runtime.handle().clone();
+        let closing = client.clone();
+        let ending = end.clone();
         let thread = thread::Builder::new()
             .name("callboard".into())
             .spawn(move || {

@@ -146,7 +146,8 @@ fn reclaim<B>(
     head: Option<Box<Request<()>>>,
     upload: Option<&Upload<B>>,
 ) -> Option<BoxedRequest<B>> {
-    let (head, body) = (head?, ReplayBody::reclaim(upload?)?);
+    let head = head?;
+    let body = ReplayBody::reclaim(upload?)?;
     Some(Box::new(head.map(|()| body)))
 }
 
@@ -194,7 +195,8 @@ impl<T> AttemptSettings<'_, T> {
                 }
                 let mut attempt = Attempt::new(picked.endpoint(), reason, cause);
                 let begun = begun + resent.as_ref().map_or(Duration::ZERO, |first| first.took);
-                (attempt.begun, attempt.took) = (begun - self.begun, begun.elapsed());
+                attempt.begun = begun - self.begun;
+                attempt.took = begun.elapsed();
                 Err(Box::new(FailedAttempt {
                     resent,
                     key: picked.key(),
@@ -214,7 +216,9 @@ impl<T> AttemptSettings<'_, T> {
     where
         T: Transport<B>,
     {
-        let (picked, begun, protocol) = (&open.picked, open.begun, self.transport.protocol());
+        let picked = &open.picked;
+        let begun = open.begun;
+        let protocol = self.transport.protocol();
         let deadline = self.deadline.map(|deadline| TimeLimit {
             at: deadline.at(),
             reason: Reason::Deadline,
@@ -226,7 +230,8 @@ impl<T> AttemptSettings<'_, T> {
             cause: "no response within the time of one attempt",
         });
         let limit = earlier(deadline, per_try);
-        let (mut request, mut fresh) = (request, false);
+        let mut request = request;
+        let mut fresh = false;
         loop {
             let mut connection = match self.connect(picked, limit, fresh).await {
                 Ok(connection) => connection,
@@ -320,9 +325,11 @@ impl<T> AttemptSettings<'_, T> {
                 // failure.
                 Some(again) if is_reused && !fresh && self.may_resend => {
                     let mut attempt = Attempt::new(picked.endpoint(), Reason::Broken, error.cause);
-                    (attempt.begun, attempt.took) = (begun - self.begun, begun.elapsed());
+                    attempt.begun = begun - self.begun;
+                    attempt.took = begun.elapsed();
                     *resent = Some(Box::new(attempt));
-                    (request, fresh) = (again, true);
+                    request = again;
+                    fresh = true;
                 }
                 request => {
                     let reason = if unsent {

@@ -297,7 +297,8 @@ impl<'a> AttemptLog<'a> {
     pub(crate) fn note(&mut self, open: &OpenAttempt, reason: Reason, cause: Cause) {
         self.unsent += usize::from(reason == Reason::Connect);
         let mut attempt = Attempt::new(open.picked.endpoint(), reason, cause);
-        (attempt.begun, attempt.took) = (open.begun - self.plan.begun, open.begun.elapsed());
+        attempt.begun = open.begun - self.plan.begun;
+        attempt.took = open.begun.elapsed();
         if reason != Reason::Status {
             open.span.failed(reason);
             telemetry::attempt_failed(self.target.balancer, &attempt);

@@ -31,7 +31,8 @@ impl CallerIdentity {
         identity: Option<&'a Self>,
         endpoint: &'a Endpoint,
     ) -> Option<(&'a Dialer, &'a str)> {
-        let (identity, service) = (identity?, endpoint.mesh_service.as_deref()?);
+        let identity = identity?;
+        let service = endpoint.mesh_service.as_deref()?;
         if identity.dialer.get().is_none() && identity.name.get().is_some() {
             identity.needed.notify_one();
             Box::pin(identity.tried.cancelled()).await;

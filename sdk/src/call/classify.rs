@@ -61,7 +61,8 @@ impl ResponseClassifier {
         undelivered: Option<Undelivered>,
         picked: &mut PickGuard,
     ) -> Awaited {
-        let (status, headers) = (response.status(), response.headers());
+        let status = response.status();
+        let headers = response.headers();
         if undelivered.is_some_and(|why| why.outcome() == Outcome::ConnectFailed) {
             picked.record(Outcome::ConnectFailed);
             return Awaited::Nothing;

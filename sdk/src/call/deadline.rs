@@ -271,10 +271,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn calls_inherit_the_earlier_of_two_deadlines() {
         assert_eq!(Deadline::current(), None);
-        let (near, far) = (
-            Deadline::after(Duration::from_secs(1)),
-            Deadline::after(Duration::from_secs(9)),
-        );
+        let near = Deadline::after(Duration::from_secs(1));
+        let far = Deadline::after(Duration::from_secs(9));
         near.scope(async {
             assert_eq!(Deadline::current(), Some(near));
             far.scope(async { assert_eq!(Deadline::current(), Some(near)) })

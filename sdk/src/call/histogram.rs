@@ -134,7 +134,8 @@ fn upper(bucket_index: usize) -> u64 {
     if bucket_index < STEPS {
         return bucket_index;
     }
-    let (power, step) = (bucket_index / STEPS + 2, bucket_index % STEPS);
+    let power = bucket_index / STEPS + 2;
+    let step = bucket_index % STEPS;
     ((STEPS + step + 1) << (power - 3)) - 1
 }
 
@@ -151,10 +152,8 @@ mod tests {
         for micros in 1..=1000 {
             histogram.record(micros, 1);
         }
-        let (half, most) = (
-            histogram.quantile(0.5).unwrap(),
-            histogram.quantile(0.95).unwrap(),
-        );
+        let half = histogram.quantile(0.5).unwrap();
+        let most = histogram.quantile(0.95).unwrap();
         assert!(
             (500..=563).contains(&half) && (950..=1070).contains(&most),
             "{half} {most}"

@@ -69,7 +69,8 @@ impl JudgedBody {
             }
             _ if self.is_good || self.awaited == Awaited::Nothing => {}
             Poll::Ready(Some(Ok(_))) => {
-                (self.has_data, self.waits_since) = (true, None);
+                self.has_data = true;
+                self.waits_since = None;
                 if !self.has_length && self.since(self.first_wait) >= STREAM_AFTER {
                     self.picked.end(None);
                     self.is_good = true;

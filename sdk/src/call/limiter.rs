@@ -146,7 +146,8 @@ impl Shared {
             return;
         }
         self.ends.store(now + WINDOW, Relaxed);
-        let (took, calls) = (self.took.swap(0, Relaxed), self.calls.swap(0, Relaxed));
+        let took = self.took.swap(0, Relaxed);
+        let calls = self.calls.swap(0, Relaxed);
         let most = self.most.swap(self.in_flight.load(Relaxed), Relaxed);
         let lost = self.lost.swap(false, Relaxed);
         let window = LatencyWindow {
@@ -173,7 +174,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn calls_above_the_limit_are_refused() {
         let limiter = limiter(2);
-        let (first, second) = (limiter.enter(), limiter.enter());
+        let first = limiter.enter();
+        let second = limiter.enter();
         assert!(first.is_some() && second.is_some() && limiter.enter().is_none());
         drop(first);
         assert_eq!((limiter.in_flight(), limiter.refused()), (1, 1));

@@ -173,7 +173,8 @@ impl<'a> CallPlan<'a> {
     }
 
     fn target_at(&self, resolved: &'a ResolvedRules, position: usize) -> CallTarget<'a> {
-        let (target, mut breaker) = (&resolved.rules.targets()[position], self.settings.breaker);
+        let target = &resolved.rules.targets()[position];
+        let mut breaker = self.settings.breaker;
         breaker.connections_max = breaker
             .connections_max
             .min(target.connections_max.unwrap_or(u32::MAX));

@@ -75,10 +75,8 @@ where
             request.extensions_mut().insert(deadline);
         }
         request.extensions_mut().insert(context);
-        let (trace, span) = (
-            TraceContext::of(request.headers()),
-            CallSpan::server(&request),
-        );
+        let trace = TraceContext::of(request.headers());
+        let span = CallSpan::server(&request);
         let handling = span
             .0
             .in_scope(|| self.inner.call(request))
@@ -153,10 +151,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_timeout_of_envoy_is_no_deadline_for_an_upload() {
-        let (envoy, body) = (
-            ("x-envoy-expected-rq-timeout-ms", "250"),
-            ("content-length", "9"),
-        );
+        let envoy = ("x-envoy-expected-rq-timeout-ms", "250");
+        let body = ("content-length", "9");
         assert_eq!(response(&[envoy]).await.1, "Some(250ms) false");
         assert_eq!(response(&[envoy, body]).await.1, "None false");
         assert_eq!(

@@ -46,7 +46,8 @@ impl RemovalSignal {
                     break;
                 }
             }
-            let (snapshot, instance) = (destination.balancer.snapshot(), member.endpoint().id());
+            let snapshot = destination.balancer.snapshot();
+            let instance = member.endpoint().id();
             tracing::warn!(
                 service = &**snapshot.service(),
                 instance,

@@ -240,7 +240,8 @@ impl ResolvedRules {
     /// `cut_off` names services whose link is down, for watches that cannot know it.
     #[must_use]
     pub fn shares(&self, target: usize, cut_off: &[String]) -> Vec<(usize, f64)> {
-        let (spill, own) = (&self.rules.spills[target], &self.targets[target]);
+        let spill = &self.rules.spills[target];
+        let own = &self.targets[target];
         let capacities = self.with_failover(target).map(|other| {
             let mut capacity = self.capacity(other, spill);
             capacity.is_cut_off |= cut_off
@@ -362,7 +363,8 @@ impl ResolvedTarget {
         if !has_ejected && generation == snapshot.generation() {
             return known;
         }
-        let (mut capacity, now) = (Capacity::default(), snapshot.ejections().clock().coarse());
+        let mut capacity = Capacity::default();
+        let now = snapshot.ejections().clock().coarse();
         for member in snapshot
             .members()
             .iter()

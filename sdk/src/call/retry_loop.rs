@@ -70,7 +70,8 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
                 && !request.headers().contains_key(EXPECT)
         };
         if let Some(request) = self.request.take_if(is_buffered) {
-            let (body_max, deadline) = (self.plan.retry.body_max, self.settings.deadline);
+            let body_max = self.plan.retry.body_max;
+            let deadline = self.settings.deadline;
             // Boxed, to keep the future of other calls small.
             match Box::pin(buffer_body(
                 request,
@@ -214,7 +215,8 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         wait: Duration,
         mut copy: BoxedRequest<B>,
     ) -> Result<AttemptResponse<B, T::Connection>, Box<FailedAttempt<B>>> {
-        let (settings, first_key) = (self.settings, open.picked.key());
+        let settings = self.settings;
+        let first_key = open.picked.key();
         let is_decided = Arc::new(AtomicBool::new(false));
         open.picked.race(&is_decided);
         let mut first = pin!(settings.run(open, request));
@@ -351,10 +353,8 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
             self.log.unsent += 1;
             telemetry::attempt_failed(self.log.target.balancer, &attempt);
         }
-        (attempt.begun, attempt.took) = (
-            response.begun - self.settings.begun,
-            response.begun.elapsed(),
-        );
+        attempt.begun = response.begun - self.settings.begun;
+        attempt.took = response.begun.elapsed();
         self.log.record(response.picked.key(), attempt);
         self.request = response.sent.copy.take();
         self.last_response = Some(response);
@@ -389,7 +389,8 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         let cause =
             format!("the server has {in_flight} requests in flight and its bound is {bound}");
         let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
-        (attempt.begun, attempt.took) = (begun - self.settings.begun, begun.elapsed());
+        attempt.begun = begun - self.settings.begun;
+        attempt.took = begun.elapsed();
         telemetry::attempt_failed(self.log.target.balancer, &attempt);
         self.log.record(picked.key(), attempt);
         self.log.count -= 1;

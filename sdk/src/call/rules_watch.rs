@@ -376,7 +376,8 @@ impl RulesWatch {
             state,
             ..
         } = rules;
-        let (watch, listing) = (Arc::clone(&self.watch), rules.listing);
+        let watch = Arc::clone(&self.watch);
+        let listing = rules.listing;
         // The rules of a service apply to each of its ports, and lead to the port of that name.
         let (service, port) = ports::split(service);
         let port = port.map(str::to_owned);

@@ -404,7 +404,8 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         bounds: Bounds,
         fresh: bool,
     ) -> Result<Self::Connection, ConnectError> {
-        let (key, endpoint) = (member.stats().key(), member.endpoint());
+        let key = member.stats().key();
+        let endpoint = member.endpoint();
         let other = other_service.map(|service| self.other_upstream(service));
         let pool = &other.as_deref().unwrap_or(&self.upstream).pool;
         let mesh = CallerIdentity::dialer_for(self.destination.identity.as_deref(), endpoint).await;

@@ -40,7 +40,8 @@ impl TargetWeight {
         failover: impl Iterator<Item = (usize, &'a Balancer)>,
     ) -> Option<(f32, usize)> {
         let snapshot = own.snapshot();
-        let (state, now) = (snapshot.ejections(), snapshot.ejections().clock().coarse());
+        let state = snapshot.ejections();
+        let now = snapshot.ejections().clock().coarse();
         let has_news = self.bad_calls.swap(state.bad_calls(), Relaxed) != state.bad_calls();
         if !state.rule().compares() || !has_news && !self.weight.is_lowered(now) {
             return None;
@@ -83,10 +84,8 @@ pub(super) fn usable<'a>(
     balancer: &'a Balancer,
     snapshot: &'a Snapshot,
 ) -> impl Iterator<Item = &'a EndpointStats> {
-    let (only, now) = (
-        balancer.settings().only.as_ref(),
-        snapshot.ejections().clock().coarse(),
-    );
+    let only = balancer.settings().only.as_ref();
+    let now = snapshot.ejections().clock().coarse();
     let selected = snapshot
         .eligible()
         .filter(move |(_, member)| only.is_none_or(|only| only.meets(member.endpoint())));
@@ -120,7 +119,9 @@ fn bad_calls(stats: &EndpointStats) -> u64 {
 /// Returns the share of bad calls among the fresh ones of a failover target. Those of an earlier
 /// incident must not keep calls away from it.
 fn bad_rate(balancer: &Balancer) -> f32 {
-    let (snapshot, mut bad, mut calls) = (balancer.snapshot(), 0, 0);
+    let snapshot = balancer.snapshot();
+    let mut bad = 0;
+    let mut calls = 0;
     for stats in sample(balancer, &snapshot) {
         let history = *stats.history();
         let fresh = history.fresh(stats.clock().coarse());

@@ -85,7 +85,8 @@ impl Connector {
     #[must_use]
     pub fn with(balancer: Balancer, settings: ConnectSettings, budget: Arc<RetryBudget>) -> Self {
         let mut calls = HttpSettings::without_timeout(settings.attempts_max);
-        (calls.pool.connect_timeout, calls.pool.dialer) = (settings.timeout, settings.dialer);
+        calls.pool.connect_timeout = settings.timeout;
+        calls.pool.dialer = settings.dialer;
         Self::to(
             Destination::dialed_by(&calls.pool.dialer, balancer, budget),
             calls,
@@ -180,7 +181,8 @@ impl Connector {
             Subject::Opaque(source),
             *ask,
         );
-        let (opening, deadline) = (&opening, plan.limits.deadline);
+        let opening = &opening;
+        let deadline = plan.limits.deadline;
         let dial = |target: CallTarget<'_>, member: Arc<Member>| {
             let other = target
                 .other_service
@@ -289,7 +291,8 @@ impl AsyncRead for ServiceStream {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.removal.check(Half::Read, cx)?;
-        let (before, room) = (buf.filled().len(), buf.remaining());
+        let before = buf.filled().len();
+        let room = buf.remaining();
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, buf));
         if buf.filled().len() > before {
             this.received();

@@ -36,8 +36,10 @@ pub(super) fn call_ended(balancer: &Balancer, begun: Instant) {
 /// Reports a failed attempt.
 #[cold]
 pub(super) fn attempt_failed(balancer: &Balancer, attempt: &Attempt) {
-    let (snapshot, policy) = (balancer.snapshot(), balancer.policy().name());
-    let (service, reason) = (snapshot.service(), attempt.reason.as_str());
+    let snapshot = balancer.snapshot();
+    let policy = balancer.policy().name();
+    let service = snapshot.service();
+    let reason = attempt.reason.as_str();
     let Attempt {
         instance,
         authority,
@@ -59,7 +61,8 @@ pub(super) fn attempt_failed(balancer: &Balancer, attempt: &Attempt) {
 /// Reports a retry that the budget granted or refused.
 #[cold]
 pub(super) fn retry(balancer: &Balancer, granted: bool) {
-    let (snapshot, policy) = (balancer.snapshot(), balancer.policy().name());
+    let snapshot = balancer.snapshot();
+    let policy = balancer.policy().name();
     if !granted {
         tracing::warn!(
             service = &**snapshot.service(),
@@ -69,10 +72,8 @@ pub(super) fn retry(balancer: &Balancer, granted: bool) {
     }
     #[cfg(feature = "metrics")]
     {
-        let (service, granted) = (
-            snapshot.service().clone(),
-            if granted { "true" } else { "false" },
-        );
+        let service = snapshot.service().clone();
+        let granted = if granted { "true" } else { "false" };
         counter!(RETRIES, "service" => service, "policy" => policy, "granted" => granted)
             .increment(1);
     }

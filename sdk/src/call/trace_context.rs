@@ -31,8 +31,10 @@ impl TraceParent {
                 .filter(|field| field.len() == digits && field.bytes().all(is_digit))?;
             u128::from_str_radix(field, 16).ok()
         };
-        let (version, trace_id) = (next(2)?, next(32)?);
-        let (parent_id, flags) = (next(16)?.try_into().ok()?, next(2)?.try_into().ok()?);
+        let version = next(2)?;
+        let trace_id = next(32)?;
+        let parent_id = next(16)?.try_into().ok()?;
+        let flags = next(2)?.try_into().ok()?;
         let has_valid_form = version != 0xff && (version > 0 || fields.next().is_none());
         (has_valid_form && trace_id != 0 && parent_id != 0).then_some(Self {
             trace_id,

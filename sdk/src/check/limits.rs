@@ -175,7 +175,8 @@ pub struct Breach {
 
 impl Breach {
     fn of(figure: Figure, value: Option<f64>, limit: Option<Limit>) -> Option<Breach> {
-        let (value, limit) = (value?, limit?);
+        let value = value?;
+        let limit = limit?;
         let past = |bound: &f64| {
             if figure == Figure::Throughput {
                 value < *bound

@@ -69,7 +69,8 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 pub fn launch() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
     arguments.next().filter(|name| name == LAUNCHER)?;
-    let (limit, program) = (arguments.next()?.to_str()?.parse().ok()?, arguments.next()?);
+    let limit = arguments.next()?.to_str()?.parse().ok()?;
+    let program = arguments.next()?;
     let error = match set_soft_limit(Some(limit)) {
         Ok(()) => std::process::Command::new(&program).args(arguments).exec(),
         Err(error) => error,

@@ -126,7 +126,8 @@ fn start<'a>(
     context: &'a Context,
     started: Instant,
 ) -> Pin<Box<dyn Future<Output = Result<Answer, Fault>> + Send + 'a>> {
-    let (limit, max) = (timeout(definition), definition.output_max);
+    let limit = timeout(definition);
+    let max = definition.output_max;
     match &definition.probe {
         Probe::Script { args } => Box::pin(script(args, context.hidden, max, limit)),
         other => Box::pin(run(other, context, max, started + limit, limit)),

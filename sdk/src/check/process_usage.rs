@@ -135,10 +135,8 @@ mod linux {
             reason: error.to_string(),
         };
         let process = Process::new(pid.cast_signed()).map_err(failed)?;
-        let (stat, pages) = (
-            process.stat().map_err(failed)?,
-            process.statm().map_err(failed)?,
-        );
+        let stat = process.stat().map_err(failed)?;
+        let pages = process.statm().map_err(failed)?;
         Ok(Reading {
             memory: pages.resident as f64 * procfs::page_size() as f64,
             cpu_seconds: (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64,

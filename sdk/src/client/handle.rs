@@ -83,7 +83,8 @@ impl CallSource for Calls {
             return None;
         }
         let _runtime = runtime.as_ref().map(Handle::enter);
-        let (snapshot, settings) = (balancer.snapshot(), balancer.settings());
+        let snapshot = balancer.snapshot();
+        let settings = balancer.settings();
         let listing = client.started.watched.listing_of(balancer);
         let key = (
             (listing, snapshot.service().to_ascii_lowercase()),
@@ -197,10 +198,8 @@ impl Client {
             .heartbeats
             .get_or_init(|| self.start_heartbeats())
             .as_ref();
-        let (started, key) = (
-            Arc::downgrade(&self.started),
-            (Listing::Plain, service.name().to_ascii_lowercase()),
-        );
+        let started = Arc::downgrade(&self.started);
+        let key = (Listing::Plain, service.name().to_ascii_lowercase());
         let context = RegistrationContext {
             api: heartbeats.map_or(self.api(), |(_, api)| api).clone(),
             backoff: config.backoff,
@@ -388,7 +387,8 @@ impl Client {
     }
 
     fn own_calls(&self, balancer: Balancer, follows_mesh: bool) -> Balancer {
-        let (client, runtime) = (self.clone(), Handle::try_current().ok());
+        let client = self.clone();
+        let runtime = Handle::try_current().ok();
         let source: Box<dyn CallSource> = Box::new(Calls {
             client,
             runtime,
@@ -409,7 +409,8 @@ impl Client {
     fn rules(&self) -> &Arc<RulesWatch> {
         let (rules, _) = self.started.rules.get_or_init(|| {
             // Weak, because the task must not keep the client alive.
-            let (base, started) = (Arc::clone(&self.base), Arc::downgrade(&self.started));
+            let base = Arc::clone(&self.base);
+            let started = Arc::downgrade(&self.started);
             let watch = move |service: &str, listing| {
                 let started = started.upgrade().ok_or(Error::Closed)?;
                 Client {

@@ -13,7 +13,8 @@ impl Client {
     /// # Errors
     /// As [`Self::watch_key`].
     pub fn rate_limiter(&self, service: &Service) -> Result<RateLimiter, Error> {
-        let (config, name) = (&self.base.config, service.name());
+        let config = &self.base.config;
+        let name = service.name();
         // A scope of its own keeps the file apart from that of the service's instances.
         let scope = format!(
             "{}/rate-limits",

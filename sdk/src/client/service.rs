@@ -39,7 +39,8 @@ impl Client {
         balancer: impl Into<BalancerSettings>,
         settings: HttpSettings,
     ) -> Result<ServiceClient, Error> {
-        let (mut balancer, budget) = (balancer.into(), Arc::default());
+        let mut balancer = balancer.into();
+        let budget = Arc::default();
         let http = self.http_with(
             name,
             balancer.clone(),
@@ -50,7 +51,8 @@ impl Client {
             return Ok(http.into());
         }
         balancer.policy = Policy::DX_HASH;
-        let (client, name) = (self.clone(), name.to_owned());
+        let client = self.clone();
+        let name = name.to_owned();
         let hashed = move || {
             client.http_with(
                 &name,

@@ -84,15 +84,18 @@ impl Traffic {
         snapshots: impl Fn() -> Vec<Arc<Snapshot>>,
     ) {
         let process = format!("{:016x}", fastrand::u64(..));
-        let (mut seen, mut since, mut pause, mut was_idle) =
-            (HashMap::new(), Instant::now(), INTERVAL_MS, true);
+        let mut seen = HashMap::new();
+        let mut since = Instant::now();
+        let mut pause = INTERVAL_MS;
+        let mut was_idle = true;
         let bad_calls = || {
             snapshots()
                 .iter()
                 .map(|snapshot| snapshot.ejections().bad_calls())
                 .sum::<u64>()
         };
-        let (mut reported, mut was_calm) = (0, true);
+        let mut reported = 0;
+        let mut was_calm = true;
         loop {
             let due = Instant::now()
                 + Duration::from_millis((pause - fastrand::u32(..pause / 10)).into());
@@ -205,7 +208,8 @@ impl Seen {
             .failures
             .drain_into(&mut service.failures);
         for member in snapshot.members() {
-            let (stats, mut row) = (member.stats(), EndpointCalls::default());
+            let stats = member.stats();
+            let mut row = EndpointCalls::default();
             row.ejected = stats.ejection_cause();
             if stats.calls() > 0 {
                 let [
@@ -255,7 +259,8 @@ impl Seen {
             )
         });
         for (mut row, endpoint) in listed.into_iter().take(ENDPOINTS_MAX) {
-            (row.id, row.node) = (endpoint.id().to_owned(), endpoint.node().to_owned());
+            row.id = endpoint.id().to_owned();
+            row.node = endpoint.node().to_owned();
             service.endpoints.push(row);
         }
     }
@@ -266,10 +271,8 @@ fn increase(before: &mut u64, now: u64) -> u64 {
 }
 
 async fn send(api: &Api, summary: &TrafficSummary) -> Result<TrafficReceipt, Error> {
-    let (target, body) = (
-        api.target("/v1/traffic", &ReadOptions::default()),
-        encode("PUT /v1/traffic", summary)?,
-    );
+    let target = api.target("/v1/traffic", &ReadOptions::default());
+    let body = encode("PUT /v1/traffic", summary)?;
     let (doing, response) = api
         .call(&Method::PUT, &target, body, Idempotency::Safe)
         .await?;
@@ -297,7 +300,9 @@ mod tests {
 
     #[test]
     fn a_call_is_in_one_summary() {
-        let (traffic, mut seen, web) = (Traffic::default(), HashMap::new(), [called("web", 3)]);
+        let traffic = Traffic::default();
+        let mut seen = HashMap::new();
+        let web = [called("web", 3)];
         assert_eq!(traffic.summarize(&web, &mut seen).services[0].calls, 3);
         assert_eq!(traffic.summarize(&web, &mut seen).services, []);
         let watched_again = [called("web", 3)];

@@ -176,7 +176,8 @@ impl Services {
                 })?;
                 let (_, whole) = self.handle(base, &whole, listing)?;
                 self.make_room(base.config.watches_max)?;
-                let (handle, tasks) = (empty_handle(base, service), base.registry.tasks());
+                let handle = empty_handle(base, service);
+                let tasks = base.registry.tasks();
                 let follow = named_port::follow(
                     Arc::clone(&handle.shared),
                     whole,
@@ -224,7 +225,8 @@ impl Services {
 
 /// Starts the task that watches the instances of a service. It ends with the handle.
 fn watch_instances(base: &Base, service: &ServiceName, key: &str) -> WatchHandle {
-    let (handle, store) = (empty_handle(base, service), base.store(key));
+    let handle = empty_handle(base, service);
+    let store = base.store(key);
     let listed = base.config.statics.get(key).cloned().unwrap_or_default();
     let fallback = FallbackSource::new(service.clone(), store.clone(), listed);
     #[cfg(feature = "dns")]
@@ -238,11 +240,10 @@ fn watch_instances(base: &Base, service: &ServiceName, key: &str) -> WatchHandle
 
 /// Starts the tasks that watch the endpoints of a service in the mesh. They end with the handle.
 fn watch_mesh(base: &Base, service: &ServiceName, instances: Arc<WatchHandle>) -> WatchHandle {
-    let (connect, joined) = (empty_handle(base, service), empty_handle(base, service));
-    let (store, tasks) = (
-        base.store(&format!("mesh/endpoints/{service}")),
-        base.registry.tasks(),
-    );
+    let connect = empty_handle(base, service);
+    let joined = empty_handle(base, service);
+    let store = base.store(&format!("mesh/endpoints/{service}"));
+    let tasks = base.registry.tasks();
     let fallback =
         FallbackSource::new(service.clone(), store.clone(), Vec::new()).accepting_empty();
     tasks.spawn_until(
@@ -303,10 +304,8 @@ fn service_loop(
         // Endpoints are dialed without TLS, regardless of what the registry's servers use.
         (None, _) => Some(Dialer::Tcp),
     };
-    let (shared, mesh_seen) = (
-        Arc::clone(&handle.shared),
-        Arc::clone(&base.identity.needed),
-    );
+    let shared = Arc::clone(&handle.shared);
+    let mesh_seen = Arc::clone(&base.identity.needed);
     ServiceLoop::new(
         service.clone(),
         registry,

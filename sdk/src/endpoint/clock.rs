@@ -208,7 +208,8 @@ mod tests {
         let clock = Clock::process();
         let mut last = 0;
         for _ in 0..1000 {
-            let (coarse, exact) = (clock.coarse(), clock.exact());
+            let coarse = clock.coarse();
+            let exact = clock.exact();
             assert!(coarse <= exact && exact >= last);
             last = exact;
         }

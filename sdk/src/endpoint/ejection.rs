@@ -249,7 +249,8 @@ impl EjectionState {
         let more = |soft: u32| {
             (self.rule.share_max > 0 && u64::from(soft) < share.max(1)).then_some(soft + 1)
         };
-        let (was_soft, is_soft) = (seen.has(EjectionMark::SOFT), next.has(EjectionMark::SOFT));
+        let was_soft = seen.has(EjectionMark::SOFT);
+        let is_soft = next.has(EjectionMark::SOFT);
         if is_soft && !was_soft && self.soft.fetch_update(Relaxed, Relaxed, more).is_err() {
             return false;
         }

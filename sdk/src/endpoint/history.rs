@@ -33,7 +33,8 @@ impl History {
     pub(super) fn push(&mut self, class: Class, now: u64) {
         (0..3)
             .for_each(|bit| self.classes[bit] = self.classes[bit] << 1 | (class as u64 >> bit & 1));
-        (self.fresh, self.fresh_until) = (self.fresh(now) << 1 | 1, now + FRESH_FOR);
+        self.fresh = self.fresh(now) << 1 | 1;
+        self.fresh_until = now + FRESH_FOR;
     }
 
     pub(crate) fn fresh(&self, now: u64) -> u64 {
@@ -85,7 +86,8 @@ impl Evidence {
             .zip(1..)
             .filter(|(_, bad)| *bad >= bad_min);
         let evidence = windows.map(|(age, bad)| {
-            let (rate, good) = (peer_rate(age), (age + 1 - bad) as f32);
+            let rate = peer_rate(age);
+            let good = (age + 1 - bad) as f32;
             let strength = bad as f32 * (1.0 - loss + loss / rate).ln() + good * (1.0 - loss).ln();
             Self {
                 strength,

@@ -57,7 +57,8 @@ impl Latency {
         };
         let mut seen = self.0.load(Relaxed);
         loop {
-            let (average, then) = (f32::from_bits((seen >> 32) as u32), seen as u32);
+            let average = f32::from_bits((seen >> 32) as u32);
+            let then = seen as u32;
             // Times are compared as 32 bits that wrap after 49 days.
             let passed = (now as u32).wrapping_sub(then) as f32;
             let next = if seen == 0 || micros >= average {

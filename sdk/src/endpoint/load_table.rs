@@ -89,7 +89,8 @@ impl LoadTable {
             .unwrap_or_else(PoisonError::into_inner)
             .take();
         while self.blocks.len() <= number as usize / BLOCK {
-            let (shared, free) = (Arc::clone(&self.shared), Arc::clone(&self.free));
+            let shared = Arc::clone(&self.shared);
+            let free = Arc::clone(&self.free);
             self.blocks.push(Arc::new(Block {
                 loads: std::array::from_fn(|_| EndpointLoad::default()),
                 shared,
@@ -184,7 +185,8 @@ mod tests {
     fn two_successors_of_one_snapshot_share_no_cell() {
         let mut one = table();
         let mut other = one.clone();
-        let (first, second) = (one.cell(), other.cell());
+        let first = one.cell();
+        let second = other.cell();
         assert_ne!(first.number(), second.number());
         first.load().begin();
         assert_eq!(second.load().in_flight(), 0);

@@ -221,10 +221,8 @@ impl ProbePool {
 
     fn fresh(&self, now: u64) -> Fresh {
         from_fn(|place| {
-            let (result, rank) = (
-                ProbeResult(self.result[place].load(Relaxed)),
-                Rank(self.ranks[place].load(Relaxed)),
-            );
+            let result = ProbeResult(self.result[place].load(Relaxed));
+            let rank = Rank(self.ranks[place].load(Relaxed));
             let age = result.age(now);
             (rank != Rank::NONE && age <= AGE_MAX).then(|| UsableResult::new(result, rank, age))
         })
@@ -234,9 +232,12 @@ impl ProbePool {
     /// picks count: ageing affects all results alike.
     fn rank(&self, fresh: &Fresh, now: u64) {
         let threshold = self.threshold.load(Relaxed);
-        let (mut count, mut oldest, mut least) = (0, 0, NO_LATENCY);
+        let mut count = 0;
+        let mut oldest = 0;
+        let mut least = NO_LATENCY;
         for usable in fresh.iter().flatten() {
-            (count, oldest) = (count + 1, oldest.max(usable.age));
+            count = count + 1;
+            oldest = oldest.max(usable.age);
             // Overloaded servers, and those without a latency, say nothing about how fast a server
             // can be.
             if usable.in_flight <= threshold && usable.result.latency() > 0 {
@@ -325,8 +326,10 @@ impl ProbePool {
     /// Returns the place of a new result.
     fn place_for(&self, from: usize, noted: u64, fresh: &Fresh) -> usize {
         let threshold = self.threshold.load(Relaxed);
-        let (mut empty, mut same) = (None, None);
-        let (mut oldest, mut worst) = ((0, 0), (0, 0));
+        let mut empty = None;
+        let mut same = None;
+        let mut oldest = (0, 0);
+        let mut worst = (0, 0);
         for (place, usable) in fresh.iter().enumerate() {
             let Some(usable) = usable else {
                 empty = Some(place);

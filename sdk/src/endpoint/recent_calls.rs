@@ -113,8 +113,10 @@ impl RecentCalls {
         let is_own = |entry: u32| entry >> KEY_SHIFT == key & u32::MAX >> KEY_SHIFT;
         let is_left_out = self.broken_peers(is_own, class, peers);
         // The peers' calls in all, lately, and since each of the endpoint's last calls.
-        let (mut seen, mut lately) = (PeerCalls::default(), 0.0);
-        let (mut since, mut own_calls) = ([PeerCalls::default(); u64::BITS as usize], 0);
+        let mut seen = PeerCalls::default();
+        let mut lately = 0.0;
+        let mut since = [PeerCalls::default(); u64::BITS as usize];
+        let mut own_calls = 0;
         for entry in self.newest_first() {
             if is_own(entry) {
                 if let Some(since) = since.get_mut(own_calls) {
@@ -167,7 +169,9 @@ impl RecentCalls {
     /// would excuse each other. Unless they are a failing minority, the others must succeed,
     /// because chance spares a few where all are alike.
     fn broken_peers(&self, is_own: impl Fn(u32) -> bool, class: Class, peers: u32) -> [bool; 256] {
-        let (mut is_seen, mut is_broken, mut broken) = ([false; 256], [false; 256], 0);
+        let mut is_seen = [false; 256];
+        let mut is_broken = [false; 256];
+        let mut broken = 0;
         let mut rest = PeerCalls::default();
         for entry in self.newest_first().filter(|entry| !is_own(*entry)) {
             let is_newest = !std::mem::replace(&mut is_seen[group(entry)], true);
@@ -243,14 +247,13 @@ mod tests {
         calls: u32,
         mut is_bad: impl FnMut(u32, u32) -> bool,
     ) -> Option<u32> {
-        let (recent, mut histories, mut bad) = (
-            RecentCalls::default(),
-            vec![History::default(); endpoints as usize],
-            0,
-        );
+        let recent = RecentCalls::default();
+        let mut histories = vec![History::default(); endpoints as usize];
+        let mut bad = 0;
         for call in 0..calls {
             let key = call % endpoints;
-            let (history, is_bad) = (&mut histories[key as usize], is_bad(key, call));
+            let history = &mut histories[key as usize];
+            let is_bad = is_bad(key, call);
             let class = if is_bad { Class::Failed } else { Class::Good };
             history.push(class, 0);
             recent.add(key, class, history);
@@ -273,7 +276,8 @@ mod tests {
             let after = |start: u32| {
                 until_outlier(endpoints, 20_000, |key, call| key == 0 && call >= start)
             };
-            let (young, old) = (after(10).unwrap(), after(10_000).unwrap());
+            let young = after(10).unwrap();
+            let old = after(10_000).unwrap();
             assert!(
                 (3..=4).contains(&young) && (4..=6).contains(&old),
                 "{endpoints} endpoints: {young}, {old}"

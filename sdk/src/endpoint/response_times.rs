@@ -57,7 +57,8 @@ impl ResponseTimes {
     pub(crate) fn typical_since(&self, seen: &mut u64) -> Option<u32> {
         let totals = self.totals.load(Relaxed);
         let added = totals.wrapping_sub(std::mem::replace(seen, totals));
-        let (responses, sum) = (added >> SUM_BITS, added % (1 << SUM_BITS));
+        let responses = added >> SUM_BITS;
+        let sum = added % (1 << SUM_BITS);
         (responses > 0).then(|| (sum as f32 / responses as f32 / STEPS).exp2() as u32)
     }
 
@@ -155,7 +156,8 @@ impl ResponseTimes {
         };
         self.mean.store(mean, Relaxed);
         self.deviation.store(deviation, Relaxed);
-        let (usual, now) = (self.usual(), mean.saturating_add(deviation));
+        let usual = self.usual();
+        let now = mean.saturating_add(deviation);
         let moved = (usual - usual / 64).saturating_add(now.min(usual.saturating_mul(2)) / 64);
         self.usual
             .store(if is_second || usual < 64 { mean } else { moved }, Relaxed);
@@ -189,7 +191,8 @@ mod tests {
 
     #[test]
     fn the_typical_time_covers_only_the_responses_since_it_was_read() {
-        let (times, mut seen) = (ResponseTimes::default(), 0);
+        let times = ResponseTimes::default();
+        let mut seen = 0;
         [1024, 16_384]
             .into_iter()
             .for_each(|took| times.answered(took));

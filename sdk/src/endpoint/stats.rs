@@ -116,8 +116,8 @@ struct Standing {
 impl EndpointStats {
     /// Builds the statistics of a new endpoint, with a cell in the load table of its service.
     pub(crate) fn new(table: &mut LoadTable) -> Self {
-        let (cell, (counts, standing, history, response_times)) =
-            (table.cell(), Default::default());
+        let cell = table.cell();
+        let (counts, standing, history, response_times) = Default::default();
         Self {
             key: EndpointKey(cell.shared().next_key()),
             cell,
@@ -347,7 +347,8 @@ impl EndpointStats {
     /// Adds a call to the history of the endpoint and to that of its service, unless its key is at
     /// fault. Returns the endpoint's last calls of that class.
     fn remember(&self, class: Class, key: Option<u64>) -> Option<u64> {
-        let (mut history, now) = (self.history(), self.clock().coarse());
+        let mut history = self.history();
+        let now = self.clock().coarse();
         if key.is_some_and(|key| history.blames_key(key, class, now)) {
             return None;
         }

@@ -127,7 +127,8 @@ impl Prober {
     /// Sends the probes that are due; returns whether none is due or pending.
     async fn round(&mut self, targets: &ProbeTargets) -> bool {
         self.expire();
-        let (picks, noted) = (self.replies.picks(), self.replies.noted());
+        let picks = self.replies.picks();
+        let noted = self.replies.noted();
         let due = self.schedule.due(picks, noted);
         let granted = self.budget.take(due);
         for _ in 0..granted {

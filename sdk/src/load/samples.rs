@@ -86,7 +86,9 @@ impl Samples {
 /// Converts a duration from one load to another. Within a factor of two it stays the same; beyond,
 /// the requests in flight share the server.
 fn scaled_to(micros: u32, from: u32, to: u32) -> u32 {
-    let (micros, from, to) = (u64::from(micros), u64::from(from), u64::from(to));
+    let micros = u64::from(micros);
+    let from = u64::from(from);
+    let to = u64::from(to);
     let scaled = if from > 2 * to {
         micros * 2 * to / from
     } else if to > 2 * from {
@@ -146,7 +148,8 @@ mod tests {
             let estimate = samples.estimate(load, 5);
             let kept = &seen[seen.len().saturating_sub(KEPT)..];
             let scaled_to: Vec<u32> = kept.iter().map(|(from, micros)| scaled_to(*micros, *from, load)).collect();
-            let (least, most) = (scaled_to.iter().min().unwrap(), scaled_to.iter().max().unwrap());
+            let least = scaled_to.iter().min().unwrap();
+            let most = scaled_to.iter().max().unwrap();
             prop_assert!((least..=most).contains(&&estimate));
         }
     }

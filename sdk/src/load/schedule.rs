@@ -45,7 +45,9 @@ impl Schedule {
     /// Records how many probes were sent. The others stay due.
     pub fn sent(&mut self, count: u32, picks: u64, replies: u64) {
         self.unsent = self.due_exactly(picks, replies) - f64::from(count);
-        (self.picks, self.replies, self.own) = (picks, replies, 0);
+        self.picks = picks;
+        self.replies = replies;
+        self.own = 0;
     }
 
     /// Records a reply to a probe.

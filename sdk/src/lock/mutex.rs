@@ -51,7 +51,8 @@ pub struct Lock {
 
 impl Lock {
     pub(crate) fn new(registry: RegistryHandle, key: String) -> Self {
-        let (settings, read_failures) = (SessionSettings::default(), ReadFailures::new(None));
+        let settings = SessionSettings::default();
+        let read_failures = ReadFailures::new(None);
         Self {
             registry,
             key,
@@ -154,7 +155,8 @@ impl Lock {
                 },
                 Step::Try => {
                     // From here on the session may hold the key, even if the response is lost.
-                    let (key, value) = (self.key.clone(), self.value.clone());
+                    let key = self.key.clone();
+                    let value = self.value.clone();
                     session.release_at_end(Some(HeldKey {
                         key,
                         value,
@@ -237,7 +239,9 @@ impl Lock {
             KeyState::of(row.as_ref(), &id, LOCK_FLAGS) == KeyState::Mine
         };
         let _monitor = session.monitor(self.key.clone(), query, self.read_failures, is_held);
-        let (registry, key, value) = (self.registry.clone(), self.key.clone(), self.value.clone());
+        let registry = self.registry.clone();
+        let key = self.key.clone();
+        let value = self.value.clone();
         Locked {
             registry,
             key,
@@ -332,7 +336,8 @@ impl Locked {
     /// As [`Self::release`]. If only the deletion fails, the lock is free and its key is left
     /// behind.
     pub async fn release_and_delete(self) -> Result<bool, Error> {
-        let (registry, key) = (self.registry.clone(), self.key.clone());
+        let registry = self.registry.clone();
+        let key = self.key.clone();
         let released = self.release().await?;
         let options = ReadOptions {
             consistency: Consistency::Consistent,

@@ -205,7 +205,9 @@ impl Semaphore {
             "slot acquired"
         );
         let query = self.query(self.read_failures.settings(leader_only(&self.registry)));
-        let (prefix, id, limit) = (self.prefix.clone(), session.id().to_owned(), self.limit);
+        let prefix = self.prefix.clone();
+        let id = session.id().to_owned();
+        let limit = self.limit;
         let is_held = move |rows: Option<Vec<KvShown>>| {
             slot_state(&rows.unwrap_or_default(), &prefix, &id, limit) == SlotState::Inside
         };

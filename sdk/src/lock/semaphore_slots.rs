@@ -197,7 +197,9 @@ mod tests {
         /// the limit.
         #[test]
         fn live_holders_never_exceed_the_limit(limit in 1u32..4, acts in proptest::collection::vec((0usize..6, 0u8..3), 0..60)) {
-            let (mut alive, mut document, mut index) = (BTreeSet::new(), None::<(Vec<u8>, u64)>, 0u64);
+            let mut alive = BTreeSet::new();
+            let mut document = None::<(Vec<u8>, u64)>;
+            let mut index = 0u64;
             for (who, act) in acts {
                 let name = format!("c{who}");
                 index += 1;

@@ -170,7 +170,8 @@ impl Session {
             shared: shared.clone(),
             presence: registry.session_presence(),
         };
-        let (ended, done) = (end.clone(), CancellationToken::new());
+        let ended = end.clone();
+        let done = CancellationToken::new();
         let finished = done.clone().drop_guard();
         if let Some(presence) = &task.presence {
             presence
@@ -233,7 +234,8 @@ impl Session {
         is_held: impl Fn(Option<T>) -> bool + Send + Sync + 'static,
     ) -> DropGuard {
         let stopped = CancellationToken::new();
-        let (stop, session) = (stopped.clone(), self.clone());
+        let stop = stopped.clone();
+        let session = self.clone();
         self.registry.tasks().spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
@@ -333,7 +335,8 @@ async fn until_taken<T>(
 /// runtime is busy. This does not extend the lease: a holder whose runtime is stuck still loses its
 /// session.
 async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
-    let (mut told, mut failures) = (None, 0);
+    let mut told = None;
+    let mut failures = 0;
     // A renewal that failed may have taken effect, so another one follows whatever the presence is
     // by then.
     while let Ok(id) = presence

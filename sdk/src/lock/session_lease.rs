@@ -72,7 +72,8 @@ impl SessionLease {
             Renewal::Done => {
                 // Responses may arrive out of order; the lease never shrinks.
                 self.sent = self.sent.max(sent);
-                (self.next, self.failures) = (self.sent + self.ttl / 3, 0);
+                self.next = self.sent + self.ttl / 3;
+                self.failures = 0;
             }
             Renewal::Failed => {
                 self.failures = self.failures.saturating_add(1);

@@ -73,7 +73,8 @@ pub struct Admission {
 
 impl Caller {
     pub(super) fn new(peer: Peer, mesh: Mesh, closed: CancellationToken) -> Self {
-        let (open, kept) = (Mutex::default(), Mutex::default());
+        let open = Mutex::default();
+        let kept = Mutex::default();
         Self(Arc::new(Connection {
             peer,
             mesh,

@@ -90,7 +90,8 @@ impl Settings {
 
     /// Returns the verifier for the certificate of a service, or of any service.
     pub(super) fn verifier(&self, service: Option<&str>) -> Arc<PeerVerifier> {
-        let (credentials, expected) = (Arc::clone(&self.credentials), service.map(str::to_owned));
+        let credentials = Arc::clone(&self.credentials);
+        let expected = service.map(str::to_owned);
         Arc::new(PeerVerifier {
             credentials,
             expected,

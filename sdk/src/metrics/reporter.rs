@@ -75,10 +75,12 @@ impl Reporter {
     /// regardless of how many balancers it has. Pass the same balancers each time: a service
     /// that is missing once is forgotten, and its counters start again.
     pub fn report(&mut self, balancers: &[Balancer]) {
-        let (mut watches, mut in_flight) = (HashSet::new(), HashMap::<_, f64>::new());
+        let mut watches = HashSet::new();
+        let mut in_flight = HashMap::<_, f64>::new();
         for balancer in balancers {
             let snapshot = balancer.snapshot();
-            let (service, policy) = (Arc::clone(snapshot.service()), balancer.policy().name());
+            let service = Arc::clone(snapshot.service());
+            let policy = balancer.policy().name();
             gauge!(SNAPSHOT_AGE, "service" => Arc::clone(&service), "policy" => policy)
                 .set(balancer.age().as_secs_f64());
             let watch = Arc::as_ptr(snapshot.ejections()).addr();

@@ -251,7 +251,8 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
             self.sweeping.store(false, Relaxed);
             return;
         };
-        let (pool, dropped) = (Arc::downgrade(self), self.dropped.clone());
+        let pool = Arc::downgrade(self);
+        let dropped = self.dropped.clone();
         let interval = (self.settings.idle_timeout / 4).max(Duration::from_millis(10));
         runtime.spawn(async move {
             while dropped

@@ -62,10 +62,8 @@ impl TokenFile {
         } else {
             Ok(None)
         };
-        let (was_failing, path) = (
-            std::mem::replace(&mut state.is_failing, read.is_err()),
-            self.path.display(),
-        );
+        let was_failing = std::mem::replace(&mut state.is_failing, read.is_err());
+        let path = self.path.display();
         match read {
             Ok(token @ Some(_)) if token != state.token => {
                 info!(%path, "token file changed; using the new token");

@@ -214,7 +214,8 @@ impl<B> Upload<B> {
         let mut state = self.0.lock();
         state.settled = true;
         state.room = None;
-        (state.kept, state.kept_trailers) = (Vec::new(), None);
+        state.kept = Vec::new();
+        state.kept_trailers = None;
         let unneeded = if state.released {
             state.body.take()
         } else {

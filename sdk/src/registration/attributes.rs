@@ -19,7 +19,9 @@ pub(super) struct Attributes {
 
 impl Attributes {
     fn write_to(self, request: &mut ServiceRequest) {
-        (request.tags, request.meta, request.weights) = (self.tags, self.meta, self.weights);
+        request.tags = self.tags;
+        request.meta = self.meta;
+        request.weights = self.weights;
     }
 }
 

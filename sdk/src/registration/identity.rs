@@ -111,7 +111,8 @@ impl Identity {
             (None, _) => Ok(()),
             (Some(kind), AddressSource::Given) => {
                 if first {
-                    let (service, address) = (&request.name, &request.address);
+                    let service = &request.name;
+                    let address = &request.address;
                     warn!(
                         service,
                         address, kind, "callers on other hosts cannot reach the registered address"
@@ -232,7 +233,8 @@ mod tests {
 
     #[test]
     fn a_process_recognizes_its_own_row_and_that_of_its_predecessor() {
-        let (mut first, mut second) = (Service::new("web").port(80), Service::new("web").port(81));
+        let mut first = Service::new("web").port(80);
+        let mut second = Service::new("web").port(81);
         let one = Identity::new(&mut first, false);
         let other = Identity::new(&mut second, false);
         assert!(!one.is_foreign(&row(&first.request), &first.request));

@@ -101,7 +101,8 @@ mod tests {
     async fn idle_returns_when_the_last_request_ends() {
         let flight = InFlight::default();
         flight.idle().await;
-        let (first, second) = (flight.enter(), flight.clone().enter());
+        let first = flight.enter();
+        let second = flight.clone().enter();
         let waiting = tokio::spawn({
             let flight = flight.clone();
             async move { flight.idle().await }

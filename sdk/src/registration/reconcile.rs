@@ -209,10 +209,8 @@ impl Reconciler {
     }
 
     fn update_standing(&self, act: Act, result: Result<bool, Error>, status: CheckStatus) {
-        let (done, refused) = (
-            matches!(result, Ok(true)),
-            result.as_ref().err().is_some_and(Error::is_refusal),
-        );
+        let done = matches!(result, Ok(true));
+        let refused = result.as_ref().err().is_some_and(Error::is_refusal);
         self.state.standing.send_modify(|standing| {
             standing.registrations += u64::from(done && act == Act::Register);
             standing.beats += u64::from(done && act == Act::Beat);
@@ -303,7 +301,8 @@ impl Reconciler {
             }
             Err(error) => {
                 if retry.is_none() {
-                    let (instance, error) = (self.state.instance(), chain(&error));
+                    let instance = self.state.instance();
+                    let error = chain(&error);
                     warn!(
                         instance,
                         error, "could not change tags, metadata or weights; retrying"
@@ -332,17 +331,16 @@ impl Reconciler {
         let version = self.state.attributes.write_to(&mut service.request);
         let body = encode("registering", &service.request(status, extended))?;
         self.put(&self.api.agent_target(path), body).await?;
-        (self.service, self.update_at) = (*service, None);
+        self.service = *service;
+        self.update_at = None;
         self.state.attributes.confirm(version);
         Ok(())
     }
 
     /// Continues under another ID, since another process has this one. Returns whether it did.
     fn rename(&mut self) -> bool {
-        let (taken, id) = (
-            self.service.instance_id().to_owned(),
-            self.identity.further_id(&self.service.request),
-        );
+        let taken = self.service.instance_id().to_owned();
+        let id = self.identity.further_id(&self.service.request);
         if !self.state.rename(&id) {
             return false;
         }
@@ -368,7 +366,8 @@ impl Reconciler {
         };
         let (status, output) = self.state.status();
         if let Err(error) = self.send_heartbeat(status, output).await {
-            let (instance, error) = (self.state.instance(), chain(&error));
+            let instance = self.state.instance();
+            let error = chain(&error);
             warn!(
                 instance,
                 error,
@@ -495,7 +494,8 @@ impl Reconciler {
                 Ok(_) => {
                     debug!(instance = self.state.instance(), "deregistered");
                     self.state.standing.send_modify(|standing| {
-                        (standing.phase, standing.error) = (Phase::Gone, None);
+                        standing.phase = Phase::Gone;
+                        standing.error = None;
                     });
                     return;
                 }

@@ -104,7 +104,8 @@ impl ReconcilePlan {
     /// Records that a presence was opened or has ended. Either way the registry has to hear of the
     /// instance now: a server that has just returned waits only briefly.
     pub(super) fn presence_changed(&mut self, now: Instant) {
-        (self.news, self.register_at) = (true, now);
+        self.news = true;
+        self.register_at = now;
     }
 
     /// Records that the registry may publish wrong data. The registration is compared within a
@@ -164,13 +165,15 @@ impl ReconcilePlan {
         match (act, told) {
             (Act::Rest(_), _) => {}
             (Act::Register, ActResult::Done) => {
-                (self.registered, self.beaten) = (true, false);
+                self.registered = true;
+                self.beaten = false;
                 self.beat_at = now + self.beat_after(random);
                 // The next heartbeat detects the problem.
                 self.audit_at = now + self.settings.audit_every;
             }
             (Act::Beat, ActResult::Done) => {
-                (self.beaten, self.failures) = (true, 0);
+                self.beaten = true;
+                self.failures = 0;
                 self.beat_at = now + self.beat_after(random);
             }
             (Act::Beat, ActResult::Missing) if self.beaten => {

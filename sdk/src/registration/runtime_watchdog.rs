@@ -116,10 +116,8 @@ mod tests {
 
     #[test]
     fn the_runtime_is_stuck_after_the_limit_and_not_before() {
-        let (mut watchdog, now) = (
-            RuntimeWatchdog::new(Duration::from_secs(10)),
-            Instant::now(),
-        );
+        let mut watchdog = RuntimeWatchdog::new(Duration::from_secs(10));
+        let now = Instant::now();
         assert_eq!(
             (watchdog.stuck_since(now), watchdog.stuck_at()),
             (None, None)

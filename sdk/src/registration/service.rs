@@ -96,13 +96,15 @@ impl Service {
     /// Sets the instance's ID, which must be unique on its node. When another process registers the
     /// same one, this instance continues under an ID with its address and port.
     pub fn id(mut self, id: impl Into<String>) -> Self {
-        (self.request.id, self.derived.id) = (id.into(), false);
+        self.request.id = id.into();
+        self.derived.id = false;
         self
     }
 
     /// Sets the address that callers use.
     pub fn address(mut self, address: impl Into<String>) -> Self {
-        (self.request.address, self.derived.address) = (address.into(), false);
+        self.request.address = address.into();
+        self.derived.address = false;
         self
     }
 
@@ -312,7 +314,8 @@ impl Service {
     /// Sets the initial status, passing by default. Start with critical while the instance is not
     /// ready, and call [`super::Registered::set_status`] when it is.
     pub fn initial_status(mut self, status: CheckStatus, output: impl Into<String>) -> Self {
-        (self.status, self.output) = (status, output.into());
+        self.status = status;
+        self.output = output.into();
         self
     }
 

@@ -141,7 +141,8 @@ fn step(took: Duration) -> usize {
 
 /// The longest duration of a step.
 fn upper(step: usize) -> Duration {
-    let (octave, quarter) = (step / 4 + 2, step as u64 % 4);
+    let octave = step / 4 + 2;
+    let quarter = step as u64 % 4;
     Duration::from_micros((5 + quarter) << (octave - 2))
 }
 
@@ -196,7 +197,8 @@ mod tests {
 
     #[test]
     fn the_window_is_half_a_minute() {
-        let (mut meter, start) = (Meter::default(), Instant::now());
+        let mut meter = Meter::default();
+        let start = Instant::now();
         assert_eq!(meter.quality(start), None);
         for second in 0..60u32 {
             for request in 0..10 {
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn percentiles_separate_slow_requests() {
-        let (mut meter, now) = (Meter::default(), Instant::now());
+        let mut meter = Meter::default();
+        let now = Instant::now();
         for _ in 0..95 {
             meter.record(MS, false, now);
         }

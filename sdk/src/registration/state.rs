@@ -152,7 +152,8 @@ impl RegistrationState {
     pub(super) fn set_check(&self, position: usize, status: CheckStatus, output: String) {
         self.update(|health| {
             if let Some(check) = health.checks.get_mut(position) {
-                (check.1, check.2) = (status, Some(output));
+                check.1 = status;
+                check.2 = Some(output);
             }
         });
     }

@@ -111,7 +111,8 @@ impl Api {
     ) -> Result<ApiResponse, Error> {
         if options.index.is_none() {
             let target = self.target(path, options);
-            let (method, body) = (&Method::GET, &Bytes::new());
+            let method = &Method::GET;
+            let body = &Bytes::new();
             return self
                 .transport
                 .send(

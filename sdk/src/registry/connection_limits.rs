@@ -93,7 +93,8 @@ mod tests {
 
     #[tokio::test]
     async fn queries_beyond_the_limit_wait_for_a_shorter_time() {
-        let (limits, wait) = (ConnectionLimits::default(), Duration::from_secs(60));
+        let limits = ConnectionLimits::default();
+        let wait = Duration::from_secs(60);
         let mut turns = Vec::new();
         for _ in 0..CONNECTIONS_MAX {
             turns.push(limits.turn().await);

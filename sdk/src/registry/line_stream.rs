@@ -72,7 +72,8 @@ impl LineStream {
                 }
                 None => return Ok(None),
                 Some(Err(source)) => {
-                    let (doing, server) = (self.doing.clone(), self.server.to_string());
+                    let doing = self.doing.clone();
+                    let server = self.server.to_string();
                     return Err(Error::Unreachable {
                         doing,
                         server,

@@ -25,8 +25,10 @@ impl Transport {
         if let Some(known) = *known {
             return known;
         }
-        let (method, body) = (&Method::OPTIONS, &Bytes::new());
-        let (idempotency, kind) = (Idempotency::Safe, RequestKind::Other);
+        let method = &Method::OPTIONS;
+        let body = &Bytes::new();
+        let idempotency = Idempotency::Safe;
+        let kind = RequestKind::Other;
         let request = ApiRequest {
             method,
             target: OWN_ROUTE,

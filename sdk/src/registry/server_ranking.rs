@@ -102,7 +102,8 @@ impl ServerRanking {
                 };
                 (tried != Some(position), away, seconds)
             };
-            let (a, b) = (key(*a), key(*b));
+            let a = key(*a);
+            let b = key(*b);
             a.0.cmp(&b.0).then(a.1.cmp(&b.1)).then(a.2.total_cmp(&b.2))
         });
         order
@@ -166,7 +167,8 @@ impl ServerRanking {
         let Some(known) = self.servers.get_mut(position) else {
             return;
         };
-        (known.failures, known.away_until) = (0, None);
+        known.failures = 0;
+        known.away_until = None;
         self.prefer(now);
     }
 
@@ -179,7 +181,8 @@ impl ServerRanking {
             .saturating_mul(1 << known.failures.min(10))
             .min(AWAY_MAX);
         known.failures = known.failures.saturating_add(1);
-        (known.away_until, known.measured) = (Some(now + away), Some(now));
+        known.away_until = Some(now + away);
+        known.measured = Some(now);
         self.prefer(now);
     }
 
@@ -190,7 +193,9 @@ impl ServerRanking {
             return;
         };
         // Its latency is forgotten, so that being fast does not make it the preferred server again.
-        (known.seconds, known.away_until, known.measured) = (None, Some(now + AWAY_MAX), Some(now));
+        known.seconds = None;
+        known.away_until = Some(now + AWAY_MAX);
+        known.measured = Some(now);
         self.prefer(now);
     }
 
@@ -247,7 +252,8 @@ mod tests {
 
     #[test]
     fn the_clearly_faster_server_is_preferred() {
-        let (mut ranking, now) = (ServerRanking::new(3), Instant::now());
+        let mut ranking = ServerRanking::new(3);
+        let now = Instant::now();
         assert_eq!(ranking.order(now, false), [0, 1, 2], "the configured order");
         ranking.responded(0, 5 * MS, now);
         ranking.responded(1, 4 * MS, now);
@@ -262,7 +268,8 @@ mod tests {
 
     #[test]
     fn failed_server_comes_last_for_a_growing_time() {
-        let (mut ranking, now) = (ServerRanking::new(2), Instant::now());
+        let mut ranking = ServerRanking::new(2);
+        let now = Instant::now();
         ranking.failed(0, now);
         assert_eq!(ranking.order(now, false), [1, 0]);
         ranking.recovered(1, now);
@@ -286,7 +293,8 @@ mod tests {
 
     #[test]
     fn servers_with_an_old_latency_are_tried() {
-        let (mut ranking, now) = (ServerRanking::new(2), Instant::now());
+        let mut ranking = ServerRanking::new(2);
+        let now = Instant::now();
         ranking.responded(0, MS, now);
         assert_eq!(ranking.order(now, true), [1, 0], "its latency is unknown");
         ranking.responded(1, 9 * MS, now);
@@ -303,7 +311,8 @@ mod tests {
 
     #[test]
     fn hedges_wait_for_the_percentile_and_stay_within_the_budget() {
-        let (mut ranking, now) = (ServerRanking::new(2), Instant::now());
+        let mut ranking = ServerRanking::new(2);
+        let now = Instant::now();
         assert_eq!(ranking.hedge_after(), HEDGE_UNKNOWN);
         for time in 1..=60 {
             ranking.responded(0, time * MS, now);
@@ -327,7 +336,8 @@ mod tests {
             seen in proptest::collection::vec((0usize..6, 0u32..4, 0u64..5000), 0..60),
             other: bool,
         ) {
-            let (mut ranking, mut now) = (ServerRanking::new(count), Instant::now());
+            let mut ranking = ServerRanking::new(count);
+            let mut now = Instant::now();
             for (position, what, time) in seen {
                 now += Duration::from_millis(time);
                 match what {

@@ -156,7 +156,8 @@ impl Servers {
         }
         let mut state = self.state.lock();
         state.replace(list);
-        (state.resolved, state.failed) = (Some(Instant::now()), false);
+        state.resolved = Some(Instant::now());
+        state.failed = false;
         true
     }
 

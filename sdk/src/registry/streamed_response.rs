@@ -53,7 +53,8 @@ impl StreamedResponse {
     /// # Errors
     /// [`Error::Unreachable`] when the connection broke, or the body is longer than 1 MiB.
     pub async fn whole(self) -> Result<ApiResponse, Error> {
-        let (doing, server) = (self.doing, self.server);
+        let doing = self.doing;
+        let server = self.server;
         let collected = Limited::new(self.body, WHOLE_MAX).collect().await;
         let body = collected
             .map_err(|source| Error::Unreachable {

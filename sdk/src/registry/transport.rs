@@ -259,7 +259,9 @@ impl Transport {
     /// # Errors
     /// As [`Self::send`].
     pub(crate) async fn wait(&self, target: &str, timeout: Duration) -> Result<ApiResponse, Error> {
-        let (method, body, idempotency) = (&Method::GET, &Bytes::new(), Idempotency::Safe);
+        let method = &Method::GET;
+        let body = &Bytes::new();
+        let idempotency = Idempotency::Safe;
         let kind = RequestKind::BlockingQuery;
         self.send_with_own_token(ApiRequest {
             method,
@@ -284,7 +286,9 @@ impl Transport {
         let ServerProtocol::Http2 { streams } = self.protocol(&server).await else {
             return None;
         };
-        let (method, body, idempotency) = (&Method::GET, &Bytes::new(), Idempotency::Safe);
+        let method = &Method::GET;
+        let body = &Bytes::new();
+        let idempotency = Idempotency::Safe;
         let request = ApiRequest {
             method,
             target,
@@ -410,7 +414,8 @@ impl Transport {
             .await;
         let order = self.servers.order(request.kind == RequestKind::Read);
         let mut rest = &order[..];
-        let (mut last, mut leaderless) = (None, None);
+        let mut last = None;
+        let mut leaderless = None;
         while let Some((first, others)) = rest.split_first() {
             // With a response in hand, a server that hangs must not hold up the read.
             let timeout = if leaderless.is_some() {
@@ -600,7 +605,8 @@ impl Transport {
         body: &Bytes,
         timeout: Duration,
     ) -> Result<StreamedResponse, Error> {
-        let (idempotency, kind) = (Idempotency::Unsafe, RequestKind::Other);
+        let idempotency = Idempotency::Unsafe;
+        let kind = RequestKind::Other;
         self.open_any(ApiRequest {
             method,
             target,
@@ -620,7 +626,8 @@ impl Transport {
         streamed: impl net::RequestBody,
         timeout: Duration,
     ) -> Result<ApiResponse, Error> {
-        let (idempotency, kind) = (Idempotency::Unsafe, RequestKind::Other);
+        let idempotency = Idempotency::Unsafe;
+        let kind = RequestKind::Other;
         let request = ApiRequest {
             method: &Method::PUT,
             target,
@@ -632,7 +639,8 @@ impl Transport {
         };
         self.log_in().await?;
         self.servers.refresh(false).await;
-        let (pool, mut last) = (Pool::new(self.pool.settings().clone()), Error::Closed);
+        let pool = Pool::new(self.pool.settings().clone());
+        let mut last = Error::Closed;
         for server in self.servers.order(false) {
             match pool
                 .lease_fresh(
@@ -668,8 +676,11 @@ impl Transport {
         &self,
         timeout: Duration,
     ) -> Result<Option<(u64, StreamedResponse)>, Error> {
-        let (method, target, body) = (&Method::GET, "/v1/agent/presence", &Bytes::new());
-        let (idempotency, kind) = (Idempotency::Safe, RequestKind::ChangeStream);
+        let method = &Method::GET;
+        let target = "/v1/agent/presence";
+        let body = &Bytes::new();
+        let idempotency = Idempotency::Safe;
+        let kind = RequestKind::ChangeStream;
         let request = ApiRequest {
             method,
             target,

@@ -158,7 +158,8 @@ impl RequestBuilder {
     /// [`Error::InvalidRequest`] when a part of the request is invalid, [`Error::Call`] when no
     /// response arrived.
     pub async fn send(self) -> Result<Response, Error> {
-        let (mut request, mut http) = (self.request?, &self.target.http);
+        let mut request = self.request?;
+        let mut http = &self.target.http;
         if let Some(timeout) = self.timeout {
             request.extensions_mut().insert(Deadline::after(timeout));
         }
@@ -166,7 +167,8 @@ impl RequestBuilder {
             request.extensions_mut().insert(hash);
             http = self.target.hashed()?;
         }
-        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
         Ok(Response {
             inner: http.send(request).await?,
             method,

@@ -94,10 +94,8 @@ impl Balance {
         attempts_max: usize,
         budget: Arc<RetryBudget>,
     ) -> Self {
-        let (settings, proxies) = (
-            HttpSettings::without_timeout(attempts_max),
-            Some(Arc::new(Proxies::from_env(None))),
-        );
+        let settings = HttpSettings::without_timeout(attempts_max);
+        let proxies = Some(Arc::new(Proxies::from_env(None)));
         Self {
             directory: directory.into(),
             settings,
@@ -114,7 +112,9 @@ impl Balance {
     /// [`crate::Error::Config`] for settings of connections, which are reqwest's: TLS, HTTP/2 and
     /// their number.
     pub fn settings(self, settings: HttpSettings) -> std::result::Result<Self, crate::Error> {
-        let (pool, breaker, default) = (&settings.pool, settings.breaker, HttpSettings::default());
+        let pool = &settings.pool;
+        let breaker = settings.breaker;
+        let default = HttpSettings::default();
         let of_connections = [
             (
                 "pool.dialer",

@@ -76,10 +76,8 @@ impl Resolve for Resolver {
 
 /// Returns addresses of the target that the registry's rules lead to.
 async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
-    let (destination, settings) = (
-        Destination::new(balancer, Arc::default()),
-        HttpSettings::without_timeout(1),
-    );
+    let destination = Destination::new(balancer, Arc::default());
+    let settings = HttpSettings::without_timeout(1);
     let limits = TimeLimits::new(&settings, None);
     let rules = destination.begin(&limits).await;
     let plan = CallPlan::new(

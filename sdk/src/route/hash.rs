@@ -97,7 +97,8 @@ impl Hashes {
     /// `random` is any random number, from which a new cookie is made.
     #[must_use]
     pub fn hash(&self, call: &CallView<'_>, random: u64) -> (Option<u64>, Option<NewCookie>) {
-        let (mut sum, mut new): (Option<u64>, _) = (None, None);
+        let mut sum: Option<u64> = None;
+        let mut new = None;
         for (source, terminal) in &self.0 {
             let mut hash = source.of(call);
             if let (None, HashSource::Cookie(name, Some(config))) = (hash, source)
@@ -200,7 +201,8 @@ mod tests {
             json!([{"Field": "header", "FieldValue": "a", "Terminal": terminal},
             {"Field": "header", "FieldValue": "b"}])
         };
-        let (one, two) = (xx64(b"1"), xx64(b"2"));
+        let one = xx64(b"1");
+        let two = xx64(b"2");
         assert_eq!(
             hash(list(false), request()).0,
             Some(one.rotate_left(1) ^ two)

@@ -34,7 +34,8 @@ pub(super) fn policy(entry: &RouteDestination, named: bool) -> Option<RetryPolic
     for condition in &entry.retry_on {
         match condition.as_str() {
             "5xx" => {
-                (policy.on_connect, policy.on_broken) = (true, true);
+                policy.on_connect = true;
+                policy.on_broken = true;
                 policy.on_statuses.extend(500..=599);
             }
             "gateway-error" => policy.on_statuses.extend([502, 503, 504]),

@@ -99,7 +99,8 @@ mod tests {
 
         #[test]
         fn a_hash_keeps_its_choice_and_few_change_with_the_weights(hashes in proptest::collection::vec(any::<u64>(), 400)) {
-            let (before, after) = (Split::new(&[90, 10]).unwrap(), Split::new(&[80, 20]).unwrap());
+            let before = Split::new(&[90, 10]).unwrap();
+            let after = Split::new(&[80, 20]).unwrap();
             let moved = hashes.iter().filter(|hash| before.by_hash(**hash) != after.by_hash(**hash)).count();
             prop_assert!(moved < 90, "a tenth is expected: {} of 400", moved);
             prop_assert!(hashes.iter().all(|hash| before.by_hash(*hash) == 0 || after.by_hash(*hash) == 1));

@@ -383,9 +383,7 @@ fn ring_hash_follows_envoy() {
         .insert(crate::route::SourceAddress("10.0.0.1".parse().unwrap()));
     let chosen = rules.choose(&CallView::of(&request), None, 0);
     assert_eq!(rules.ring_size(chosen.target), (4096, 8 << 20));
-    let (user, address) = (
-        crate::balance::hash::xx64(b"7"),
-        crate::balance::hash::xx64(b"10.0.0.1"),
-    );
+    let user = crate::balance::hash::xx64(b"7");
+    let address = crate::balance::hash::xx64(b"10.0.0.1");
     assert_eq!(chosen.hash, Some(user.rotate_left(1) ^ address));
 }

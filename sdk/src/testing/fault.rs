@@ -133,7 +133,8 @@ mod tests {
 
     #[test]
     fn a_fault_affects_matching_requests_only() {
-        let (mut faults, state) = (Faults::default(), State::default());
+        let mut faults = Faults::default();
+        let state = State::default();
         faults.add("one", "/v1/kv", Fault::Close, Some(1), &state);
         faults.add("", "/", Fault::Slow(Duration::from_secs(1)), None, &state);
         faults.add("two", "", Fault::Slow(Duration::from_secs(2)), None, &state);

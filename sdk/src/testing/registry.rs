@@ -60,7 +60,8 @@ impl Registry {
 
     async fn accept(shared: Arc<Shared>, mut listener: MemoryListener, end: CancellationToken) {
         while let Some((server, stream)) = listener.accept().await {
-            let (shared, end) = (shared.clone(), end.clone());
+            let shared = shared.clone();
+            let end = end.clone();
             tokio::spawn(async move {
                 end.run_until_cancelled(serve::connection(shared, server, stream))
                     .await
@@ -77,7 +78,8 @@ impl Registry {
     pub async fn listen(&self) -> std::io::Result<SocketAddr> {
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
-        let (shared, end) = (self.shared.clone(), self.end.clone());
+        let shared = self.shared.clone();
+        let end = self.end.clone();
         self.spawn(async move {
             loop {
                 let Ok((stream, _)) = listener.accept().await else {
@@ -85,7 +87,9 @@ impl Registry {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                     continue;
                 };
-                let (shared, end, server) = (shared.clone(), end.clone(), address.to_string());
+                let shared = shared.clone();
+                let end = end.clone();
+                let server = address.to_string();
                 tokio::spawn(async move {
                     end.run_until_cancelled(serve::connection(shared, server, stream))
                         .await

@@ -69,7 +69,9 @@ where
     let (http2, closed) = shared.connected();
     let hung_up = closed.clone();
     let service = service_fn(move |request| {
-        let (shared, server, hung_up) = (shared.clone(), server.clone(), hung_up.is_cancelled());
+        let shared = shared.clone();
+        let server = server.clone();
+        let hung_up = hung_up.is_cancelled();
         async move {
             // A request that arrives while the connection is being closed is not served.
             if hung_up {

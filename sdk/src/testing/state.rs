@@ -179,7 +179,8 @@ impl State {
             .map_or(Index(index), |row| row.instance.created);
         instance.modified = Index(index);
         for check in &mut checks {
-            (check.created, check.modified) = (instance.created, Index(index));
+            check.created = instance.created;
+            check.modified = Index(index);
         }
         let service = instance.service.folded().to_string();
         self.rows.insert(
@@ -245,7 +246,8 @@ impl State {
     pub fn set_status(&mut self, id: &str, status: CheckStatus, output: &str) -> bool {
         self.alter(id, |row| {
             if let Some(check) = row.checks.first_mut() {
-                (check.status, check.output) = (status, output.into());
+                check.status = status;
+                check.output = output.into();
             }
         })
     }
@@ -276,7 +278,8 @@ impl State {
             .find(|known| known.id.as_str() == check);
         let news = known.is_some_and(|known| {
             let news = known.status != status;
-            (known.status, known.output) = (status, update.output.as_str().into());
+            known.status = status;
+            known.output = update.output.as_str().into();
             news
         });
         self.beats.push(update);
@@ -316,7 +319,8 @@ impl State {
             if let Some(row) = self.rows.get_mut(key) {
                 row.beat_by = None;
                 if let Some(check) = row.checks.iter_mut().find(|check| is_ttl(check)) {
-                    (check.status, check.output) = (CheckStatus::Critical, TTL_EXPIRED.into());
+                    check.status = CheckStatus::Critical;
+                    check.output = TTL_EXPIRED.into();
                 }
             }
             self.touch_row(key);
@@ -393,7 +397,8 @@ impl State {
     /// Restores an earlier copy, including its index. All TTLs start again. The recorded heartbeats
     /// stay.
     pub(super) fn set_back(&mut self, copy: Self, now: Instant) {
-        let (named, beats) = (self.named.max(copy.named), std::mem::take(&mut self.beats));
+        let named = self.named.max(copy.named);
+        let beats = std::mem::take(&mut self.beats);
         *self = Self {
             named,
             beats,
@@ -411,8 +416,8 @@ impl State {
         self.last_removal = self.last_removal.min(1);
         self.kv_index = self.kv_index.min(1);
         self.tombstones.clear();
-        (self.sessions_index, self.config_index) =
-            (self.sessions_index.min(1), self.config_index.min(1));
+        self.sessions_index = self.sessions_index.min(1);
+        self.config_index = self.config_index.min(1);
         for row in self.rows.values_mut() {
             row.instance.modified = Index(1);
             row.checks

@@ -178,7 +178,8 @@ impl State {
         }
         let index = self.next_index();
         self.sessions_index = index;
-        (row.created, row.modified) = (Index(index), Index(index));
+        row.created = Index(index);
+        row.modified = Index(index);
         let expires = row.ttl().map(|ttl| now + ttl);
         self.sessions
             .insert(id.clone(), SessionState { row, expires });
@@ -221,7 +222,8 @@ impl State {
                 self.kv.remove(&key);
                 self.tombstones.insert(key, index);
             } else if let Some(entry) = self.kv.get_mut(&key) {
-                (entry.session, entry.modified) = ("".into(), Index(index));
+                entry.session = "".into();
+                entry.modified = Index(index);
             }
         }
         true

@@ -61,7 +61,8 @@ where
         .into_axum_router()
         .layer(MapRequestLayer::new(add_connect_info));
     Serve::new(listener, router, |acceptor, router, stop| {
-        let (routes, stop) = (Routes::from(router).prepare(), stop.cancelled_owned());
+        let routes = Routes::from(router).prepare();
+        let stop = stop.cancelled_owned();
         match acceptor {
             Acceptor::Plain(listener) => server
                 .serve_with_incoming_shutdown(routes, incoming(listener), stop)

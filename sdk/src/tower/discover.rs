@@ -127,7 +127,8 @@ impl<S, F: FnMut(&Endpoint) -> S + Unpin> Stream for Discovery<F> {
 
 impl<F> fmt::Debug for Discovery<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (known, pending) = (self.known.len(), self.pending.len());
+        let known = self.known.len();
+        let pending = self.pending.len();
         f.debug_struct("Discovery")
             .field("endpoints", &known)
             .field("pending", &pending)

@@ -231,7 +231,8 @@ impl BlockingQuery {
 
     /// Accepts the rows of this index after [`Step::Doubt`].
     pub fn believe(&mut self, index: Index) {
-        (self.seen, self.mode) = (index, Mode::Follow);
+        self.seen = index;
+        self.mode = Mode::Follow;
     }
 
     fn fail(&mut self, random: u32) -> Step {

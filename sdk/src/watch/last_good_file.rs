@@ -188,7 +188,8 @@ impl Store {
         let read = || {
             let mut file = std::fs::File::open(&self.path)?;
             let metadata = file.metadata()?;
-            let (owner, mode) = (metadata.uid(), metadata.mode() & 0o777);
+            let owner = metadata.uid();
+            let mode = metadata.mode() & 0o777;
             if owner != rustix::process::geteuid().as_raw() || mode & 0o077 != 0 {
                 let reason = format!(
                     "it has owner {owner} and mode {mode:o}, but must be private to this user"

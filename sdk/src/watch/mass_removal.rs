@@ -190,7 +190,8 @@ impl MassRemovalGuard {
 
     /// Records that no update is withheld.
     pub fn settle(&mut self) {
-        (self.since, self.looks) = (None, 0);
+        self.since = None;
+        self.looks = 0;
     }
 
     /// Returns since when an update has been withheld, if one is.

@@ -37,12 +37,15 @@ pub(crate) async fn join(
     connect: WatchHandle,
     tasks: Tasks,
 ) {
-    let (plain, connect) = (&plain.shared, &connect.shared);
-    let (mut plain_changes, mut connect_changes) =
-        (plain.snapshot.subscribe(), connect.snapshot.subscribe());
-    let (mut published, mut is_late) = ([0, 0], false);
+    let plain = &plain.shared;
+    let connect = &connect.shared;
+    let mut plain_changes = plain.snapshot.subscribe();
+    let mut connect_changes = connect.snapshot.subscribe();
+    let mut published = [0, 0];
+    let mut is_late = false;
     loop {
-        let (instances, declared) = (plain.newest(), connect.newest());
+        let instances = plain.newest();
+        let declared = connect.newest();
         let generations = [instances.generation(), declared.generation()];
         let is_known = match generations {
             [0, 0] => false,

@@ -19,7 +19,8 @@ pub(crate) async fn follow(
     tasks: Tasks,
 ) {
     let service = &service.shared;
-    let (mut changes, mut published) = (service.snapshot.subscribe(), 0);
+    let mut changes = service.snapshot.subscribe();
+    let mut published = 0;
     loop {
         let instances = service.newest();
         if instances.generation() != published {

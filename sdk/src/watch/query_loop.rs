@@ -81,7 +81,8 @@ impl<T> QueryLoop<T> {
         query: BlockingQuery,
         read: impl Fn(&ApiResponse) -> Result<Option<T>, Error> + Send + Sync + 'static,
     ) -> Self {
-        let (api, now) = (Arc::clone(registry.api()), Instant::now());
+        let api = Arc::clone(registry.api());
+        let now = Instant::now();
         Self {
             api,
             path,

@@ -67,11 +67,9 @@ async fn is_lost(
     timeout: Duration,
 ) -> bool {
     let accepts = |endpoint: &Endpoint| {
-        let (dialer, authority, socket) = (
-            dialer.clone(),
-            endpoint.authority().to_owned(),
-            endpoint.socket(),
-        );
+        let dialer = dialer.clone();
+        let authority = endpoint.authority().to_owned();
+        let socket = endpoint.socket();
         async move { dialer.accepts(&authority, socket, timeout).await }
     };
     let old = accepts(member.endpoint());
@@ -99,14 +97,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_endpoint_is_lost_if_only_its_old_address_accepts_connections() {
-        let (old, new) = (
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        );
-        let (old_port, new_port) = (
-            old.local_addr().unwrap().port(),
-            new.local_addr().unwrap().port(),
-        );
+        let old = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let new = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let old_port = old.local_addr().unwrap().port();
+        let new_port = new.local_addr().unwrap().port();
         let snapshot = Snapshot::empty("web").next([at(old_port)], 1);
         let missing = || {
             snapshot

@@ -38,7 +38,8 @@ pub(super) fn is_unheard(entry: &ServiceEntry) -> bool {
 /// Converts one row.
 #[must_use]
 pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
-    let (node, service) = (&entry.node, &entry.service);
+    let node = &entry.node;
+    let service = &entry.service;
     let host = if service.address.is_empty() {
         &node.address
     } else {

@@ -203,11 +203,9 @@ impl ServiceLoop {
             let pause = prepared_query::pause();
             match response {
                 Ok(mut rows) => {
-                    let (body, index, before) = (
-                        rows.body.take(),
-                        rows.meta.index,
-                        self.shared.newest().generation(),
-                    );
+                    let body = rows.body.take();
+                    let index = rows.meta.index;
+                    let before = self.shared.newest().generation();
                     self.accept(rows).await;
                     // Most results repeat the previous one, and need no write to the disk.
                     if let (Some(writer), Some(body)) = (&self.writer, body)
@@ -333,7 +331,8 @@ impl ServiceLoop {
         let dialed = self.removal_check.dial(missing, &rows.endpoints).await;
         let was_withheld = self.removal_guard.since().is_some();
         let verdict = self.removal_guard.weigh(dialed, Instant::now());
-        let (service, listed) = (self.service.as_str(), rows.endpoints.len());
+        let service = self.service.as_str();
+        let listed = rows.endpoints.len();
         match (verdict, self.removal_guard.since()) {
             (Verdict::Hold(_), Some(since)) => {
                 let error = Error::Doubted {
@@ -367,7 +366,8 @@ impl ServiceLoop {
     /// Records a failure. Only the first one in a row is a warning.
     fn failed(&mut self, error: Option<Error>, failures_before: u32, retry_after: Duration) {
         let error = error.unwrap_or_else(|| no_leader(format!("watching {}", self.service)));
-        let (text, retry_ms) = (chain(&error), retry_after.as_millis() as u64);
+        let text = chain(&error);
+        let retry_ms = retry_after.as_millis() as u64;
         if failures_before == 0 {
             warn!(
                 service = %self.service,
@@ -549,7 +549,8 @@ pub(super) async fn publish(
     new: Snapshot,
     origin: Origin,
 ) {
-    let (index, change) = (new.index(), Change::between(old, &new));
+    let index = new.index();
+    let change = Change::between(old, &new);
     // The index may advance without a change to the endpoints, which must not wake subscribers.
     if old.index() != 0 && change.is_empty() && state.origin() == origin {
         return state.notify();

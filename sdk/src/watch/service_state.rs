@@ -116,7 +116,8 @@ pub struct WatchView {
 /// picker stays.
 fn update(balancer: &Balancer, change: impl FnOnce(&Balancer)) {
     if catch_unwind(AssertUnwindSafe(|| change(balancer))).is_err() {
-        let (snapshot, policy) = (balancer.snapshot(), balancer.policy().name());
+        let snapshot = balancer.snapshot();
+        let policy = balancer.policy().name();
         warn!(
             service = &**snapshot.service(),
             policy, "building a picker panicked; keeping the previous one"
@@ -219,11 +220,9 @@ impl ServiceState {
     pub(crate) fn copy_freshness(&self, first: &Self, second: &Self) {
         let mut new = first.freshness.lock().clone();
         let second = second.freshness.lock().clone();
-        (new.origin, new.error, new.withheld) = (
-            self.origin(),
-            new.error.or(second.error),
-            new.withheld.or(second.withheld),
-        );
+        new.origin = self.origin();
+        new.error = new.error.or(second.error);
+        new.withheld = new.withheld.or(second.withheld);
         let confirmed = new.confirmed.filter(|_| new.origin == Origin::Registry);
         let old = std::mem::replace(&mut *self.freshness.lock(), new);
         if confirmed > old.confirmed {
@@ -238,7 +237,8 @@ impl ServiceState {
     /// Records that an update is withheld that removes `missing` endpoints.
     pub(crate) fn withhold(&self, since: Instant, missing: usize, error: Error) {
         let mut freshness = self.freshness.lock();
-        (freshness.withheld, freshness.error) = (Some((since, missing)), Some(Arc::new(error)));
+        freshness.withheld = Some((since, missing));
+        freshness.error = Some(Arc::new(error));
     }
 
     /// Returns every balancer of the service.

@@ -62,10 +62,8 @@ fn a_picker_that_cannot_be_built_does_not_affect_other_balancers() {
         assert_eq!(set.len(), 9, "only the first one can be built");
         First
     });
-    let (bad, good) = (
-        state.balancer(policy.into()),
-        state.balancer(Policy::Maglev.into()),
-    );
+    let bad = state.balancer(policy.into());
+    let good = state.balancer(Policy::Maglev.into());
     state.publish(state.newest().next(rows(1001..1010), 2), Origin::Registry);
     state.build_pickers();
     assert_eq!(good.snapshot().index(), 2);

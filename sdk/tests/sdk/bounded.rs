@@ -61,7 +61,8 @@ impl Server {
             self.reporter.clone(),
         );
         let service = service_fn(move |mut request: Request<hyper::body::Incoming>| {
-            let (mut layered, seen) = (layered.clone(), Arc::clone(&self.seen));
+            let mut layered = layered.clone();
+            let seen = Arc::clone(&self.seen);
             let told = request.headers().get(BOUND_HEADER).and_then(read_bound);
             request.extensions_mut().insert(Told(told));
             async move {

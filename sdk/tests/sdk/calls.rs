@@ -383,7 +383,8 @@ async fn a_request_that_may_have_been_processed_is_not_repeated() {
 
 #[tokio::test]
 async fn an_error_names_the_service_the_endpoints_and_the_cause() {
-    let (first, second) = (closed_port().await, closed_port().await);
+    let first = closed_port().await;
+    let second = closed_port().await;
     let error = calls(&[first, second])
         .send(request(Method::GET, ""))
         .await

@@ -177,7 +177,8 @@ async fn a_value_that_a_custom_decoder_rejects_keeps_the_last_good_one() {
 async fn a_streamed_request_returns_any_status_and_times_out() {
     let (registry, client) = start();
     let open = || client.request_streamed(Method::GET, "/v1/status/leader", "", SECOND);
-    let (mut response, mut body) = (open().await.unwrap(), Vec::new());
+    let mut response = open().await.unwrap();
+    let mut body = Vec::new();
     while let Some(piece) = response.piece().await.unwrap() {
         body.extend(piece);
     }

@@ -14,7 +14,8 @@ fn client(registry: &Registry) -> Client {
 #[tokio::test(start_paused = true)]
 async fn all_clients_see_the_leader() {
     let registry = Registry::start();
-    let (one, two) = (client(&registry), client(&registry));
+    let one = client(&registry);
+    let two = client(&registry);
     let mut seen = one.election("app/leader").observe().unwrap();
     assert!(!seen.current().is_known);
     assert!(

@@ -127,10 +127,8 @@ async fn disturb(
     delay: Duration,
     random: &mut fastrand::Rng,
 ) {
-    let (contender, time) = (
-        random.usize(..CONTENDERS),
-        Duration::from_millis(random.u64(0..40_000)),
-    );
+    let contender = random.usize(..CONTENDERS);
+    let time = Duration::from_millis(random.u64(0..40_000));
     let server = format!("s{contender}");
     let path = ["/", "/v1/session", "/v1/kv", "PUT /", "GET /"][random.usize(..5)];
     let fault = match random.u8(0..8) {
@@ -219,7 +217,8 @@ async fn run(seed: u64) -> (usize, usize, usize) {
 #[ignore = "slow: cargo verify"]
 fn tokens_increase_and_only_one_contender_holds_the_lock() {
     let seeds = (callboard_tests::seed::seed()..).take(4);
-    let (mut holds, mut losses) = (0, 0);
+    let mut holds = 0;
+    let mut losses = 0;
     for seed in seeds {
         println!("seed: {seed}");
         // The jitter of pauses uses the random numbers of the thread.
@@ -230,7 +229,8 @@ fn tokens_increase_and_only_one_contender_holds_the_lock() {
             .build()
             .unwrap();
         let seen = runtime.block_on(run(seed));
-        (holds, losses) = (holds + seen.0, losses + seen.1);
+        holds = holds + seen.0;
+        losses = losses + seen.1;
     }
     println!("figure: {holds} holds, {losses} of them lost under faults");
     assert!(

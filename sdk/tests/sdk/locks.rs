@@ -18,7 +18,8 @@ fn client(registry: &Registry) -> Client {
 #[tokio::test(start_paused = true)]
 async fn one_client_holds_the_lock_and_a_release_wakes_the_next() {
     let registry = Registry::start();
-    let (one, two) = (client(&registry), client(&registry));
+    let one = client(&registry);
+    let two = client(&registry);
     let first = one.lock(KEY).value("one").acquire().await.unwrap();
     assert!(first.is_held() && first.remaining() > Duration::from_secs(14));
     assert!(two.lock(KEY).try_acquire().await.unwrap().is_none());
@@ -35,7 +36,8 @@ async fn one_client_holds_the_lock_and_a_release_wakes_the_next() {
         !waiting.is_finished() && first.is_held(),
         "the session is renewed"
     );
-    let (before, token) = (Instant::now(), first.token());
+    let before = Instant::now();
+    let token = first.token();
     assert!(first.release().await.unwrap());
     let second = waiting.await.unwrap();
     assert!(
@@ -198,7 +200,8 @@ async fn a_holder_learns_immediately_that_the_registry_ended_its_lock() {
 #[tokio::test(start_paused = true)]
 async fn a_waiting_client_gets_the_lock_after_the_registry_lost_its_data() {
     let registry = Registry::start();
-    let (one, two) = (client(&registry), client(&registry));
+    let one = client(&registry);
+    let two = client(&registry);
     let held = one.lock(KEY).acquire().await.unwrap();
     let waiting = tokio::spawn(async move { two.lock(KEY).acquire().await.unwrap() });
     tokio::time::sleep(Duration::from_secs(5)).await;

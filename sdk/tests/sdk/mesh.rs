@@ -113,10 +113,8 @@ async fn an_expired_certificate_is_refused_with_the_reason_until_it_is_renewed()
         .server(registry.to_string())
         .build()
         .unwrap();
-    let (web, old) = (
-        client.mesh("web").await.unwrap(),
-        client.mesh("old").await.unwrap(),
-    );
+    let web = client.mesh("web").await.unwrap();
+    let old = client.mesh("old").await.unwrap();
     let from_old = old.calls_to("web").unwrap();
     let server = call(&from_old, &web, "web").await.1.unwrap_err();
     assert!(
@@ -196,10 +194,8 @@ async fn a_start_from_the_cache_needs_a_valid_certificate_in_a_private_file() {
     let client = builder(registry(answers.subscribe()).await)
         .build()
         .unwrap();
-    let (web, _old) = (
-        client.mesh("web").await.unwrap(),
-        client.mesh("old").await.unwrap(),
-    );
+    let web = client.mesh("web").await.unwrap();
+    let _old = client.mesh("old").await.unwrap();
     client.shutdown().await;
     assert_eq!(
         cache.metadata().unwrap().permissions().mode() & 0o777,

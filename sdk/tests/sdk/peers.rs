@@ -95,7 +95,8 @@ async fn the_number_of_a_dropped_client_is_used_again() {
     let registry = Registry::start();
     add(&registry, 4);
     let settings = || BalancerSettings::new(Policy::RoundRobin).subset(2);
-    let (first, second) = (registry.client().unwrap(), registry.client().unwrap());
+    let first = registry.client().unwrap();
+    let second = registry.client().unwrap();
     let balancer = first.balancer("web", settings()).unwrap();
     registry
         .until(|state| keys(state, CLIENTS).len() == 1)

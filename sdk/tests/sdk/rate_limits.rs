@@ -155,10 +155,8 @@ async fn a_refusal_is_no_failure_of_the_instance() {
 #[tokio::test]
 async fn an_axum_server_is_limited_except_for_its_probes() {
     let registry = Registry::start();
-    let (client, listener) = (
-        registry.client().unwrap(),
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-    );
+    let client = registry.client().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     set(&client, json!({"RequestsPerSecond": 1})).await;
     let server = callboard::axum::serve(listener, axum::Router::new().fallback(async || ""));
     let server = server
@@ -187,10 +185,8 @@ async fn an_axum_server_is_limited_except_for_its_probes() {
 #[tokio::test]
 async fn a_tonic_server_is_limited_except_for_its_health_service() {
     let registry = Registry::start();
-    let (client, listener) = (
-        registry.client().unwrap(),
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-    );
+    let client = registry.client().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     set(&client, json!({"RequestsPerSecond": 1})).await;
     let server = callboard::tonic::serve(listener, tonic::service::Routes::default());
     let server = server

@@ -306,7 +306,8 @@ async fn a_drained_instance_is_deregistered_and_stays_so() {
 #[tokio::test(start_paused = true)]
 async fn another_process_continues_a_registration_without_a_gap() {
     let registry = Registry::start();
-    let (old, new) = (registry.client().unwrap(), registry.client().unwrap());
+    let old = registry.client().unwrap();
+    let new = registry.client().unwrap();
     let first = old.register(web()).await.unwrap();
     first.hand_over().await;
     old.shutdown().await;

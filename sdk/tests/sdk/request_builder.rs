@@ -18,7 +18,8 @@ use tokio::net::TcpListener;
 use crate::world::{Action, World, status};
 
 fn scripted(action: Action) -> (Registry, World, ServiceClient) {
-    let (registry, world) = (Registry::start(), World::new(move |_, _| action.clone()));
+    let registry = Registry::start();
+    let world = World::new(move |_, _| action.clone());
     for port in 1..=4 {
         registry.add("users", &format!("users-{port}"), port);
     }

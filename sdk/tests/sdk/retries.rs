@@ -187,7 +187,8 @@ async fn the_last_refusal_is_returned_at_once_and_without_its_mark() {
         (never, RetryBudget::default(), "one"),
     ];
     for (settings, budget, last) in cases {
-        let (world, begun) = (World::new(|_, _| refusal("overloaded")), Instant::now());
+        let world = World::new(|_, _| refusal("overloaded"));
+        let begun = Instant::now();
         let calls = Calls::with(
             balancer(&["one", "two"]),
             settings(&world),

@@ -95,7 +95,8 @@ impl World {
             let world = self.clone();
             tokio::spawn(async move {
                 let service = service_fn(move |request: Request<Incoming>| {
-                    let (world, authority) = (world.clone(), authority.clone());
+                    let world = world.clone();
+                    let authority = authority.clone();
                     async move {
                         Ok::<_, std::convert::Infallible>(
                             match authority.split_once(':').unwrap().0 {

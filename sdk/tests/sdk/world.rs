@@ -79,11 +79,14 @@ impl World {
 
     async fn serve(self, mut listener: MemoryListener, act: Script) {
         while let Some((authority, stream)) = listener.accept().await {
-            let (world, act) = (self.clone(), Arc::clone(&act));
+            let world = self.clone();
+            let act = Arc::clone(&act);
             let host = authority.split(':').next().unwrap_or_default().to_owned();
             tokio::spawn(async move {
                 let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-                    let (world, act, host) = (world.clone(), Arc::clone(&act), host.clone());
+                    let world = world.clone();
+                    let act = Arc::clone(&act);
+                    let host = host.clone();
                     async move {
                         let (head, body) = request.into_parts();
                         let body = body

@@ -77,7 +77,8 @@ impl Admin {
             let admin = Arc::clone(&self);
             tokio::spawn(async move {
                 let service = service_fn(move |request| {
-                    let (admin, request) = (Arc::clone(&admin), RequestBody::of(request, None));
+                    let admin = Arc::clone(&admin);
+                    let request = RequestBody::of(request, None);
                     async move { Ok::<_, Infallible>(admin.answer(&request, is_local).await) }
                 });
                 let mut builder = http1::Builder::new();

@@ -151,7 +151,8 @@ pub(crate) fn page(
                 valid_after,
                 valid_before,
             } = certificate;
-            let (name, issuer) = (escaped(name), escaped(issuer));
+            let name = escaped(name);
+            let issuer = escaped(issuer);
             let _ = write!(
                 page,
                 "<tr><td>{name}<td>{issuer}<td>{valid_after}<td>{valid_before}"

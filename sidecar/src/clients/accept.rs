@@ -294,11 +294,9 @@ impl Worker {
     ) {
         self.counters.accepted.fetch_add(1, Relaxed);
         self.counters.open.fetch_add(1, Relaxed);
-        let (worker, target, expects_header) = (
-            Arc::clone(self),
-            Arc::clone(&port.target),
-            port.expects_header,
-        );
+        let worker = Arc::clone(self);
+        let target = Arc::clone(&port.target);
+        let expects_header = port.expects_header;
         self.tasks.spawn(async move {
             let counted = Counted(Arc::clone(&worker), permit);
             if let Err(error) = worker.serve(socket, address, target, expects_header).await {
@@ -330,10 +328,8 @@ impl Worker {
         let (socket, raw) = Box::pin(target.open(socket, &self)).await?;
         let caller = socket.caller().cloned();
         if let Some(local) = raw {
-            let (link, caller) = (
-                Link::accepted(socket, Bytes::new()),
-                caller.map(|caller| caller.service().into()),
-            );
+            let link = Link::accepted(socket, Bytes::new());
+            let caller = caller.map(|caller| caller.service().into());
             Box::pin(tcp::serve(
                 tcp::Client {
                     link,
@@ -416,8 +412,9 @@ impl Worker {
         let service = service_fn(|request: Request<Incoming>| {
             let request = RequestBody::of(request, Some(&client.state));
             let busy = RequestGuard::new(&client.state);
-            let (client, target, request) =
-                (Arc::clone(&client), Arc::clone(&target), Box::new(request));
+            let client = Arc::clone(&client);
+            let target = Arc::clone(&target);
+            let request = Box::new(request);
             // Outside of the future, which is never polled if the client has closed already.
             let service = target.find(&request);
             let report = Report::begin(&client, service.as_ref().ok().cloned(), || {

@@ -287,7 +287,8 @@ impl ConnectionTracker {
                 || row.kind == ConnectionKind::Tunnel
                 || (busy && !row.state.blocked.load(Ordering::Relaxed))
             {
-                (row.quiet, row.head) = (0, 0);
+                row.quiet = 0;
+                row.head = 0;
                 return true;
             }
             row.quiet += 1;
@@ -350,11 +351,9 @@ mod tests {
     #[test]
     fn the_late_end_of_an_upload_does_not_end_the_next() {
         let state = tracker().add(ConnectionKind::Http1);
-        let (_busy, first, second) = (
-            RequestGuard::new(&state),
-            UploadGuard::new(&state),
-            UploadGuard::new(&state),
-        );
+        let _busy = RequestGuard::new(&state);
+        let first = UploadGuard::new(&state);
+        let second = UploadGuard::new(&state);
         drop(first);
         assert!(!state.is_waiting());
         drop(second);
@@ -410,10 +409,8 @@ mod tests {
     #[test]
     fn an_incomplete_request_head_closes_the_connection() {
         let tracker = tracker();
-        let (slow, other) = (
-            tracker.add(ConnectionKind::Http1),
-            tracker.add(ConnectionKind::Other),
-        );
+        let slow = tracker.add(ConnectionKind::Http1);
+        let other = tracker.add(ConnectionKind::Other);
         slow.received();
         other.received();
         (0..3).for_each(|_| tracker.sweep());
@@ -426,10 +423,8 @@ mod tests {
     #[test]
     fn a_shutdown_waits_for_requests_but_not_for_silent_clients() {
         let tracker = ConnectionTracker::new(Duration::from_secs(30), Duration::from_secs(600));
-        let (silent, waiting) = (
-            tracker.add(ConnectionKind::Other),
-            tracker.add(ConnectionKind::Other),
-        );
+        let silent = tracker.add(ConnectionKind::Other);
+        let waiting = tracker.add(ConnectionKind::Other);
         let _busy = RequestGuard::new(&waiting);
         (0..60).for_each(|_| tracker.sweep());
         tracker.send(ShutdownSignal::Finish);

@@ -79,10 +79,8 @@ mod tests {
     #[test]
     fn an_answer_of_an_earlier_request_is_dropped() {
         let interim = Interim::default();
-        let (first, hints) = (
-            interim.begin(),
-            HeaderMap::from_iter([(http::header::LINK, "</a.css>".parse().unwrap())]),
-        );
+        let first = interim.begin();
+        let hints = HeaderMap::from_iter([(http::header::LINK, "</a.css>".parse().unwrap())]);
         assert!(interim.add(first, StatusCode::EARLY_HINTS, &hints));
         assert_eq!(
             interim.take().unwrap(),

@@ -240,7 +240,8 @@ impl FromStr for UpstreamConfig {
 
 /// Splits at the commas that are outside the quotes of a filter.
 fn split_settings(text: &str) -> impl Iterator<Item = &str> {
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut quote = None;
+    let mut is_escaped = false;
     text.split(move |letter| {
         match (quote, letter) {
             _ if is_escaped => is_escaped = false,

@@ -52,7 +52,8 @@ pub(crate) async fn forward(
     mut request: Box<Request<RequestBody>>,
     report: &Report,
 ) -> Response<ResponseBody> {
-    let (version, form) = (request.version(), AnswerForm::of(request.headers()));
+    let version = request.version();
+    let form = AnswerForm::of(request.headers());
     let mut exchange = Exchange {
         local,
         client,
@@ -299,7 +300,8 @@ impl Exchange<'_> {
         let server = hyper::upgrade::on(&mut response);
         set_upgrade(response.headers_mut(), protocol);
         let (head, body) = response.into_parts();
-        let (local, worker) = (Arc::clone(self.local), Arc::clone(&self.client.worker));
+        let local = Arc::clone(self.local);
+        let worker = Arc::clone(&self.client.worker);
         let state = worker.connections.add(ConnectionKind::Tunnel);
         self.client.worker.tasks.spawn(async move {
             // The body holds the guard of the pick, which counts the instance as busy while the

@@ -113,7 +113,8 @@ impl ResponseBody {
     /// from the instance while the client does not take what it is sent; the connection polls
     /// the body again when it does.
     pub(crate) fn keep(&mut self, busy: RequestGuard, paced: bool) {
-        (self.0.busy, self.0.paced) = (Some(busy), paced);
+        self.0.busy = Some(busy);
+        self.0.paced = paced;
     }
 
     /// Lets a short chunked response leave in one write instead of two. Never waits for the

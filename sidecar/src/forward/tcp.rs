@@ -50,10 +50,8 @@ pub(crate) struct Client {
 
 /// Serves one raw client connection: connects, then copies until both sides have closed.
 pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker: &Worker) {
-    let (counters, record) = (
-        local.counters(),
-        Record::new(client.address, client.caller.clone(), Subject::Connection),
-    );
+    let counters = local.counters();
+    let record = Record::new(client.address, client.caller.clone(), Subject::Connection);
     let state = worker.connections.add(ConnectionKind::Tunnel);
     let flow = Flow::new(&state, counters);
     let relayed = relay(&mut client, worker, &local, &flow).await;
@@ -141,10 +139,8 @@ async fn connect(
             format!("writing the client's address: {error}"),
         )
     })?;
-    let (header, ask) = (
-        header.unwrap_or_default(),
-        local.upstream.pick_for(client.address),
-    );
+    let header = header.unwrap_or_default();
+    let ask = local.upstream.pick_for(client.address);
     // Lends the client to one attempt after the other.
     let link = Mutex::new(&mut client.link);
     let opening = |stream, deadline: Option<Deadline>| {
@@ -181,7 +177,8 @@ async fn open(
 ) -> io::Result<Option<Link>> {
     stream.write_all(header).await?;
     stream.flush().await?;
-    let (mut client, mut server) = (client.lock().await, Link::opened(stream, Bytes::new()));
+    let mut client = client.lock().await;
+    let mut server = Link::opened(stream, Bytes::new());
     if client.ahead.is_empty() {
         tokio::select! {
             biased;

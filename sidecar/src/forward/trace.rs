@@ -27,7 +27,8 @@ impl Parent {
         {
             return Some(Parent::Given(given.clone()));
         }
-        let (share, mut random) = (share?, fastrand::Rng::new());
+        let share = share?;
+        let mut random = fastrand::Rng::new();
         // The state belongs to the trace that is not continued.
         for name in [&PARENT, &STATE] {
             if find_header(headers, name).is_some() {
@@ -141,7 +142,8 @@ mod tests {
     #[test]
     fn only_a_sampled_request_gets_a_span() {
         let mut headers = HeaderMap::new();
-        let (trace, parent) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+        let trace = "0af7651916cd43dd8448eb211c80319c";
+        let parent = "b7ad6b7169203331";
         let given = |flags| Parent::Given(format!("00-{trace}-{parent}-{flags}").parse().unwrap());
         assert!(Span::begin(&mut given("00"), &mut headers).is_none());
         let span = Span::begin(&mut given("01"), &mut headers).unwrap();

@@ -75,7 +75,8 @@ async fn both_ways(
     tunnel: &Tunnel,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let (from_client, from_server) = (take(&mut client.ahead), take(&mut server.ahead));
+    let from_client = take(&mut client.ahead);
+    let from_server = take(&mut server.ahead);
     let ended = |()| tunnel.half_closed();
     if let (Transport::Plain(client), Transport::Plain(server)) =
         (&mut client.transport, &mut server.transport)
@@ -92,10 +93,8 @@ async fn both_ways(
             client.stream().socket().is_some(),
             server.stream().socket().is_some(),
         ];
-        let (client, server) = (
-            tokio::io::split(client.stream()),
-            tokio::io::split(server.stream()),
-        );
+        let client = tokio::io::split(client.stream());
+        let server = tokio::io::split(server.stream());
         tokio::try_join!(
             one_way_buffered(
                 Side::Client,
@@ -141,10 +140,8 @@ async fn one_way(
     to: &Socket,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let (reading, writing) = (
-        |error| flow.broke(side, error),
-        |error| flow.broke(side.other(), error),
-    );
+    let reading = |error| flow.broke(side, error);
+    let writing = |error| flow.broke(side.other(), error);
     if !ahead.is_empty() {
         to.write_all(&ahead).await.map_err(writing)?;
         flow.moved(side, ahead.len());
@@ -199,10 +196,8 @@ async fn one_way_buffered(
     mut to: impl AsyncWrite + Unpin,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let (reading, writing) = (
-        |error| flow.broke(side, error),
-        |error| flow.broke(side.other(), error),
-    );
+    let reading = |error| flow.broke(side, error);
+    let writing = |error| flow.broke(side.other(), error);
     let mut buffer = Vec::with_capacity(STREAM_BUFFER);
     // Many peers close TCP without ending TLS. A reset for that would discard the last bytes that
     // they have sent.

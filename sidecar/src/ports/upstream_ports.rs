@@ -124,7 +124,8 @@ impl Ports {
         timeouts: Timeouts,
         mut bind: impl FnMut(&UpstreamConfig) -> Result<Vec<BoundSocket>, Error>,
     ) -> Result<(), Error> {
-        let (mut upstreams, mut added) = (Vec::new(), Vec::new());
+        let mut upstreams = Vec::new();
+        let mut added = Vec::new();
         for config in wanted {
             let port = self.open.iter().find(|port| port.serves(config));
             let locals =

@@ -138,10 +138,8 @@ impl Inbound {
 
     fn deny(&self, caller: &Caller, refusal: Refusal, form: AnswerForm) -> Response<ResponseBody> {
         let label = &self.application.upstream.label;
-        let (caller, service) = (
-            caller.service(),
-            label.strip_prefix(PREFIX).unwrap_or(label),
-        );
+        let caller = caller.service();
+        let service = label.strip_prefix(PREFIX).unwrap_or(label);
         let failure = if refusal == Refusal::Malformed {
             Failure::BadRequest
         } else {

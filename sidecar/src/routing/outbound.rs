@@ -165,10 +165,8 @@ async fn connect(
     client.worker.tasks.spawn(async move {
         match waiting.await {
             Ok(client) => {
-                let (flow, instance) = (
-                    Flow::new(&state, local.counters()),
-                    Arc::clone(picked.member()),
-                );
+                let flow = Flow::new(&state, local.counters());
+                let instance = Arc::clone(picked.member());
                 let links = [&mut Link::upgraded(client), &mut server];
                 flow.watch(
                     &mut picked,

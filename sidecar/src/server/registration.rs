@@ -336,7 +336,8 @@ fn in_process(
         limits: Limits::default(),
     });
     InProcessCheck::graded(name, config.check_interval, move || {
-        let (definition, context) = (Arc::clone(&definition), context.clone());
+        let definition = Arc::clone(&definition);
+        let context = context.clone();
         async move {
             let report = probe(&definition, &context).await;
             (report.status, report.output)

@@ -75,7 +75,8 @@ pub struct Lifecycle {
 impl Lifecycle {
     /// A sidecar that runs with the same settings until `shutdown` resolves.
     pub fn until(shutdown: impl Future<Output = ()> + Send + 'static) -> Lifecycle {
-        let ((_, reloads), (_, replacements)) = (mpsc::channel(1), mpsc::channel(1));
+        let (_, reloads) = mpsc::channel(1);
+        let (_, replacements) = mpsc::channel(1);
         Lifecycle {
             shutdown: Box::pin(shutdown),
             reloads,
@@ -133,16 +134,20 @@ impl Server {
         let source = source
             .into()
             .unwrap_or_else(|| Source::Control(Box::new(client_builder(&config))));
-        let (mut outbound, mut outbound_address) = (Vec::new(), None);
+        let mut outbound = Vec::new();
+        let mut outbound_address = None;
         if let Some(shared) = &config.outbound {
             let (address, bound) = bind(OUTBOUND, &shared.listen, config.threads, &mut inherited)?;
-            (outbound, outbound_address) = (bound, Some(address));
+            outbound = bound;
+            outbound_address = Some(address);
         }
-        let (mut inbound, mut inbound_address) = (Vec::new(), None);
+        let mut inbound = Vec::new();
+        let mut inbound_address = None;
         if let Some(port) = &config.inbound {
             let (address, bound) =
                 bind(INBOUND, &port.listen.into(), config.threads, &mut inherited)?;
-            (inbound, inbound_address) = (bound, Some(address));
+            inbound = bound;
+            inbound_address = Some(address);
         }
         let mut upstreams = Vec::with_capacity(config.upstreams.len());
         let mut upstream_addresses = BTreeMap::new();
@@ -271,7 +276,8 @@ impl Server {
         let mut listeners = Vec::with_capacity(config.threads);
         let mut running = RunningWorkers::new();
         for index in 0..config.threads {
-            let (connections, log) = (Arc::clone(&connections), Arc::clone(&log));
+            let connections = Arc::clone(&connections);
+            let log = Arc::clone(&log);
             let worker = Arc::new(Worker::new(
                 &config.timeouts,
                 connections,
@@ -398,10 +404,8 @@ impl Server {
         // The ports close with the workers' handles.
         shared_sockets.clear();
         ports.release_sockets();
-        let (closed, drain) = (
-            inbound.as_ref().map(|it| it.closed.clone()),
-            config.timeouts.drain,
-        );
+        let closed = inbound.as_ref().map(|it| it.closed.clone());
+        let drain = config.timeouts.drain;
         let mut stop = Stop {
             phase: &phase,
             workers: &workers,
@@ -474,10 +478,11 @@ fn open(
     expects_header: bool,
     workers: &[mpsc::UnboundedSender<OpenListener>],
 ) -> CancellationToken {
-    let (targets, closed): (Vec<_>, _) =
-        (targets.map(Arc::new).collect(), CancellationToken::new());
+    let targets: Vec<_> = targets.map(Arc::new).collect();
+    let closed = CancellationToken::new();
     for (bound, (target, worker)) in bound.into_iter().zip(targets.iter().zip(workers).cycle()) {
-        let (target, closed) = (Arc::clone(target), closed.clone());
+        let target = Arc::clone(target);
+        let closed = closed.clone();
         // A worker that has ended is noticed by the server.
         let _ = worker.send(OpenListener {
             bound,
@@ -640,7 +645,8 @@ async fn close_unused(directory: Arc<Directory>, worker: Option<Arc<Worker>>, id
 
 /// Converts the settings to those of the SDK.
 fn client_builder(config: &Config) -> ClientBuilder {
-    let (control, ejection) = (&config.control, &config.ejection);
+    let control = &config.control;
+    let ejection = &config.ejection;
     let mut builder = ClientBuilder::default()
         .watch_thread(false)
         .servers(control.servers.iter())

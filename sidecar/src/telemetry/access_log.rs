@@ -81,7 +81,9 @@ impl AccessLog {
             source,
         })?;
         let (sender, lines) = sync_channel(WAITING_MAX);
-        let (shared, format, file) = (Arc::clone(&log.shared), config.format, config.file.clone());
+        let shared = Arc::clone(&log.shared);
+        let format = config.format;
+        let file = config.file.clone();
         thread::Builder::new()
             .name("access-log".to_owned())
             .spawn(move || write_lines(&lines, output, format, file, &shared))
@@ -230,7 +232,9 @@ impl Line {
 
     fn text(&self) -> String {
         let time = humantime::format_rfc3339_millis(self.time);
-        let (method, target, status) = (self.record.method(), self.target(), self.status);
+        let method = self.record.method();
+        let target = self.target();
+        let status = self.status;
         let mut text = format!(
             "{time} {method} {target:?} {status} took={:.1?} bytes={}",
             self.took, self.bytes
@@ -281,13 +285,15 @@ impl Line {
             line["caller"] = json!(caller);
         }
         if let Some((id, address)) = &self.instance {
-            (line["instance"], line["address"]) = (json!(id), json!(address));
+            line["instance"] = json!(id);
+            line["address"] = json!(address);
         }
         if let Some(trace) = self.trace_id() {
             line["trace"] = json!(trace);
         }
         if let Some((kind, why)) = &self.failure {
-            (line["error"], line["reason"]) = (json!(kind), json!(why));
+            line["error"] = json!(kind);
+            line["reason"] = json!(why);
         }
         if let Some(bytes) = self.bytes_out {
             line["bytes_out"] = json!(bytes);

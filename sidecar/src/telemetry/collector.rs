@@ -64,7 +64,8 @@ pub(super) async fn deliver(
     spans: u64,
     ending: &CancellationToken,
 ) -> Result<(), Lost> {
-    let (begun, mut failures) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut failures = 0;
     loop {
         let is_last = ending.is_cancelled();
         let (reason, asked) = match timeout(SEND_MAX, send(collector, batch.clone())).await {

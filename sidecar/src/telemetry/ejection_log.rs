@@ -36,7 +36,8 @@ pub(crate) async fn run(directory: Arc<Directory>) {
                 {
                     continue;
                 }
-                let (stats, endpoint) = (member.stats(), member.endpoint());
+                let stats = member.stats();
+                let endpoint = member.endpoint();
                 let key = (
                     upstream.label.clone(),
                     Arc::clone(&target.service),

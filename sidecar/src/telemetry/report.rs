@@ -100,7 +100,8 @@ impl Report {
             true => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             false => StatusCode::BAD_REQUEST,
         });
-        (report.outcome, report.complete) = (Some(Failure::BadRequest.outcome()), true);
+        report.outcome = Some(Failure::BadRequest.outcome());
+        report.complete = true;
         report.failure = Some((Failure::BadRequest, text.into()));
     }
 
@@ -132,7 +133,8 @@ impl Report {
     /// response itself.
     #[inline]
     pub(crate) fn respond<B>(&mut self, response: &Response<B>, own: Option<(CallOutcome, Bytes)>) {
-        let (headers, (own, text)) = (response.headers(), own.unzip());
+        let headers = response.headers();
+        let (own, text) = own.unzip();
         self.status = Some(response.status());
         let failure =
             find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
@@ -195,10 +197,8 @@ impl Report {
         self.outcome.take_if(|outcome| {
             *outcome == CallOutcome::Success && !self.complete && self.bytes == 0
         });
-        let (service, outcome) = (
-            self.service.take(),
-            self.outcome.unwrap_or(CallOutcome::Unanswered),
-        );
+        let service = self.service.take();
+        let outcome = self.outcome.unwrap_or(CallOutcome::Unanswered);
         if let Some(service) = &service {
             service.counters().ended(outcome);
             if self.status.is_none() {

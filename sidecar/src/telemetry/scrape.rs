@@ -48,7 +48,8 @@ impl Collector for Scrape {
 impl Scrape {
     /// Encodes the page.
     pub(crate) fn into_text(self) -> Result<String, fmt::Error> {
-        let (mut registry, mut text) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut text = String::new();
         registry.register_collector(Box::new(self));
         encode_registry(&mut text, &registry)?;
         // The library writes `le="1.0"`. Prometheus 2 compares labels as text, and users' queries
@@ -136,16 +137,12 @@ impl Scrape {
                     )
                 })
             })?;
-        let (name, help) = (
-            "callboard_client_request_duration_seconds",
-            "Time from a request to its response head.",
-        );
+        let name = "callboard_client_request_duration_seconds";
+        let help = "Time from a request to its response head.";
         let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for view in &self.upstreams {
-            let (counts, time) = (
-                durations(&view.counters),
-                seconds(sum(view, |set| &set.duration_us)),
-            );
+            let counts = durations(&view.counters);
+            let time = seconds(sum(view, |set| &set.duration_us));
             let buckets: Vec<_> = BOUNDS_US
                 .map(seconds)
                 .into_iter()

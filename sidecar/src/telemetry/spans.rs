@@ -93,7 +93,8 @@ async fn send_all(
 ) {
     let mut failing = false;
     while let Some(first) = receiver.recv().await {
-        let (mut spans, mut flushed) = (Vec::new(), None);
+        let mut spans = Vec::new();
+        let mut flushed = None;
         let mut next = Some(first);
         let until = tokio::time::Instant::now() + COLLECT;
         while let Some(message) = next {
@@ -149,10 +150,8 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     let text = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
     let number =
         |key: &str, value: u16| json!({"key": key, "value": {"intValue": value.to_string()}});
-    let (path, is_server) = (
-        record.target().map_or("", |target| target.path()),
-        ending.service.starts_with(INBOUND_PREFIX),
-    );
+    let path = record.target().map_or("", |target| target.path());
+    let is_server = ending.service.starts_with(INBOUND_PREFIX);
     let mut attributes = vec![
         text("http.request.method", record.method()),
         text("url.path", path),

@@ -189,7 +189,8 @@ impl Directory {
         {
             old[0].upstream.retire();
         }
-        (open.configured, open.timeouts) = (configured, timeouts);
+        open.configured = configured;
+        open.timeouts = timeouts;
     }
 
     /// Opens the local application behind the inbound port. Returns its parts, one for each worker.
@@ -234,10 +235,8 @@ impl Directory {
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
         let make = |settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget));
-        let (declarations, timeouts) = (
-            self.client(None)?.as_ref().map(Client::declarations),
-            self.open.lock().timeouts,
-        );
+        let declarations = self.client(None)?.as_ref().map(Client::declarations);
+        let timeouts = self.open.lock().timeouts;
         let upstream = Upstream::new(
             label,
             watch,
@@ -267,7 +266,8 @@ impl Directory {
         host: &Host,
         worker: usize,
     ) -> Result<Arc<WorkerUpstream>, OpenError> {
-        let (mut open, label) = (self.open.lock(), label(host));
+        let mut open = self.open.lock();
+        let label = label(host);
         if let Some(parts) = open
             .named
             .get(host)
@@ -281,7 +281,8 @@ impl Directory {
                 service: label,
             });
         }
-        let (service, datacenter) = (host.service.as_str(), host.datacenter.as_deref());
+        let service = host.service.as_str();
+        let datacenter = host.datacenter.as_deref();
         let selection = Selection {
             tag: host.tag.clone(),
             ..Selection::default()
@@ -320,7 +321,8 @@ impl Directory {
                 reason,
             })?;
         let selector = Selector::parse(&service.to_ascii_lowercase())?;
-        let (balancing, service) = (selector.narrow(settings.balancing(only)), selector.service);
+        let balancing = selector.narrow(settings.balancing(only));
+        let service = selector.service;
         let in_mesh = settings.calls.mesh;
         let tls = match (in_mesh == Some(true), self.mesh.get()) {
             (false, _) => None,

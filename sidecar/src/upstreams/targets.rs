@@ -124,7 +124,8 @@ impl Targets {
     pub(crate) fn instances(&self) -> Vec<InstanceView> {
         let instances = self.members().map(|(view, snapshot, member)| {
             let now = snapshot.ejections().clock().coarse();
-            let (stats, endpoint) = (member.stats(), member.endpoint());
+            let stats = member.stats();
+            let endpoint = member.endpoint();
             InstanceView {
                 service: view.service.to_string(),
                 id: endpoint.id().to_owned(),

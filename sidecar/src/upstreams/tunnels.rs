@@ -52,7 +52,8 @@ impl Tunnel {
 
     pub(crate) fn log(&self, reason: Cut) {
         let [instance, address] = self.instance.each_ref().map(|text| &**text);
-        let (service, reason) = (&self.local.upstream.label, reason.to_string());
+        let service = &self.local.upstream.label;
+        let reason = reason.to_string();
         tracing::warn!(service, instance, address, reason, "closed a connection");
     }
 
@@ -102,7 +103,8 @@ impl Tunnels {
 
     /// Signals the tunnels that have to close.
     pub(crate) fn sweep(&self) {
-        let (now, mut upstreams) = (Instant::now(), HashMap::new());
+        let now = Instant::now();
+        let mut upstreams = HashMap::new();
         self.0.lock().retain_mut(|row| {
             let Some(tunnel) = row.tunnel.upgrade() else {
                 return false;
@@ -115,7 +117,8 @@ impl Tunnels {
                         (upstream.timeouts, upstream.connector.known_targets())
                     });
             if row.activity != tunnel.state.activity() {
-                (row.activity, row.idle_since) = (tunnel.state.activity(), now);
+                row.activity = tunnel.state.activity();
+                row.idle_since = now;
             }
             let cut = match tunnel.idle_max(timeouts) {
                 _ if row

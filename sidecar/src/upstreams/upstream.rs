@@ -231,12 +231,14 @@ impl Upstream {
         if self.settings.start_empty {
             return None;
         }
-        let (targets, label) = (self.targets(), &self.label);
+        let targets = self.targets();
+        let label = &self.label;
         if targets.active().any(|member| is_healthy(member)) {
             return (!targets.is_known)
                 .then(|| format!("upstream {label}: waiting for the registry's rules"));
         }
-        let (known, index) = (targets.members().count(), targets.index());
+        let known = targets.members().count();
+        let index = targets.index();
         let cause = self
             .watch
             .error()
@@ -250,10 +252,8 @@ impl Upstream {
     /// The values for `/metrics`.
     pub(crate) fn view(&self) -> UpstreamView {
         let targets = self.targets();
-        let (instances, healthy) = (
-            targets.instances(),
-            targets.members().filter(|(.., it)| is_healthy(it)).count(),
-        );
+        let instances = targets.instances();
+        let healthy = targets.members().filter(|(.., it)| is_healthy(it)).count();
         // The SDK may count the calls of one service together.
         let mut calls: Vec<_> = self
             .services
@@ -460,7 +460,8 @@ impl WorkerUpstream {
         let declarations = self.upstream.declarations.as_ref();
         let mut seen = declarations.map_or(0, Declarations::version) << 32;
         self.upstream.services[self.worker][0].visit_active(|balancer| {
-            let (snapshot, only) = (balancer.snapshot(), balancer.settings().only.as_ref());
+            let snapshot = balancer.snapshot();
+            let only = balancer.settings().only.as_ref();
             let selection = only.map_or(0, |only| hash::key(only.name().as_bytes()));
             let target =
                 hash::key(snapshot.service().as_bytes()) ^ selection ^ snapshot.generation();

@@ -69,7 +69,8 @@ async fn echo(request: Request<hyper::body::Incoming>) -> Option<crate::common::
 
 #[tokio::test]
 async fn no_post_is_lost_while_one_of_three_applications_is_dead() {
-    let (application, (_held, dead)) = (Instance::http1(echo).await, closed_port());
+    let application = Instance::http1(echo).await;
+    let (_held, dead) = closed_port();
     let sides = [
         inbound(dead, "").await,
         inbound(application.address, "").await,
@@ -138,7 +139,8 @@ async fn a_streamed_body_goes_on_at_another_instance() {
 
 #[tokio::test]
 async fn a_grpc_call_goes_to_another_instance() {
-    let (application, (_held, dead)) = (Instance::http2(echo).await, closed_port());
+    let application = Instance::http2(echo).await;
+    let (_held, dead) = closed_port();
     let grpc = "protocol = \"grpc\"";
     let sides = [
         inbound(dead, grpc).await,
@@ -201,10 +203,8 @@ async fn a_full_instance_is_passed_over_and_the_last_refusal_returned() {
     let mut holder = Raw::connect(port(&full)).await;
     holder.write(POST).await;
     crate::common::until(async || busy.requests() == 1).await;
-    let (both, alone) = (
-        caller(&[port(&full), idle.address], |_| {}).await,
-        caller(&[port(&full)], |_| {}).await,
-    );
+    let both = caller(&[port(&full), idle.address], |_| {}).await;
+    let alone = caller(&[port(&full)], |_| {}).await;
     for _ in 0..4 {
         assert_eq!(ask(both.port("web"), POST).await.1, "pay");
     }
@@ -342,10 +342,8 @@ async fn nothing_is_delivered_to_an_application_that_was_told_to_end() {
 
 #[tokio::test]
 async fn a_tcp_client_that_has_sent_nothing_gets_another_instance() {
-    let (listener, (_held, dead)) = (
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        closed_port(),
-    );
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (_held, dead) = closed_port();
     let side = inbound(dead, "protocol = \"tcp\"").await;
     let caller = caller(&[port(&side), listener.local_addr().unwrap()], |web| {
         web.protocol = Protocol::Tcp

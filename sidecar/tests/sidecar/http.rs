@@ -329,7 +329,8 @@ async fn a_request_with_a_body_is_retried_only_when_that_is_safe() {
             None
         })
     };
-    let (first, second) = (breaking().await, breaking().await);
+    let first = breaking().await;
+    let second = breaking().await;
     let sidecar = Sidecar::of(
         "web",
         vec![first.endpoint("web-0"), second.endpoint("web-1")],

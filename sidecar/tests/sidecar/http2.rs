@@ -141,7 +141,8 @@ async fn a_request_after_the_last_processed_one_is_repeated() {
         }
     });
     let mut web = upstream("web");
-    (web.protocol, web.policy) = (Protocol::Http2, callboard_sidecar::Policy::RoundRobin);
+    web.protocol = Protocol::Http2;
+    web.policy = callboard_sidecar::Policy::RoundRobin;
     let catalog = Catalog::fixed([(
         "web",
         [

@@ -14,9 +14,11 @@ use tokio::sync::{Notify, oneshot};
 /// keeps what is written.
 async fn control(values: Vec<(String, Value)>) -> (Instance, Arc<Mutex<Vec<Value>>>) {
     let written = Arc::new(Mutex::new(Vec::new()));
-    let (values, seen) = (Arc::new(values), Arc::clone(&written));
+    let values = Arc::new(values);
+    let seen = Arc::clone(&written);
     let instance = Instance::http1(move |request| {
-        let (values, written) = (Arc::clone(&values), Arc::clone(&written));
+        let values = Arc::clone(&values);
+        let written = Arc::clone(&written);
         async move {
             let uri = request.uri().to_string();
             if uri.contains("index=7") {
@@ -68,10 +70,13 @@ async fn with_server(config: &str, test: impl AsyncFnOnce(&callboard_sidecar::Ad
 #[tokio::test]
 async fn callers_reach_the_application_through_the_inbound_port() {
     let (control, registered) = control(Vec::new()).await;
-    let (arrived, go_on) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (seen, wait) = (Arc::clone(&arrived), Arc::clone(&go_on));
+    let arrived = Arc::new(Notify::new());
+    let go_on = Arc::new(Notify::new());
+    let seen = Arc::clone(&arrived);
+    let wait = Arc::clone(&go_on);
     let application = Instance::http1(move |request| {
-        let (seen, wait) = (Arc::clone(&seen), Arc::clone(&wait));
+        let seen = Arc::clone(&seen);
+        let wait = Arc::clone(&wait);
         async move {
             if request.uri().path() == "/wait" {
                 seen.notify_one();
@@ -125,7 +130,8 @@ async fn callers_reach_the_application_through_the_inbound_port() {
 
 #[tokio::test]
 async fn the_application_learns_the_real_address_and_no_forged_certificate() {
-    let ((control, _), application) = (control(Vec::new()).await, Instance::named("web").await);
+    let (control, _) = control(Vec::new()).await;
+    let application = Instance::named("web").await;
     let config = format!(
         "control = ['http://{}']\nservice = {{ name = 'web', port = {}, node = 'n' }}\ninbound = \
          {{ listen = '127.0.0.1:0', accept_proxy_protocol = true }}",
@@ -165,7 +171,8 @@ async fn the_application_learns_the_real_address_and_no_forged_certificate() {
 
 #[tokio::test]
 async fn calls_follow_the_rules_of_the_registry() {
-    let (old, new) = (Instance::named("old").await, Instance::named("new").await);
+    let old = Instance::named("old").await;
+    let new = Instance::named("new").await;
     let listed = |service: &str, instance: &Instance| {
         let row = json!([{"Node": {"Node": "n", "Address": "127.0.0.1"}, "Checks": [], "Service": {
             "ID": service, "Service": service, "Address": "127.0.0.1", "Port": instance.address.port()}}]);

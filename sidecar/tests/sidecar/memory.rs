@@ -77,7 +77,8 @@ async fn exchange(program: &Program, is_http2: bool, length: usize) -> u64 {
     let mut answer = send(program.port("web"), is_http2, body(length))
         .await
         .into_body();
-    let (mut received, mut most) = (0, memory(program));
+    let mut received = 0;
+    let mut most = memory(program);
     while let Some(frame) = answer.frame().await {
         let before = received / LARGE.div_ceil(100);
         received += frame.unwrap().into_data().unwrap().len();

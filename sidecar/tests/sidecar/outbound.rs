@@ -32,11 +32,9 @@ async fn shared_port(catalog: Catalog) -> Sidecar {
 
 #[tokio::test]
 async fn the_shared_port_routes_by_name() {
-    let (web, ads, old) = (
-        Instance::named("web").await,
-        Instance::named("ads").await,
-        Instance::named("old").await,
-    );
+    let web = Instance::named("web").await;
+    let ads = Instance::named("ads").await;
+    let old = Instance::named("old").await;
     let web_endpoint = web.endpoint("web-2").tagged(vec!["v2".to_owned()]);
     let catalog = Catalog::fixed([
         (
@@ -336,11 +334,14 @@ async fn ready_follows_the_catalog() {
 
 #[tokio::test]
 async fn a_drain_finishes_requests_in_flight() {
-    let (begun, release) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let begun = Arc::new(Notify::new());
+    let release = Arc::new(Notify::new());
     let slow = {
-        let (begun, release) = (Arc::clone(&begun), Arc::clone(&release));
+        let begun = Arc::clone(&begun);
+        let release = Arc::clone(&release);
         Instance::http1(move |_| {
-            let (begun, release) = (Arc::clone(&begun), Arc::clone(&release));
+            let begun = Arc::clone(&begun);
+            let release = Arc::clone(&release);
             async move {
                 begun.notify_one();
                 release.notified().await;
@@ -381,7 +382,8 @@ async fn a_drain_under_load_loses_no_request() {
     let leaving = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> = (0..8)
         .map(|_| {
-            let (sender, leaving) = (sender.clone(), Arc::clone(&leaving));
+            let sender = sender.clone();
+            let leaving = Arc::clone(&leaving);
             // Each client keeps its connection until it is asked to close it, then reconnects until
             // it is refused.
             tokio::spawn(async move {

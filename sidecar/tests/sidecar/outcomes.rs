@@ -29,7 +29,8 @@ impl Observed {
         protocol: Protocol,
         change: impl FnOnce(&mut callboard_sidecar::Config),
     ) -> Self {
-        let (log, mut config) = (NamedTempFile::new().unwrap(), config(vec![upstream("web")]));
+        let log = NamedTempFile::new().unwrap();
+        let mut config = config(vec![upstream("web")]);
         config.upstreams[0].protocol = protocol;
         let file = Some(log.path().to_owned());
         config.access_log = LogConfig {

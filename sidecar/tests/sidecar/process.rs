@@ -58,7 +58,8 @@ async fn new_settings_open_and_close_ports() {
     let control = control(instance.address).await;
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("sidecar.toml");
-    let (a, b) = (unused_address(), unused_address());
+    let a = unused_address();
+    let b = unused_address();
     write(&path, &[("a", a)]);
     let program = start(&control, &["--config", path.to_str().unwrap()]).await;
     until_open(a, true).await;

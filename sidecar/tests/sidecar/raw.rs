@@ -17,7 +17,8 @@ async fn echo(mut socket: impl AsyncReadExt + AsyncWriteExt + Unpin, end: &[u8])
             "the client stopped sending"
         );
     }
-    let (text, length) = (String::from_utf8_lossy(&seen).into_owned(), seen.len());
+    let text = String::from_utf8_lossy(&seen).into_owned();
+    let length = seen.len();
     let answer = match text.starts_with("GET ") {
         true => format!(
             "HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{text}"
@@ -58,7 +59,8 @@ async fn tcp_is_found_where_the_client_speaks_first() {
 async fn an_instance_learns_the_address_of_the_client() {
     for version in [ProxyProtocol::V1, ProxyProtocol::V2] {
         let mut upstream = upstream("a");
-        (upstream.protocol, upstream.calls.send_proxy_protocol) = (Protocol::Tcp, Some(version));
+        upstream.protocol = Protocol::Tcp;
+        upstream.calls.send_proxy_protocol = Some(version);
         let catalog = Catalog::fixed([("a", [echo_on_port(b"hello").await])]);
         let sidecar = Sidecar::start(config(vec![upstream]), Source::Fixed(catalog)).await;
         let mut client = Raw::connect(sidecar.port("a")).await;

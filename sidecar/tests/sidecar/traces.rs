@@ -49,7 +49,8 @@ impl Traced {
             }
         })
         .await;
-        let (instance, mut config) = (Instance::named("one").await, config(vec![upstream("web")]));
+        let instance = Instance::named("one").await;
+        let mut config = config(vec![upstream("web")]);
         config.trace_sample = Some(100);
         config.access_log.otlp = Some(format!("http://{}", collector.address).parse().unwrap());
         let catalog = Catalog::fixed([("web", [instance.endpoint("web-1")])]);
@@ -102,7 +103,8 @@ async fn refused_spans_are_counted_and_not_sent_again() {
 
 #[tokio::test]
 async fn a_missing_or_invalid_parent_starts_a_trace_with_a_root_span() {
-    let (trace, parent) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+    let trace = "0af7651916cd43dd8448eb211c80319c";
+    let parent = "b7ad6b7169203331";
     let valid = format!("traceparent: 00-{trace}-{parent}-01\r\n");
     let invalid = [
         String::new(),
@@ -112,7 +114,8 @@ async fn a_missing_or_invalid_parent_starts_a_trace_with_a_root_span() {
         valid.replace(" 00-", " ff-"),
         valid.repeat(2),
     ];
-    let (traced, mut requests) = (Traced::start(200, "{}").await, Vec::new());
+    let traced = Traced::start(200, "{}").await;
+    let mut requests = Vec::new();
     for header in &invalid {
         requests.push(traced.call(&format!("{header}tracestate: a=1\r\n")).await);
     }

@@ -47,7 +47,8 @@ fn cluster(dir: &std::path::Path, runtime: &Runtime) -> ([Member; 3], Member, Fr
     let agent = Member::start("agent", dir, &["-dns-port", "0", "-grpc-port", "0"]);
     agent.join(&servers[0]);
     let asked = wait::until("the agent to ask a follower", LONG, || {
-        let (leader, log) = (leader_of(&agent), agent.process.stderr());
+        let leader = leader_of(&agent);
+        let log = agent.process.stderr();
         let line = log
             .lines()
             .rfind(|line| line.contains("asking a server for this client agent"))?;
@@ -70,12 +71,11 @@ fn register(server: &Member, service: &str, id: &str, address: &str, port: u16) 
 #[test]
 #[allow(clippy::print_stdout, reason = "the test reports a figure")]
 fn clients_leave_a_server_that_is_cut_off_and_keep_their_state_without_any_leader() {
-    let (dir, runtime) = (
-        tempfile::tempdir().expect("a directory"),
-        Runtime::new().expect("a runtime"),
-    );
+    let dir = tempfile::tempdir().expect("a directory");
+    let runtime = Runtime::new().expect("a runtime");
     let (mut servers, agent, front) = cluster(dir.path(), &runtime);
-    let (old, new) = (Backend::start("old"), Backend::start("new"));
+    let old = Backend::start("old");
+    let new = Backend::start("new");
     register(&servers[0], "web", "a", "10.0.0.1", 80);
     register(&servers[0], "api", "old", "127.0.0.1", old.address.port());
     servers[0].put("/v1/kv/key", b"1");
@@ -90,7 +90,8 @@ fn clients_leave_a_server_that_is_cut_off_and_keep_their_state_without_any_leade
             .build()
             .expect("the settings are valid")
     };
-    let (streaming, blocking) = (client(), client());
+    let streaming = client();
+    let blocking = client();
     let mut watch = streaming.watch("web").expect("a valid name");
     runtime
         .block_on(watch.ready(1, LONG))
@@ -118,7 +119,8 @@ fn clients_leave_a_server_that_is_cut_off_and_keep_their_state_without_any_leade
         xds.response()
             .is_some_and(|endpoints| endpoints.contains("10.0.0.1"))
     );
-    let (http, index) = (agent.http, agent.http.get("/v1/kv/key").index());
+    let http = agent.http;
+    let index = agent.http.get("/v1/kv/key").index();
     let blocked = std::thread::spawn(move || {
         http.get(&format!("/v1/kv/key?raw&stale&index={index}&wait=60s"))
             .text()

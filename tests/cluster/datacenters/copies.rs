@@ -220,10 +220,8 @@ fn a_copy_outlives_its_origin_and_a_restart_and_then_catches_up() {
     );
     one.member.process.signal(Signal::CONT);
     wait::until_true("a copy that equals its origin", START_LIMIT, || {
-        let (copy, origin) = (
-            one.member.http.get(&format!("{WEB}?dc=dc2&stale")),
-            two.member.http.get(WEB),
-        );
+        let copy = one.member.http.get(&format!("{WEB}?dc=dc2&stale"));
+        let origin = two.member.http.get(WEB);
         (
             copy.json(),
             copy.index(),
@@ -244,10 +242,8 @@ fn a_thousand_watchers_cost_one_stream() {
         },
     )
     .unwrap();
-    let (folder, settings) = (
-        tempfile::tempdir().unwrap(),
-        json!({"limits": {"http_max_conns_per_client": 2 * WATCHERS}}),
-    );
+    let folder = tempfile::tempdir().unwrap();
+    let settings = json!({"limits": {"http_max_conns_per_client": 2 * WATCHERS}});
     let [one, two] = ["dc1", "dc2"].map(|name| WanServer::alone(name, folder.path(), &settings));
     one.link(&two);
     register(&two, 2);

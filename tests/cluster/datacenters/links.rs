@@ -101,7 +101,8 @@ fn a_datacenter_that_hangs_fails_alone_and_can_be_removed() {
     one.link(&three);
     three.until_reached("dc2");
     two.hang();
-    let (http, begun) = (one.member.http, Instant::now());
+    let http = one.member.http;
+    let begun = Instant::now();
     assert_eq!(http.put("/v1/kv/a?dc=dc2", "x").status, 500);
     assert!(begun.elapsed() < Duration::from_secs(15));
     assert_eq!(http.put("/v1/kv/a?dc=dc3", "x").status, 200);

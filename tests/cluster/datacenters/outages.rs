@@ -155,10 +155,8 @@ impl World {
 
     fn until_equal(&self) {
         wait::until_true("a copy that equals its origin", 2 * LONG, || {
-            let (copy, origin) = (
-                self.http(1).get(&format!("{COPY}&stale")),
-                self.http(0).get(COPY),
-            );
+            let copy = self.http(1).get(&format!("{COPY}&stale"));
+            let origin = self.http(0).get(COPY);
             copy.header("x-consul-knownleader") == Some("true")
                 && (copy.index(), copy.body) == (origin.index(), origin.body)
         });
@@ -227,7 +225,8 @@ fn a_secondary_goes_on_while_its_link_is_cut_or_hangs() {
         let begun = Instant::now();
         let first = world.read_copy();
         assert_eq!(world.http(1).put("/v1/kv/a?dc=dc1", "x").status, 500);
-        let (failed, later) = (begun.elapsed(), world.read_copy());
+        let failed = begun.elapsed();
+        let later = world.read_copy();
         world.use_the_other_datacenters(&format!("s{number}"));
         world.servers[1].member.restart();
         member::wait_for_leader(&world.servers[1].member);

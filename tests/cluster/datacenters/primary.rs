@@ -211,7 +211,8 @@ fn tokens_and_certificates_are_replicated_and_outlive_the_primary() {
     let two = guarded("dc2", folder.path(), "deny", MANAGEMENT, &[&one.wan]);
     let stranger = guarded("dc3", folder.path(), "deny", "", &[&one.wan]);
     one.until_reached("dc2");
-    let (primary, http) = (one.member.http, two.member.http);
+    let primary = one.member.http;
+    let http = two.member.http;
     http.put_json(
         "/v1/acl/policy",
         &json!({"Name": "keys", "Rules": r#"key_prefix "" { policy = "read" }"#}),
@@ -226,7 +227,9 @@ fn tokens_and_certificates_are_replicated_and_outlive_the_primary() {
             &json!({"Roles": [{"Name": "reader"}], "Local": is_local}),
         )
     };
-    let (global, local, revoked) = (reader(false), reader(true), reader(false));
+    let global = reader(false);
+    let local = reader(true);
+    let revoked = reader(false);
     assert_eq!(
         http.delete(&format!(
             "/v1/acl/token/{}",
@@ -289,7 +292,8 @@ fn a_copy_shows_a_token_what_its_origin_would() {
     let one = guarded("dc1", folder.path(), "allow", MANAGEMENT, &[]);
     let mut two = guarded("dc2", folder.path(), "deny", MANAGEMENT, &[&one.wan]);
     one.until_reached("dc2");
-    let (here, origin) = (one.member.http, two.member.http);
+    let here = one.member.http;
+    let origin = two.member.http;
     for node in ["a", "b"] {
         origin.put_json(
             "/v1/catalog/register",

@@ -79,7 +79,8 @@ fn calls_prefer_live_links_and_go_on_from_the_cache() {
         );
         backend
     });
-    let (http, cache) = (servers[0].member.http, folder.path().join("cache"));
+    let http = servers[0].member.http;
+    let cache = folder.path().join("cache");
     let meta = json!({"callboard-failover-dc1": "dc9,dc3,dc2", "callboard-policy-dc3": "maglev"});
     http.put_json("/v1/config", &resolver(&meta));
     let redirect = json!({"Service": "web", "Datacenter": "dc2"});

@@ -18,7 +18,8 @@ fn a_kill_within_a_burst_loses_no_acknowledged_service() {
     let mut node = Node::durable(folder.path());
     let acknowledged = Mutex::new(Vec::new());
     for round in 0..3 {
-        let (http, until) = (node.http, 150 * (round + 1));
+        let http = node.http;
+        let until = 150 * (round + 1);
         thread::scope(|scope| {
             for writer in 0..4 {
                 let acknowledged = &acknowledged;

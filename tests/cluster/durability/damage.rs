@@ -21,16 +21,12 @@ fn number(variable: &str) -> Option<u64> {
 
 #[test]
 fn three_servers_lose_no_write_to_kills_and_damage() {
-    let (rounds, seed) = (
-        number("CALLBOARD_DAMAGE").unwrap_or(4),
-        callboard_tests::seed::seed(),
-    );
+    let rounds = number("CALLBOARD_DAMAGE").unwrap_or(4);
+    let seed = callboard_tests::seed::seed();
     let mut dice = fastrand::Rng::with_seed(seed);
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (flags, settings) = (
-        ["-server", "-bootstrap-expect", "3"],
-        r#"{"autopilot": {"cleanup_dead_servers": false}}"#,
-    );
+    let flags = ["-server", "-bootstrap-expect", "3"];
+    let settings = r#"{"autopilot": {"cleanup_dead_servers": false}}"#;
     // Addresses of their own, so that no other test takes their ports while they are down.
     let mut servers = [1, 2, 3].map(|n| {
         let program = Command::new(binaries::control());
@@ -130,7 +126,8 @@ fn write_and_kill(
     round: u64,
     writes: usize,
 ) -> Vec<String> {
-    let (counts, ended) = (<[AtomicUsize; 3]>::default(), AtomicBool::new(false));
+    let counts = <[AtomicUsize; 3]>::default();
+    let ended = AtomicBool::new(false);
     let write = |at: usize, http: Http| -> Vec<String> {
         let keys = (0..)
             .map(|n| format!("{round}/{at}/{n}"))
@@ -182,7 +179,8 @@ fn newest_segment(folder: &Path) -> (PathBuf, usize) {
 #[test]
 fn a_single_server_refuses_a_damaged_log_until_it_is_truncated() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (mut server, folder) = (bootstrapped("s", dir.path()), dir.path().join("s"));
+    let mut server = bootstrapped("s", dir.path());
+    let folder = dir.path().join("s");
     let truncate = || {
         let mut process = Process::start(
             Command::new(binaries::control())

@@ -18,7 +18,8 @@ use twox_hash::XxHash3_64;
 fn recovery_ends_in_one_history_although_the_old_leader_has_writes_of_its_own() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut servers = cluster(dir.path(), 61, 5);
-    let (peers, leader) = (peers(&servers[..2]), address(&servers[0]));
+    let peers = peers(&servers[..2]);
+    let leader = address(&servers[0]);
     servers[1..]
         .iter()
         .for_each(|server| server.process.signal(Signal::STOP));
@@ -194,10 +195,8 @@ fn cluster(dir: &Path, network: u8, count: usize) -> Vec<Member> {
         "0",
     ];
     let start = |n| {
-        let (program, settings) = (
-            Command::new(binaries::control()),
-            r#"{"autopilot": {"cleanup_dead_servers": false}}"#,
-        );
+        let program = Command::new(binaries::control());
+        let settings = r#"{"autopilot": {"cleanup_dead_servers": false}}"#;
         Member::at(
             &format!("127.0.{network}.{n}"),
             program,

@@ -53,7 +53,9 @@ fn fifty_kills_lose_no_acknowledged_write() {
             .expect("the number is small")
     ];
     let mut indexes = BTreeMap::new();
-    let (mut acknowledged, mut unknown, mut slowest) = (0, 0, Duration::ZERO);
+    let mut acknowledged = 0;
+    let mut unknown = 0;
+    let mut slowest = Duration::ZERO;
     for round in 0..ROUNDS {
         for path in FOLLOWED {
             indexes.insert(path, node.http.get(path).index());

@@ -156,15 +156,19 @@ fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
     let mut operations = 0;
     for round in 0..rounds.unwrap_or(faults.len() as u64) {
         let fault = faults[usize::try_from(round).expect("the number is small") % faults.len()];
-        let (keys, locks) = (Histories::new(), Histories::new());
+        let keys = Histories::new();
+        let locks = Histories::new();
         let sessions: Mutex<BTreeMap<String, u64>> = Mutex::default();
         let addresses: Mutex<Vec<SocketAddr>> =
             Mutex::new(stage.servers.iter().map(|one| one.http.address).collect());
         let ended = AtomicBool::new(false);
         thread::scope(|scope| {
             for client in 0..clients {
-                let (keys, locks, sessions, addresses, ended) =
-                    (&keys, &locks, &sessions, &addresses, &ended);
+                let keys = &keys;
+                let locks = &locks;
+                let sessions = &sessions;
+                let addresses = &addresses;
+                let ended = &ended;
                 scope.spawn(move || {
                     let mut dice = fastrand::Rng::with_seed(seed ^ (round << 8) ^ client);
                     while !ended.load(Ordering::Acquire) {

@@ -124,7 +124,8 @@ fn under_kills<Op: Send>(
     let address = node.http.address;
     thread::scope(|scope| {
         for number in 0..CLIENTS {
-            let (client, ended) = (&client, &ended);
+            let client = &client;
+            let ended = &ended;
             scope.spawn(move || {
                 let mut dice = fastrand::Rng::with_seed(seed ^ number);
                 while !ended.load(Ordering::Acquire) {
@@ -163,7 +164,8 @@ fn keys_are_linearizable_under_kills() {
         .events
         .into_inner()
         .expect("no thread panics while holding the lock");
-    let (mut all, mut open) = (0, 0);
+    let mut all = 0;
+    let mut open = 0;
     for (key, history) in &events {
         all += history.len();
         open += history
@@ -200,10 +202,8 @@ pub(crate) fn key_step(
     let index = shown(&reply).map_or(0, |(_, index)| index);
     let value = histories.value();
     // The value is written as flags, which reads return unchanged.
-    let (put, cas) = (
-        format!("{path}?flags={value}"),
-        format!("{path}?flags={value}&cas={index}"),
-    );
+    let put = format!("{path}?flags={value}");
+    let cas = format!("{path}?flags={value}&cas={index}");
     match dice.u8(..10) {
         0..2 => histories.note(
             number,
@@ -251,7 +251,8 @@ fn locks_are_linearizable_under_kills() {
         .events
         .into_inner()
         .expect("no thread panics while holding the lock");
-    let (mut all, mut open) = (0, 0);
+    let mut all = 0;
+    let mut open = 0;
     for (key, history) in &events {
         all += history.len();
         open += history

@@ -224,10 +224,12 @@ fn the_checker_agrees_with_a_search_through_every_order() {
             .chunks_exact(2)
             .enumerate()
             .map(|(number, pair)| {
-                let (sent, answered) = (pair[0].min(pair[1]), pair[0].max(pair[1]));
+                let sent = pair[0].min(pair[1]);
+                let answered = pair[0].max(pair[1]);
                 let answered = (dice.u8(..6) > 0).then_some(answered);
                 let given = answered.is_some();
-                let (value, index) = (dice.u64(1..4), dice.u64(0..4));
+                let value = dice.u64(1..4);
+                let index = dice.u64(0..4);
                 let op = match dice.u8(..6) {
                     0 => Op::Read(given.then_some(None)),
                     1 | 2 => Op::Read(given.then_some(Some((value, index.max(1))))),

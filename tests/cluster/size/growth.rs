@@ -38,7 +38,8 @@ fn an_intention_does_not_cost_the_others() {
 #[test]
 fn a_streamed_prefix_equals_a_read_after_any_changes() {
     let node = Node::dev();
-    let (http, mut random) = (node.http, fastrand::Rng::with_seed(seed()));
+    let http = node.http;
+    let mut random = fastrand::Rng::with_seed(seed());
     let mut stream = ChangeStream::open(http, "/v1/kv/a/?recurse", None, |row| {
         row["Key"].as_str().into_iter().collect()
     });

@@ -45,10 +45,8 @@ fn snapshot(verb: &str, at: &Member, file: &Path) -> u64 {
     command
         .env("CONSUL_HTTP_ADDR", at.http.address.to_string())
         .env("CONSUL_HTTP_TOKEN", MANAGEMENT);
-    let (mut process, mut peak) = (
-        Process::start(command.args(["snapshot", verb]).arg(file)),
-        0,
-    );
+    let mut process = Process::start(command.args(["snapshot", verb]).arg(file));
+    let mut peak = 0;
     until_true("the command ends", Duration::from_secs(900), || {
         peak = resident(process.pid()).map_or(peak, |resident| resident.peak);
         !process.is_alive()
@@ -73,7 +71,9 @@ fn added_memory(size: u64) -> u64 {
     agent.join(&server);
     wait_for_leader(&agent);
     fill(&server, size);
-    let (at_rest, agent_at_rest, mut added) = (memory(&server).0, memory(&agent).0, 0);
+    let at_rest = memory(&server).0;
+    let agent_at_rest = memory(&agent).0;
+    let mut added = 0;
     let mut record = |what: &str, peak: u64, at_rest: u64| {
         println!(
             "{what}: {} MiB, at rest {} MiB ({:.2} times)",
@@ -125,7 +125,8 @@ fn long_a_gibibyte_is_saved_and_restored_with_a_quarter_more_memory() {
 /// server.
 fn begin_restore(at: &Member, server: &Member, archive: &[u8]) -> Connection {
     let mut connection = Connection::open(at.http.address).expect("the node listens");
-    let (host, length) = (at.http.address, archive.len());
+    let host = at.http.address;
+    let length = archive.len();
     let head = format!(
         "PUT /v1/snapshot HTTP/1.1\r\nHost: {host}\r\nX-Consul-Token: \
          {MANAGEMENT}\r\nContent-Length: {length}\r\n\r\n"

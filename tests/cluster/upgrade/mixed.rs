@@ -90,10 +90,8 @@ pub(super) fn a_released_client_agent_goes_on_beside_decisions(release: &str) {
 
 pub(super) fn servers_that_cannot_read_secrets_get_hashes(release: &str) {
     let released = binaries::released(release);
-    let (program, dir) = (
-        binaries::control(),
-        tempfile::tempdir().expect("creating a temporary directory succeeds"),
-    );
+    let program = binaries::control();
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let new = cluster([&program; 3], &dir.path().join("new"));
     let with_secrets = ask(&new[0], "GET", "/v1/snapshot", b"").ok().body;
     let mixed = cluster([&program, &released, &released], &dir.path().join("mixed"));
@@ -115,7 +113,8 @@ pub(super) fn servers_that_cannot_read_secrets_get_hashes(release: &str) {
 }
 
 pub(super) fn rollback_and_restore_work_beside_a_released_server(release: &str) {
-    let (released, present) = (binaries::released(release), binaries::control());
+    let released = binaries::released(release);
+    let present = binaries::control();
     for (leader, follower) in [(&released, &present), (&present, &released)] {
         let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let first = start_released(leader, "s1", dir.path(), &["-server", "-bootstrap"]);

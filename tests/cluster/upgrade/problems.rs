@@ -9,10 +9,8 @@ use callboard_tests::problems::find_everywhere;
 #[test]
 #[ignore = "needs the last release and Chromium: cargo verify long upgrade"]
 fn long_servers_of_two_releases_are_reported() {
-    let (dir, released) = (
-        tempfile::tempdir().unwrap(),
-        Command::new(binaries::released("ed799add")),
-    );
+    let dir = tempfile::tempdir().unwrap();
+    let released = Command::new(binaries::released("ed799add"));
     let new = bootstrapped("s1", dir.path());
     let old = Member::at("127.0.0.1", released, "s2", dir.path(), &["-server"], "{}");
     old.join(&new);

@@ -30,7 +30,8 @@ fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &
         "{}",
         servers[at].process.stderr()
     );
-    let (name, ports) = (servers[at].name.clone(), ports[at].clone());
+    let name = servers[at].name.clone();
+    let ports = ports[at].clone();
     if program == binaries::released(super::FORMAT_1) {
         downgrade(&dir.join(&name));
     }
@@ -94,7 +95,8 @@ pub(super) fn servers_are_upgraded_under_load(release: &str) {
     let written = thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|writer| {
-                let (addresses, ended) = (&addresses, &ended);
+                let addresses = &addresses;
+                let ended = &ended;
                 scope.spawn(move || write_until(writer, addresses, ended))
             })
             .collect();

@@ -32,7 +32,8 @@ fn listed(server: &Member, node: &str) -> Option<BTreeSet<String>> {
 }
 
 fn wait_for(when: &str, server: &Member, node: &str, wanted: &BTreeSet<String>) {
-    let (mut last, begun) = (None, Instant::now());
+    let mut last = None;
+    let begun = Instant::now();
     let found = wait::within(LONG, || {
         last = listed(server, node);
         (last.as_ref() == Some(wanted)).then_some(())
@@ -79,10 +80,8 @@ fn register(member: &Member) {
 
 pub(super) fn services_in_data_directories_stay(release: &str) {
     let released = binaries::released(release);
-    let (present, dir) = (
-        binaries::control(),
-        tempfile::tempdir().expect("creating a temporary directory succeeds"),
-    );
+    let present = binaries::control();
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let names = ["server", "stopped", "killed"];
     let flags = |name: &str| {
         if name == "server" {
@@ -153,10 +152,8 @@ fn sync_fully(program: &Path, dir: &Path, server: &Member, names: &[&str]) -> Me
 
 pub(super) fn services_registered_after_a_downgrade_stay(release: &str) {
     let released = binaries::released(release);
-    let (present, dir) = (
-        binaries::control(),
-        tempfile::tempdir().expect("creating a temporary directory succeeds"),
-    );
+    let present = binaries::control();
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let run = |program: &Path| {
         let member = start(program, dir.path(), "server", &["-server", "-bootstrap"]);
         wait_for_leader(&member);

@@ -66,9 +66,11 @@ async fn serve(listener: TcpListener, in_flight: InFlight, stop: CancellationTok
     let graceful = GracefulShutdown::new();
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         let Ok((stream, _)) = accepted else { continue };
-        let (slow, in_flight) = (Arc::clone(&slow), in_flight.clone());
+        let slow = Arc::clone(&slow);
+        let in_flight = in_flight.clone();
         let answer = service_fn(move |request| {
-            let (slow, moving) = (Arc::clone(&slow), in_flight.enter());
+            let slow = Arc::clone(&slow);
+            let moving = in_flight.enter();
             async move {
                 let answer = answer(&request, &slow).await;
                 drop(moving);

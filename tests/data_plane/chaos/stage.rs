@@ -250,7 +250,8 @@ impl Stage {
 }
 
 fn start_node(network: &Network, data: &Path) -> Result<Node, Error> {
-    let (mut command, client) = (network.inside(&binaries::control()), network.far.as_str());
+    let mut command = network.inside(&binaries::control());
+    let client = network.far.as_str();
     command.args([
         "agent",
         "-server",

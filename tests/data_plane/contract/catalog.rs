@@ -56,7 +56,8 @@ async fn until(client: &Client, name: &str, wanted: impl Fn(&[ServiceEntry]) -> 
 }
 
 pub(crate) async fn an_instance_is_registered_found_and_deregistered(server: &mut dyn Server) {
-    let (client, name) = (server.client(), unique("web"));
+    let client = server.client();
+    let name = unique("web");
     let me = client
         .register(service(&name).tags(["v2"]).meta("zone", "a").weight(7))
         .await
@@ -95,7 +96,8 @@ pub(crate) async fn an_instance_is_registered_found_and_deregistered(server: &mu
 }
 
 pub(crate) async fn a_status_and_a_missed_heartbeat_are_visible(server: &mut dyn Server) {
-    let (client, name) = (server.client(), unique("web"));
+    let client = server.client();
+    let name = unique("web");
     let me = client
         .register(service(&name).ttl(Duration::from_secs(3)))
         .await
@@ -140,14 +142,12 @@ pub(crate) async fn a_status_and_a_missed_heartbeat_are_visible(server: &mut dyn
 }
 
 pub(crate) async fn a_lost_registration_is_repeated(server: &mut dyn Server) {
-    let (client, name) = (
-        server
-            .builder()
-            .audit_every(Duration::from_secs(1))
-            .build()
-            .expect("the settings are valid"),
-        unique("web"),
-    );
+    let client = server
+        .builder()
+        .audit_every(Duration::from_secs(1))
+        .build()
+        .expect("the settings are valid");
+    let name = unique("web");
     let me = client
         .register(service(&name).ttl(Duration::from_secs(3)))
         .await
@@ -163,7 +163,9 @@ pub(crate) async fn a_lost_registration_is_repeated(server: &mut dyn Server) {
 }
 
 pub(crate) async fn a_watch_follows_changes(server: &mut dyn Server) {
-    let (client, other, name) = (server.client(), server.client(), unique("web"));
+    let client = server.client();
+    let other = server.client();
+    let name = unique("web");
     let mut watch = client.watch(&name).expect("the name is valid");
     let balancer = client
         .balancer(&name, Policy::RoundRobin)
@@ -216,14 +218,12 @@ pub(crate) async fn a_watch_follows_changes(server: &mut dyn Server) {
 }
 
 pub(crate) async fn a_watch_survives_a_decreasing_index(server: &mut dyn Server) {
-    let (client, name) = (
-        server
-            .builder()
-            .wait(Duration::from_secs(2))
-            .build()
-            .expect("the settings are valid"),
-        unique("web"),
-    );
+    let client = server
+        .builder()
+        .wait(Duration::from_secs(2))
+        .build()
+        .expect("the settings are valid");
+    let name = unique("web");
     for id in 0..5 {
         let one = ServiceRequest {
             id: format!("{name}-{id}"),
@@ -275,7 +275,8 @@ pub(crate) async fn a_watch_survives_a_decreasing_index(server: &mut dyn Server)
 }
 
 pub(crate) async fn invalid_requests_are_refused(server: &mut dyn Server) {
-    let (client, name) = (server.client(), unique("web"));
+    let client = server.client();
+    let name = unique("web");
     let refused = client
         .register(service(&name).address("0.0.0.0"))
         .await

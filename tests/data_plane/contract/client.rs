@@ -87,7 +87,8 @@ fn a_node_is_a_member_and_is_in_the_catalog_with_its_instances() {
 #[test]
 fn a_check_is_found_by_service_node_and_status_until_it_is_deregistered() {
     with_node(async |client, node| {
-        let (read, id) = (ReadOptions::default(), "disk full?");
+        let read = ReadOptions::default();
+        let id = "disk full?";
         let check = from_value(
             json!({"ID": id, "Name": "disk", "ServiceID": "web-1", "TTL": "1h"}),
             Unknown::Refuse,

@@ -188,10 +188,8 @@ impl ConsulAgent {
             .await
             .map(|body| body.to_bytes())
             .unwrap_or_default();
-        let (path, query) = (
-            head.uri.path().to_owned(),
-            head.uri.query().unwrap_or_default().to_owned(),
-        );
+        let path = head.uri.path().to_owned();
+        let query = head.uri.query().unwrap_or_default().to_owned();
         let response = match (head.method, path.as_str()) {
             (Method::PUT, path) => self.write(path, &body),
             (Method::GET, path) => match path.strip_prefix("/v1/health/service/") {

@@ -69,10 +69,8 @@ impl Envoy {
                 "clusters": [cluster],
             },
         });
-        let (config, admin) = (
-            folder.path().join("envoy.json"),
-            folder.path().join("admin"),
-        );
+        let config = folder.path().join("envoy.json");
+        let admin = folder.path().join("admin");
         std::fs::write(&config, settings.to_string()).expect("writing the file succeeds");
         let mut command = Command::new(program);
         command
@@ -144,7 +142,8 @@ fn client(node: &Node) -> Client {
 #[ignore = "needs Envoy: cargo verify"]
 fn a_client_calls_an_application_behind_envoy() {
     let program = tools::ENVOY.program();
-    let (node, application) = (Node::dev(), Backend::start("hello from the application"));
+    let node = Node::dev();
+    let application = Backend::start("hello from the application");
     let settings = json!({
         "@type": type_url("transport_sockets.tls", "DownstreamTlsContext"),
         "common_tls_context": tls(&node, "users", None),

@@ -33,11 +33,9 @@ impl Hosts {
         ]);
         let [registry, others @ ..] = &hosts.0;
         for (number, host) in others.iter().enumerate() {
-            let (cable, near, far) = (
-                format!("h{number}"),
-                format!("10.214.{number}.1"),
-                format!("10.214.{number}.2"),
-            );
+            let cable = format!("h{number}");
+            let near = format!("10.214.{number}.1");
+            let far = format!("10.214.{number}.2");
             let name = registry.name();
             ip(&[
                 "-n",

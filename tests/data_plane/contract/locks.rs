@@ -19,7 +19,9 @@ fn hasty() -> SessionSettings {
 }
 
 pub(crate) async fn a_lock_has_one_holder(server: &mut dyn Server) {
-    let (one, two, key) = (server.client(), server.client(), unique("lock"));
+    let one = server.client();
+    let two = server.client();
+    let key = unique("lock");
     let first = one
         .lock(&key)
         .value("one")
@@ -35,7 +37,8 @@ pub(crate) async fn a_lock_has_one_holder(server: &mut dyn Server) {
             .is_none()
     );
     let waiting = tokio::spawn({
-        let (two, key) = (two.clone(), key.clone());
+        let two = two.clone();
+        let key = key.clone();
         async move {
             two.lock(key)
                 .value("two")
@@ -84,7 +87,8 @@ pub(crate) async fn a_lock_has_one_holder(server: &mut dyn Server) {
 }
 
 pub(crate) async fn the_holder_learns_the_end_of_its_session(server: &mut dyn Server) {
-    let (client, key) = (server.client(), unique("lock"));
+    let client = server.client();
+    let key = unique("lock");
     let lock = client.lock(&key).session(hasty());
     let held = lock.acquire().await.expect("acquiring succeeds");
     client
@@ -117,7 +121,8 @@ pub(crate) async fn the_holder_learns_the_end_of_its_session(server: &mut dyn Se
 }
 
 pub(crate) async fn a_lock_delay_is_respected(server: &mut dyn Server) {
-    let (client, key) = (server.client(), unique("lock"));
+    let client = server.client();
+    let key = unique("lock");
     let delay = Duration::from_secs(2);
     let lock = client.lock(&key).session(SessionSettings {
         lock_delay: delay,
@@ -145,7 +150,8 @@ pub(crate) async fn a_lock_delay_is_respected(server: &mut dyn Server) {
 }
 
 pub(crate) async fn observers_see_an_election(server: &mut dyn Server) {
-    let (client, key) = (server.client(), unique("leader"));
+    let client = server.client();
+    let key = unique("leader");
     let election = client.election(&key).session(hasty());
     let mut seen = election.observe().expect("watching succeeds");
     in_time(
@@ -175,7 +181,8 @@ pub(crate) async fn observers_see_an_election(server: &mut dyn Server) {
 }
 
 pub(crate) async fn a_semaphore_limits_its_holders(server: &mut dyn Server) {
-    let (client, prefix) = (server.client(), unique("semaphore"));
+    let client = server.client();
+    let prefix = unique("semaphore");
     let semaphore = client.semaphore(&prefix, 2).ttl(Duration::from_secs(10));
     let first = in_time("a permit", semaphore.acquire())
         .await
@@ -206,7 +213,8 @@ pub(crate) async fn a_semaphore_limits_its_holders(server: &mut dyn Server) {
 }
 
 pub(crate) async fn a_lock_can_be_acquired_after_a_loss_of_all_data(server: &mut dyn Server) {
-    let (client, key) = (server.client(), unique("lock"));
+    let client = server.client();
+    let key = unique("lock");
     let lock = client.lock(&key).session(hasty());
     let held = lock.acquire().await.expect("acquiring succeeds");
     server.lose_data();

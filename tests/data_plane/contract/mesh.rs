@@ -32,7 +32,8 @@ pub(crate) async fn serve(
     let (refused, refusals) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mesh, refused) = (mesh.clone(), refused.clone());
+            let mesh = mesh.clone();
+            let refused = refused.clone();
             tokio::spawn(async move {
                 let stream = match mesh.accept(stream).await {
                     Ok(stream) => stream,
@@ -88,7 +89,8 @@ pub(crate) fn calls_to(mesh: &Mesh, service: &str) -> Tls {
 
 #[test]
 fn only_allowed_services_of_the_mesh_connect() {
-    let (node, foreign) = (Node::dev(), Node::dev());
+    let node = Node::dev();
+    let foreign = Node::dev();
     crate::contract::block_on(async {
         let client = Client::builder()
             .server(node.http.address.to_string())

@@ -12,7 +12,8 @@ use crate::contract::server::Server;
 use crate::contract::{in_time, unique};
 
 pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
-    let (client, prefix) = (server.client(), unique("kv"));
+    let client = server.client();
+    let prefix = unique("kv");
     let key = |name: &str| format!("{prefix}/{name}");
     let read = ReadOptions::default();
     let cas = |index: u64| KvPut {
@@ -108,7 +109,8 @@ pub(crate) async fn keys_are_written_conditionally(server: &mut dyn Server) {
 }
 
 pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) {
-    let (client, key) = (server.client(), unique("kv"));
+    let client = server.client();
+    let key = unique("kv");
     let absent = client
         .kv_get(&key, &ReadOptions::default())
         .await
@@ -122,7 +124,8 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
         ..ReadOptions::default()
     };
     let asked = tokio::spawn({
-        let (client, key) = (client.clone(), key.clone());
+        let client = client.clone();
+        let key = key.clone();
         async move {
             let mut index = absent;
             // A blocking read of an absent key may return once because of other keys.
@@ -190,7 +193,8 @@ pub(crate) async fn reads_of_keys_block_until_a_change(server: &mut dyn Server) 
 }
 
 pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
-    let (client, key) = (server.client(), unique("value"));
+    let client = server.client();
+    let key = unique("value");
     let mut value = client.watch_key::<u32>(&key).expect("watching succeeds");
     let mut all = client.watch_prefix::<u32>(&key).expect("watching succeeds");
     in_time("the initial state", value.wait_for(|now| now.is_known))
@@ -258,7 +262,8 @@ pub(crate) async fn typed_values_are_watched(server: &mut dyn Server) {
 }
 
 pub(crate) async fn events_are_delivered_once(server: &mut dyn Server) {
-    let (client, name) = (server.client(), unique("event"));
+    let client = server.client();
+    let name = unique("event");
     client
         .event_fire(&name, "before", &EventFilter::default())
         .await
@@ -298,7 +303,8 @@ pub(crate) async fn events_are_delivered_once(server: &mut dyn Server) {
 }
 
 pub(crate) async fn config_entries_are_listed_and_watched(server: &mut dyn Server) {
-    let (client, name) = (server.client(), unique("web"));
+    let client = server.client();
+    let name = unique("web");
     let mut rule = client
         .watch_config::<ConfigShown>("service-resolver", &name)
         .expect("watching succeeds");

@@ -42,10 +42,8 @@ async fn refuses_an_agent(kinds: &[Kind], protocol: &str, default: &str) {
         issued["certificate"].as_str().unwrap(),
         issued["key"].as_str().unwrap(),
     );
-    let (service, sources) = (
-        Caller::new(&node.http, "web"),
-        json!([{"Name": "*", "Action": "allow"}]),
-    );
+    let service = Caller::new(&node.http, "web");
+    let sources = json!([{"Name": "*", "Action": "allow"}]);
     node.http.put_json(
         "/v1/config",
         &json!({"Kind": "service-defaults", "Name": "users", "Protocol": protocol}),

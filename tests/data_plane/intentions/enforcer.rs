@@ -95,10 +95,8 @@ async fn accept(client: Client, listener: TcpListener) {
     let mesh = client.mesh("users").await.unwrap();
     while let Ok((stream, _)) = listener.accept().await {
         if let Ok(stream) = mesh.accept(stream).await {
-            let (stream, service) = (
-                TokioIo::new(stream),
-                TowerToHyperService::new(application()),
-            );
+            let stream = TokioIo::new(stream);
+            let service = TowerToHyperService::new(application());
             tokio::spawn(
                 hyper::server::conn::http1::Builder::new()
                     .serve_connection(stream, service)
@@ -216,7 +214,8 @@ pub(super) fn write_intentions(registry: &Http, mut entry: Value) {
         "/v1/config",
         &json!({"Kind": "service-defaults", "Name": "users", "Protocol": "http"}),
     );
-    (entry["Kind"], entry["Name"]) = (json!("service-intentions"), json!("users"));
+    entry["Kind"] = json!("service-intentions");
+    entry["Name"] = json!("users");
     registry.put_json("/v1/config", &entry);
 }
 

@@ -99,15 +99,13 @@ async fn open_calls_outlive_restarts_renewals_and_other_intentions_but_not_a_den
         .for_each(|server| server.join(&servers[0]));
     member::wait_for_voters(&servers);
     servers.iter_mut().for_each(Member::keep_ports);
-    let (registry, addresses) = (
-        servers[0].http,
-        servers.each_ref().map(|server| server.http.address),
-    );
-    let (web, other) = (
-        Caller::new(&registry, "web"),
-        Caller::new(&registry, "other"),
-    );
-    let (mut enforcers, mut calls, mut other_calls) = (Vec::new(), Vec::new(), Vec::new());
+    let registry = servers[0].http;
+    let addresses = servers.each_ref().map(|server| server.http.address);
+    let web = Caller::new(&registry, "web");
+    let other = Caller::new(&registry, "other");
+    let mut enforcers = Vec::new();
+    let mut calls = Vec::new();
+    let mut other_calls = Vec::new();
     for kind in [Kind::Axum, Kind::Tonic, Kind::Accept, Kind::Sidecar] {
         let enforcer = Enforcer::start(kind, &addresses, folder.path()).await;
         calls.extend(open(&web, &enforcer).await);
@@ -144,7 +142,8 @@ async fn open_calls_outlive_restarts_renewals_and_other_intentions_but_not_a_den
         &registry,
         json!({"Sources": [{"Name": "*", "Action": "deny"}]}),
     );
-    let (denied, count) = (Instant::now(), calls.len());
+    let denied = Instant::now();
+    let count = calls.len();
     until_ended(calls).await;
     println!(
         "figure: a denial ended {count} open calls after {:.1?}",
@@ -154,9 +153,12 @@ async fn open_calls_outlive_restarts_renewals_and_other_intentions_but_not_a_den
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_denied_path_ends_no_other_stream_of_its_connection() {
-    let (node, folder) = (Node::dev(), tempfile::tempdir().unwrap());
+    let node = Node::dev();
+    let folder = tempfile::tempdir().unwrap();
     let web = Caller::new(&node.http, "web");
-    let (mut connections, mut denied, mut allowed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut connections = Vec::new();
+    let mut denied = Vec::new();
+    let mut allowed = Vec::new();
     for kind in [Kind::Axum, Kind::Tonic, Kind::Sidecar] {
         let enforcer = Enforcer::start(kind, &[node.http.address], folder.path()).await;
         denied.extend(open(&web, &enforcer).await);

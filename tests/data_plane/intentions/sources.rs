@@ -14,11 +14,10 @@ const KINDS: [Kind; 3] = [Kind::Axum, Kind::Accept, Kind::Sidecar];
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_intentions_decide_while_the_registry_is_away_also_after_a_restart() {
     for kind in KINDS {
-        let (node, folder) = (Node::dev(), tempfile::tempdir().unwrap());
-        let (web, other) = (
-            Caller::new(&node.http, "web"),
-            Caller::new(&node.http, "other"),
-        );
+        let node = Node::dev();
+        let folder = tempfile::tempdir().unwrap();
+        let web = Caller::new(&node.http, "web");
+        let other = Caller::new(&node.http, "other");
         write_intentions(
             &node.http,
             json!({"Sources": [{"Name": "other", "Action": "deny"}]}),
@@ -43,11 +42,9 @@ async fn the_last_intentions_decide_while_the_registry_is_away_also_after_a_rest
 
 /// Starts the enforcers, which have to serve `web` until `deny` has run.
 async fn follow(registry: Http, deny: impl FnOnce()) {
-    let (folder, web, other) = (
-        tempfile::tempdir().unwrap(),
-        Caller::new(&registry, "web"),
-        Caller::new(&registry, "other"),
-    );
+    let folder = tempfile::tempdir().unwrap();
+    let web = Caller::new(&registry, "web");
+    let other = Caller::new(&registry, "other");
     let mut enforcers = Vec::new();
     for kind in KINDS {
         let enforcer = Enforcer::start(kind, &[registry.address], folder.path()).await;
@@ -98,7 +95,8 @@ async fn connections_are_denied_where_only_requests_or_tokens_could_allow_them()
         json!({"Sources": [{"Name": "web", "Permissions": permissions}]}),
         json!({"Sources": [{"Name": "web", "Action": "allow"}], "JWT": {"Providers": [{"Name": "login"}]}}),
     ] {
-        let (node, folder) = (Node::dev(), tempfile::tempdir().unwrap());
+        let node = Node::dev();
+        let folder = tempfile::tempdir().unwrap();
         write_intentions(&node.http, entry);
         let enforcer = Enforcer::start(Kind::Accept, &[node.http.address], folder.path()).await;
         let web = Caller::new(&node.http, "web");

@@ -40,8 +40,8 @@ fn sections() -> Vec<Section> {
                 });
             }
             "intention" => {
-                let (section, name) =
-                    (sections.last_mut().unwrap(), format!("line-{}", number + 1));
+                let section = sections.last_mut().unwrap();
+                let name = format!("line-{}", number + 1);
                 let mut source = if value().is_array() {
                     json!({"Permissions": value()})
                 } else {
@@ -90,8 +90,8 @@ async fn run_case(
     http2: bool,
 ) -> Result<(), Failure> {
     let (sent, expected) = case.split_once(" => ").unwrap();
-    let ((method, target, headers), (verdict, new_target, new_headers)) =
-        (side(sent), side(expected));
+    let (method, target, headers) = side(sent);
+    let (verdict, new_target, new_headers) = side(expected);
     let verdict = if verdict == "default" {
         default
     } else {
@@ -125,10 +125,8 @@ async fn run_case(
             response => response?,
         },
     };
-    let (status, body) = (
-        response.status().as_u16(),
-        response.collect().await?.to_bytes(),
-    );
+    let status = response.status().as_u16();
+    let body = response.collect().await?.to_bytes();
     let is_right = match (verdict, status) {
         ("deny", 403) | ("malformed", 400) => true,
         ("allow", 200) => {

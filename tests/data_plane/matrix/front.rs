@@ -263,10 +263,8 @@ async fn sdk(
     if let Some(cache) = options.cache {
         builder = builder.cache_dir(cache);
     }
-    let (client, service) = (
-        builder.discover_timeout(LIMIT / 2).build()?,
-        options.name(front),
-    );
+    let client = builder.discover_timeout(LIMIT / 2).build()?;
+    let service = options.name(front);
     let mut balancing = BalancerSettings::new(if options.hashing {
         Policy::RING_HASH
     } else {
@@ -282,16 +280,15 @@ async fn sdk(
         settings = settings.tls(client.mesh("caller").await?.calls_to(&service)?);
         settings.pool.connect_timeout = LIMIT;
     }
-    let (dialer, timeout) = (settings.pool.dialer.clone(), settings.pool.connect_timeout);
+    let dialer = settings.pool.dialer.clone();
+    let timeout = settings.pool.connect_timeout;
     let connect = ConnectSettings {
         dialer,
         timeout,
         ..ConnectSettings::default()
     };
-    let (balancer, budget) = (
-        client.balancer(&service, balancing.clone())?,
-        Arc::default(),
-    );
+    let balancer = client.balancer(&service, balancing.clone())?;
+    let budget = Arc::default();
     let directory = Directory::from(&client).settings(balancing.clone());
     let send = match front {
         Front::Http => sending(

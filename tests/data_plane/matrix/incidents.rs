@@ -16,13 +16,11 @@ fn row_with_grpc(
     case: impl AsyncFn(Cell<'_>, Options<'static>) -> Result<(), BoxError> + Sync,
 ) {
     row(feature, async |cell| case(cell, Options::default()).await);
-    let (node, options) = (
-        http_node(),
-        Options {
-            grpc: true,
-            ..Options::default()
-        },
-    );
+    let node = http_node();
+    let options = Options {
+        grpc: true,
+        ..Options::default()
+    };
     let cell = Cell {
         front: Front::SidecarHttp,
         node: &node.http,
@@ -35,7 +33,8 @@ fn row_with_grpc(
 
 /// Waits until twelve calls in a row succeed at an instance.
 async fn until_all_reach(caller: &Caller, name: &str) {
-    let (mut in_row, mut key) = (0, 0);
+    let mut in_row = 0;
+    let mut key = 0;
     until(name, async || {
         key += 1;
         in_row = if caller
@@ -171,7 +170,8 @@ fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
             "resolver",
             json!({"Subsets": subsets, "Meta": {"callboard-strict-subsets": "true"}}),
         );
-        let (caller, mut key) = (cell.caller(options).await?, 0..);
+        let caller = cell.caller(options).await?;
+        let mut key = 0..;
         until("a call to the strict subset fails", async || {
             caller
                 .call("POST", &format!("/{}", key.next().unwrap()))

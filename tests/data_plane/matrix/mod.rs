@@ -44,10 +44,8 @@ impl Cell<'_> {
     }
 
     fn write(&self, suffix: &str, kind: &str, mut entry: Value) {
-        (entry["Kind"], entry["Name"]) = (
-            format!("service-{kind}").into(),
-            (self.front.service() + suffix).into(),
-        );
+        entry["Kind"] = format!("service-{kind}").into();
+        entry["Name"] = (self.front.service() + suffix).into();
         self.node.put_json("/v1/config", &entry);
     }
 
@@ -110,7 +108,8 @@ fn row_at(
     assert_eq!(documented.len(), Front::ALL.len());
     std::thread::scope(|scope| {
         for (front, documented) in Front::ALL.into_iter().zip(documented) {
-            let (case, cell) = (&case, Cell { front, node });
+            let case = &case;
+            let cell = Cell { front, node };
             let run = move || {
                 let runtime = tokio::runtime::Builder::new_current_thread()
                     .enable_all()
@@ -222,10 +221,8 @@ fn open_connections() {
         "an open connection ends when its instance leaves",
         async |cell| {
             let service = cell.front.service();
-            let (old, new) = (
-                instance::healthy("old", None).await,
-                instance::healthy("new", None).await,
-            );
+            let old = instance::healthy("old", None).await;
+            let new = instance::healthy("new", None).await;
             let register = |port: u16, tag: &str| {
                 let id = format!("{service}-{port}");
                 let instance = json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": [tag]});
@@ -493,10 +490,8 @@ fn metrics() {
 fn traffic_summaries() {
     row("traffic summaries", async |cell| {
         cell.redirect().await;
-        let (caller, path) = (
-            cell.caller(Options::default()).await?,
-            format!("/v1/traffic?service={}-new", cell.front.service()),
-        );
+        let caller = cell.caller(Options::default()).await?;
+        let path = format!("/v1/traffic?service={}-new", cell.front.service());
         until("the registry knows of the calls", async || {
             caller.call("POST", "/").await.unwrap();
             cell.node.get(&path).json()["Services"][0]["Rate"].as_f64() > Some(0.0)

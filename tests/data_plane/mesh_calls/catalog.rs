@@ -67,10 +67,12 @@ fn a_mixed_fleet_is_called_at_its_mesh_ports() {
 
 #[test]
 fn both_sidecars_start_from_the_cache() {
-    let (mut node, folder) = (Node::dev(), tempfile::tempdir().unwrap());
+    let mut node = Node::dev();
+    let folder = tempfile::tempdir().unwrap();
     let mut stage = Stage::at(node.http);
     let cache = format!("cache_dir = '{}'", folder.path().display());
-    let (application, port) = (stage.application("tcp"), free_port());
+    let application = stage.application("tcp");
+    let port = free_port();
     let server = format!(
         "{cache}\nservice = {{ name = 'db', port = {application} }}
         inbound = {{ listen = '127.0.0.1:{port}', mesh = true, protocol = 'tcp' }}"

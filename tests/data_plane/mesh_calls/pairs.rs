@@ -28,7 +28,8 @@ fn sdk_sidecar_and_envoy_call_each_other_over_tcp() {
 }
 
 fn with_envoy(protocol: &'static str) {
-    let (envoy, folder) = (tools::ENVOY.program(), tempfile::tempdir().unwrap());
+    let envoy = tools::ENVOY.program();
+    let folder = tempfile::tempdir().unwrap();
     let grpc_port = free_port();
     let stage = Stage::guarded(folder.path(), grpc_port);
     for name in SERVERS {

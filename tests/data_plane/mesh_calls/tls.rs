@@ -50,11 +50,9 @@ fn the_tls_block_of_the_mesh_entry_is_enforced() {
     let _server = stage.behind_sidecar("db", stage.application("http"), "http", "");
     let call = || stage.call_by_sdk("web", "db", "http");
     let only = |cipher| json!({"TLSMaxVersion": "TLSv1_2", "CipherSuites": [format!("TLS_ECDHE_ECDSA_WITH_{cipher}")]});
-    let (short, long, new) = (
-        only("AES_128_GCM_SHA256"),
-        only("AES_256_GCM_SHA384"),
-        json!({"TLSMinVersion": "TLSv1_3"}),
-    );
+    let short = only("AES_128_GCM_SHA256");
+    let long = only("AES_256_GCM_SHA384");
+    let new = json!({"TLSMinVersion": "TLSv1_3"});
     for (incoming, outgoing, refusal) in [
         (&new, &new, None),
         (&new, &short, Some("ProtocolVersion")),

@@ -21,7 +21,8 @@ fn a_replaced_token_is_used_at_a_client_agent() {
 }
 
 fn rotate(stage: &Stage) {
-    let (file, http) = (tempfile::NamedTempFile::new().unwrap(), stage.http);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let http = stage.http;
     let issue = || {
         let token = http
             .put_json(
@@ -32,7 +33,8 @@ fn rotate(stage: &Stage) {
         std::fs::write(&file, token["SecretID"].as_str().unwrap()).unwrap();
         format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap())
     };
-    let (old, port) = (issue(), stage.application("http"));
+    let old = issue();
+    let port = stage.application("http");
     let settings = format!(
         "token_file = {:?}\nservice = {{ name = 'web', port = {port} }}\ninbound = {{ listen = 0, \
          mesh = true }}

@@ -22,17 +22,16 @@ fn block(language: &str) -> &'static str {
 #[test]
 #[ignore = "needs Traefik: cargo verify"]
 fn traefik_reaches_the_service_of_a_sidecar() {
-    let (program, folder) = (tools::TRAEFIK.program(), tempfile::tempdir().unwrap());
+    let program = tools::TRAEFIK.program();
+    let folder = tempfile::tempdir().unwrap();
     let stage = Stage::guarded(folder.path(), free_port());
     let settings = block("toml")
         .replace("0.0.0.0:21000", "127.0.0.1:0")
         .replace("8080", &stage.application("http").to_string());
     let _sidecar = stage.sidecar("users", &settings).ready();
 
-    let (outside, file) = (
-        SocketAddr::from(([127, 0, 0, 1], free_port())),
-        folder.path().join("traefik.yml"),
-    );
+    let outside = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let file = folder.path().join("traefik.yml");
     let settings = block("yaml").replace("127.0.0.1:8500", &stage.http.address.to_string());
     std::fs::write(
         &file,

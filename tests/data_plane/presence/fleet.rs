@@ -164,7 +164,8 @@ fn processes_stay_through_faults_and_leave_when_they_are_killed() {
         .for_each(|instance| instance.process.signal(Signal::CONT));
     all_stayed(&servers, "stopping the processes");
 
-    let (over, http) = (CancellationToken::new(), servers[1].http);
+    let over = CancellationToken::new();
+    let http = servers[1].http;
     let mut times: Vec<Duration> = thread::scope(|scope| {
         let _guard = over.clone().drop_guard();
         scope.spawn(|| {
@@ -188,7 +189,8 @@ fn processes_stay_through_faults_and_leave_when_they_are_killed() {
         "{changed:?}"
     );
     times.sort();
-    let (median, p99) = (times[times.len() / 2], times[times.len() * 99 / 100]);
+    let median = times[times.len() / 2];
+    let p99 = times[times.len() * 99 / 100];
     println!(
         "figure: {} of {count} processes killed: gone after {median:.0?}, p99 {p99:.0?}",
         times.len()

@@ -24,10 +24,8 @@ fn the_documented_client_is_gone_when_it_is_killed_also_at_a_client_agent() {
         .expect("the page has a program");
     let program = program.split("```").next().expect("a block ends");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (server, agent) = (
-        bootstrapped("server", folder.path()),
-        Member::start("agent", folder.path(), &[]),
-    );
+    let server = bootstrapped("server", folder.path());
+    let agent = Member::start("agent", folder.path(), &[]);
     agent.join(&server);
     wait_for_leader(&agent);
     for member in [&server, &agent] {

@@ -51,7 +51,8 @@ fn a_killed_holder_is_replaced_after_the_lock_delay_at_any_node() {
         let (mut first, _input) = lock("echo in; exec cat");
         assert_eq!(first.line(LONG), "in");
         wait_for_presences(&servers[0], 1);
-        let ((mut second, _), killed) = (lock("echo in"), Instant::now());
+        let (mut second, _) = lock("echo in");
+        let killed = Instant::now();
         first.kill();
         assert_eq!(second.line(LONG), "in");
         assert!(

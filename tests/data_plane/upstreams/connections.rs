@@ -33,10 +33,8 @@ fn the_end_of_an_idle_connection_is_logged() -> io::Result<()> {
 #[test]
 fn each_upstream_has_its_idle_limit_and_keepalive() -> io::Result<()> {
     let node = Node::dev();
-    let (probed, unprobed) = (
-        instance(&node, "pg", "one", &[]),
-        instance(&node, "plain", "two", &[]),
-    );
+    let probed = instance(&node, "pg", "one", &[]);
+    let unprobed = instance(&node, "plain", "two", &[]);
     let settings =
         r#"upstreams = ["pg=0", "plain=0,keepalive=0s", "pg=0,name=short,idle-timeout=2s"]"#;
     let sidecar = Sidecar::start(&node, settings).ready();
@@ -44,7 +42,8 @@ fn each_upstream_has_its_idle_limit_and_keepalive() -> io::Result<()> {
         sidecar.admin().get("/config").json()["timeouts"]["tunnel_idle"],
         "0s"
     );
-    let (mut kept, _plain) = (connected(&sidecar, "pg")?, connected(&sidecar, "plain")?);
+    let mut kept = connected(&sidecar, "pg")?;
+    let _plain = connected(&sidecar, "plain")?;
     assert!(connected(&sidecar, "short")?.ends());
     for port in [probed, sidecar.port("pg").port()] {
         wait::until_true("a keepalive timer", LIMIT, || has_keepalive(port));
@@ -123,10 +122,8 @@ fn connections_to_an_instance_that_left_end_after_the_grace() -> io::Result<()> 
             "GET /upgrade HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: lines",
         )?,
     ];
-    let (mut stays, mut patient) = (
-        connected(&sidecar, "stays")?,
-        connected(&sidecar, "patient")?,
-    );
+    let mut stays = connected(&sidecar, "stays")?;
+    let mut patient = connected(&sidecar, "patient")?;
 
     register(&node, "pg", "pg", tagged, &[]);
     // The SDK withholds the removal of a service's last instance while that accepts connections.

@@ -22,10 +22,8 @@ struct Redis {
 
 impl Redis {
     fn start() -> io::Result<Self> {
-        let (data, address) = (
-            tempfile::tempdir()?,
-            SocketAddr::from(([127, 0, 0, 1], free_port())),
-        );
+        let data = tempfile::tempdir()?;
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let mut command = Command::new(needs::program("redis-server"));
         command.args([
             "--bind",
@@ -93,10 +91,8 @@ fn promote(node: &Node, servers: &[Redis], primary: usize) -> io::Result<()> {
 #[test]
 #[ignore = "needs redis-server: cargo verify"]
 fn every_write_reaches_the_primary_also_after_the_tag_moves() -> io::Result<()> {
-    let (node, servers) = (
-        Node::dev(),
-        [Redis::start()?, Redis::start()?, Redis::start()?],
-    );
+    let node = Node::dev();
+    let servers = [Redis::start()?, Redis::start()?, Redis::start()?];
     resolver(
         &node,
         "redis",
@@ -111,7 +107,8 @@ fn every_write_reaches_the_primary_also_after_the_tag_moves() -> io::Result<()> 
         timeouts.removed_grace = "0s"
         upstreams = ["redis=0,protocol=tcp,tag=primary", "writer=0,protocol=tcp"]"#;
     let sidecar = Sidecar::start(&node, settings);
-    let (mut writes, mut pooled) = (0, Vec::<Lines>::new());
+    let mut writes = 0;
+    let mut pooled = Vec::<Lines>::new();
     for primary in [0, 1] {
         promote(&node, &servers, primary)?;
         wait::until_true("the sidecar to know the primary", LIMIT, || {

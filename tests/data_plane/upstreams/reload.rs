@@ -14,7 +14,8 @@ fn a_refused_reload_changes_nothing() {
     let general = "threads = 2\nservice = { name = 'app', port = 8080 }";
     let sidecar = Sidecar::start(&node, &format!("{general}\nupstreams = ['web=0']")).ready();
     let before = sidecar.admin().get("/config").json();
-    let (taken, new) = (TcpListener::bind("127.0.0.1:0").unwrap(), free_port());
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let new = free_port();
     for refused in [
         "{ service = 'other', listen = 0, calls.mesh = true }".to_owned(),
         format!("'other={}'", taken.local_addr().unwrap()),

@@ -129,7 +129,8 @@ fn the_timeout_of_a_route_wins_over_the_general_ones() {
 
 #[test]
 fn the_metadata_of_the_target_selects_http2() -> io::Result<()> {
-    let (node, listener) = (Node::dev(), TcpListener::bind("127.0.0.1:0")?);
+    let node = Node::dev();
+    let listener = TcpListener::bind("127.0.0.1:0")?;
     let port = listener.local_addr()?.port();
     let new =
         json!({"Name": "new", "Address": "127.0.0.1", "Port": port, "Meta": {"protocol": "grpc"}});

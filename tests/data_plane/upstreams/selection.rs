@@ -10,7 +10,8 @@ use super::stage::{
 
 #[test]
 fn selections_hold_with_access_control_without_the_registry_and_from_the_cache() {
-    let (data, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let cache = tempfile::tempdir().unwrap();
     let mut node = Node::guarded(data.path(), json!({"default_policy": "deny"}));
     let token = "7c1f0a52-3b64-4d1e-9a77-0c5e2f8b6d10";
     let rules = r#"service "pg" { policy = "read" } node_prefix "" { policy = "read" }"#;
@@ -26,10 +27,8 @@ fn selections_hold_with_access_control_without_the_registry_and_from_the_cache()
         "/v1/acl/token",
         &json!({"SecretID": token, "Policies": [{"Name": "pg"}]}),
     );
-    let (one, two) = (
-        instance(&node, "pg", "one", &["primary"]),
-        instance(&node, "pg", "two", &[]),
-    );
+    let one = instance(&node, "pg", "one", &["primary"]);
+    let two = instance(&node, "pg", "two", &[]);
     write(
         &node,
         "POST",

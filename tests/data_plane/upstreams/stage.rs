@@ -87,7 +87,8 @@ impl Sidecar {
     /// Replaces the settings file, and waits for a further log line with a text.
     pub(crate) fn reload(&self, settings: &str, logged: &str) {
         let count = || self.process.stderr().matches(logged).count();
-        let (before, new) = (count(), self.directory.path().join("new"));
+        let before = count();
+        let new = self.directory.path().join("new");
         std::fs::write(&new, settings).expect("writing the settings succeeds");
         std::fs::rename(new, self.directory.path().join("sidecar.toml"))
             .expect("replacing the settings succeeds");
@@ -168,7 +169,8 @@ pub(crate) fn write(node: &Node, method: &str, path: &str, body: &Value) {
 
 /// Stores a `service-resolver` with these fields.
 pub(crate) fn resolver(node: &Node, service: &str, mut fields: Value) {
-    (fields["Kind"], fields["Name"]) = ("service-resolver".into(), service.into());
+    fields["Kind"] = "service-resolver".into();
+    fields["Name"] = service.into();
     write(node, "PUT", "/v1/config", &fields);
 }
 

@@ -24,10 +24,8 @@ fuzz_target!(|text: &str| {
 fn alike(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) if one.is_f64() => {
-            let (one, other) = (
-                one.as_f64().unwrap_or(f64::NAN),
-                other.as_f64().unwrap_or(f64::NAN),
-            );
+            let one = one.as_f64().unwrap_or(f64::NAN);
+            let other = other.as_f64().unwrap_or(f64::NAN);
             (one - other).abs() <= one.abs() * 1e-15
         }
         (Value::Array(one), Value::Array(other)) => {

@@ -230,7 +230,8 @@ fn three_hosts_move_and_one_moves_back_without_a_missed_lookup() {
     stage.bridge("status");
     end_lookups();
 
-    (first.agent, second.agent) = (None, None);
+    first.agent = None;
+    second.agent = None;
     thread::scope(|scope| {
         scope.spawn(|| dies(consul, callboard, "web", 1));
         dies(callboard, consul, "web", 2);

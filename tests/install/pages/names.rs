@@ -35,7 +35,8 @@ impl Help {
         let binary = words
             .next()
             .filter(|word| ["callboard", "callboard-sidecar"].contains(word))?;
-        let (mut command, mut has_flags) = (vec![binary.to_owned()], false);
+        let mut command = vec![binary.to_owned()];
+        let mut has_flags = false;
         for word in words.take_while(|word| !["--", "#"].contains(word)) {
             let help = self.of(&command);
             let name = word.trim_start_matches('-').split('=').next()?;

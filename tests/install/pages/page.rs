@@ -44,7 +44,8 @@ impl Page {
             blocks: Vec::new(),
             prose: String::new(),
         };
-        let (mut lines, mut previous) = (text.lines().zip(1..), "");
+        let mut lines = text.lines().zip(1..);
+        let mut previous = "";
         while let Some((current, line)) = lines.next() {
             if let Some((indent, language)) = current
                 .split_once("```")

@@ -61,7 +61,8 @@ async fn greeter(client: &Client) {
 
 /// Calls and looks up until it is stopped, and reports each failure.
 async fn shop(client: &Client) {
-    let (web, mut calls) = (client.service("web").unwrap(), JoinSet::new());
+    let web = client.service("web").unwrap();
+    let mut calls = JoinSet::new();
     let mut stop = std::pin::pin!(signal::shutdown());
     for number in 0_u32.. {
         let slow = |turn| if number % 5 == turn { SLOW } else { 0 };
@@ -95,10 +96,8 @@ fn look_up(number: u32) {
         "users.service.consul.",
         "lone.service.consul.",
     ][number as usize % 3];
-    let (agent, query) = (
-        Dns::new(SocketAddr::from(([127, 0, 0, 1], 8600))),
-        question(name, RecordType::A, None),
-    );
+    let agent = Dns::new(SocketAddr::from(([127, 0, 0, 1], 8600)));
+    let query = question(name, RecordType::A, None);
     let response = wait::within(Duration::from_secs(15), || {
         agent.udp_within(&query, Duration::from_secs(1)).ok()
     });

@@ -11,7 +11,8 @@ use callboard_tests::{binaries, needs, tools};
 fn compare(part: &str, flags: &[&str]) {
     let [python, ..] = ["python3", "dig", "openssl"].map(needs::program);
     let directory = tempfile::tempdir().expect("creating a directory succeeds");
-    let (roots, dns) = (directory.path().join("roots.pem"), free_port());
+    let roots = directory.path().join("roots.pem");
+    let dns = free_port();
     let consul = Consul::adjusted(|it| {
         it.args(flags)
             .arg(format!("-dns-port={dns}"))

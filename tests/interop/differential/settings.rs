@@ -18,7 +18,9 @@ fn both_accept_the_same_settings() {
         "data_dir = \"data\"\nbind_addr = \"127.0.0.1\"\n",
     )
     .unwrap();
-    let (consul, mut expected, mut unlisted) = (tools::CONSUL.program(), None, Vec::new());
+    let consul = tools::CONSUL.program();
+    let mut expected = None;
+    let mut unlisted = Vec::new();
     for line in CASES.lines().filter(|line| !line.is_empty()) {
         if let Some(heading) = line.strip_prefix("# ") {
             expected = Some(match heading.split_once(": ") {
@@ -47,7 +49,8 @@ fn both_accept_the_same_settings() {
                 String::from_utf8_lossy(&output.stderr).into_owned(),
             )
         };
-        let (theirs, ours) = (validate(consul.as_ref()), validate(&binaries::control()));
+        let theirs = validate(consul.as_ref());
+        let ours = validate(&binaries::control());
         if Some((theirs.0, ours.0)) != expected {
             unlisted.push(format!(
                 "{line}\n  Consul: {theirs:?}\n  Callboard: {ours:?}"

@@ -27,7 +27,8 @@ fn every_tls_setting_applies_to_the_connection_to_the_agent() {
         )
         .expect("the CA exists");
     }
-    let (plain, secure) = (free_port(), free_port());
+    let plain = free_port();
+    let secure = free_port();
     let config = json!({"ports": {"grpc_tls": secure}, "tls": {"grpc": {
         "ca_file": file("own.pem"), "verify_incoming": true, "tls_min_version": "TLSv1_3",
         "cert_file": file("own/dc1-server-consul-0.pem"), "key_file": file("own/dc1-server-consul-0-key.pem"),

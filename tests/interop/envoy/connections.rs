@@ -25,11 +25,9 @@ struct Calls {
 impl Calls {
     fn start(http: &Http) -> Calls {
         set_protocol(http, "api", "http");
-        let (api, db, local) = (
-            free_port(),
-            free_port(),
-            json!({"LocalServicePort": application()}),
-        );
+        let api = free_port();
+        let db = free_port();
+        let local = json!({"LocalServicePort": application()});
         let web = json!({"Upstreams": [upstream("api", api), upstream("db", db)]});
         let proxies = [("api", local.clone()), ("db", local), ("web", web)]
             .map(|(service, proxy)| Envoy::start(http, service, free_port(), proxy));
@@ -179,7 +177,8 @@ fn only_allowed_callers_hear_an_application_that_speaks_first() {
             .flatten()
             .for_each(|mut stream| _ = stream.write_all(b"hello"))
     });
-    let (node, port) = (node(), free_port());
+    let node = node();
+    let port = free_port();
     deny(&node.http, "*");
     let proxy = json!({"LocalServicePort": local, "Upstreams": [upstream("db", port)]});
     let envoy = Envoy::start(&node.http, "db", free_port(), proxy);

@@ -49,10 +49,8 @@ async fn serve(client: &Client, service: &str) -> u16 {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn envoy_calls_native_instances_with_each_protocol() {
-    let (node, runtime) = (
-        node(),
-        tokio::runtime::Runtime::new().expect("starting a runtime succeeds"),
-    );
+    let node = node();
+    let runtime = tokio::runtime::Runtime::new().expect("starting a runtime succeeds");
     let _inside = runtime.enter();
     let client = Client::builder()
         .server(node.http.address.to_string())
@@ -89,20 +87,16 @@ fn envoy_calls_native_instances_with_each_protocol() {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn native_callers_reach_envoy_with_each_protocol() {
-    let (node, directory) = (
-        node(),
-        tempfile::tempdir().expect("creating a temporary directory succeeds"),
-    );
+    let node = node();
+    let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let leaf = node.http.get("/v1/agent/connect/ca/leaf/web").ok().json();
     let file = directory.path().join("web.pem");
     let pem = ["CertPEM", "PrivateKeyPEM"]
         .map(|field| callboard_tests::member::text(&leaf[field]))
         .join("\n");
     std::fs::write(&file, pem).expect("writing the certificate succeeds");
-    let (plain, greeter) = (
-        super::stage::application(),
-        crate::greeter::Greeter::start("a"),
-    );
+    let plain = super::stage::application();
+    let greeter = crate::greeter::Greeter::start("a");
     for (protocol, local, preferred) in [
         ("tcp", plain, "200 1.1"),
         ("http", plain, "200 1.1"),

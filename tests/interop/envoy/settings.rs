@@ -27,7 +27,9 @@ struct Stage {
 
 impl Stage {
     fn start(protocol: &str) -> Stage {
-        let (node, public, port) = (node(), free_port(), free_port());
+        let node = node();
+        let public = free_port();
+        let port = free_port();
         set_protocol(&node.http, "api", protocol);
         let proxy =
             json!({"LocalServicePort": application(), "Upstreams": [upstream("api", port)]});
@@ -116,7 +118,9 @@ fn long_request_timeouts_are_not_cut_by_the_called_proxy() {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn only_exposed_paths_and_metrics_are_served_without_a_certificate() {
-    let (stage, exposed, metrics) = (Stage::start("tcp"), free_port(), free_port());
+    let stage = Stage::start("tcp");
+    let exposed = free_port();
+    let metrics = free_port();
     let path =
         |path| json!({"path": path, "listener_port": exposed, "local_path_port": application()});
     stage.set(
@@ -205,10 +209,8 @@ fn connections_of_callers_follow_their_limits_and_addresses() {
 fn the_mesh_entry_sets_tls_versions_and_cipher_suites() {
     let stage = Stage::start("tcp");
     let mesh = |tls: Value| json!({"Kind": "mesh", "TLS": tls});
-    let (new, old) = (
-        json!({"TLSMinVersion": "TLSv1_3"}),
-        json!({"tls_max_version": "TLSv1_2"}),
-    );
+    let new = json!({"TLSMinVersion": "TLSv1_3"});
+    let old = json!({"tls_max_version": "TLSv1_2"});
     for (side, other, suite, name) in [
         (
             "Incoming",

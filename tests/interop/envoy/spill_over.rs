@@ -77,10 +77,8 @@ impl Regions {
         let rights =
             json!({"ServiceIdentities": [{"ServiceName": "web"}], "Policies": [{"Name": "agent"}]});
         let token = one.put_json("/v1/acl/token", &rights).json();
-        let (local, remote) = (
-            vec![Greeter::start("a"), Greeter::start("b")],
-            Greeter::start("far"),
-        );
+        let local = vec![Greeter::start("a"), Greeter::start("b")];
+        let remote = Greeter::start("far");
         local
             .iter()
             .for_each(|instance| instance.register(&one, "greeter", &json!({})));
@@ -212,7 +210,8 @@ fn instance(seen: Option<&str>) -> String {
 #[ignore = "needs Envoy and Python packages: cargo verify"]
 fn no_call_fails_while_all_local_instances_drain_and_return() {
     let regions = Regions::start();
-    let (mut fronts, http) = (regions.fronts(), regions.servers[0].member.http);
+    let mut fronts = regions.fronts();
+    let http = regions.servers[0].member.http;
     let mut until_remote = |expected: std::ops::RangeInclusive<usize>| {
         let expected = &expected;
         std::thread::scope(|scope| {
@@ -267,7 +266,9 @@ fn calls_flow_again_after_all_local_instances_are_killed() {
     std::thread::scope(|scope| {
         for (name, mut call) in fronts {
             scope.spawn(move || {
-                let (mut calls, mut failed, mut first) = (0, 0, None);
+                let mut calls = 0;
+                let mut failed = 0;
+                let mut first = None;
                 while first.is_none() || killed.elapsed() < Duration::from_secs(4) {
                     assert!(killed.elapsed() < LONG, "{name} does not reach dc2");
                     calls += 1;
@@ -312,7 +313,8 @@ fn intentions_hold_for_an_upstream_in_another_datacenter() {
             json!({"LocalServicePort": stage::application()}),
         )
     });
-    let (api, db) = (free_port(), free_port());
+    let api = free_port();
+    let db = free_port();
     let upstreams = [("api", api), ("db", db)].map(
         |(name, port)| json!({"DestinationName": name, "LocalBindPort": port, "Datacenter": "dc2"}),
     );

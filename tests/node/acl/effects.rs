@@ -93,10 +93,8 @@ fn callers_are_sent_only_to_services_that_the_writer_may_read() {
     let protocol =
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
     world.root("PUT", "/v1/config", &protocol.to_string());
-    let (blind, reader) = (
-        world.token(WEB),
-        world.token(&format!(r#"{WEB} service "db" {{ policy = "read" }}"#)),
-    );
+    let blind = world.token(WEB);
+    let reader = world.token(&format!(r#"{WEB} service "db" {{ policy = "read" }}"#));
     let entries = [
         json!({"Kind": "service-resolver", "Redirect": {"Service": "db"}}),
         json!({"Kind": "service-resolver", "Failover": {"*": {"Service": "db"}}}),

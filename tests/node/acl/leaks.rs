@@ -14,7 +14,8 @@ const WAIT: &str = "wait=20s";
 
 /// Starts a blocking query in its own thread, and returns once the node counts it as waiting.
 fn blocking_query(world: &World, token: Option<&str>, path: String) -> thread::JoinHandle<Reply> {
-    let (address, token) = (world.node.http.address, token.map(str::to_owned));
+    let address = world.node.http.address;
+    let token = token.map(str::to_owned);
     let before = world
         .node
         .metric("callboard_watch_waiters")

@@ -69,7 +69,8 @@ fn responses(world: &World) -> Vec<Vec<String>> {
         .expect("one was made by id")
         .to_owned();
     let paths = description::paths(&world.node.http, Some(MANAGEMENT));
-    let (mut rows, mut wrong) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut wrong = Vec::new();
     for (method, asked, body, needs) in TABLE {
         let operation = description::template(&paths, asked).unwrap_or(asked);
         let mut row = vec![

@@ -57,10 +57,8 @@ fn a_repeated_read_follows_data_and_permissions() {
         )
         .json();
     let text = |value: &serde_json::Value| value.as_str().expect("it is a text").to_owned();
-    let (secret, stranger) = (
-        text(&token["SecretID"]),
-        world.token(r#"operator = "read""#),
-    );
+    let secret = text(&token["SecretID"]);
+    let stranger = world.token(r#"operator = "read""#);
     let is_hidden =
         |reply: Reply| reply.status == 403 || matches!(reply.text().trim(), "[]" | "{}");
     let before = READS.map(|path| repeat(&world, &secret, path).ok());

@@ -85,10 +85,8 @@ fn a_hidden_secret_is_shown_at_creation_and_to_its_own_token_only() {
         r#"{"Description": "d", "ServiceIdentities": [{"ServiceName": "web"}]}"#,
     );
     let made = made.json();
-    let (accessor, secret) = (
-        made["AccessorID"].as_str().unwrap().to_owned(),
-        made["SecretID"].as_str().unwrap().to_owned(),
-    );
+    let accessor = made["AccessorID"].as_str().unwrap().to_owned();
+    let secret = made["SecretID"].as_str().unwrap().to_owned();
     let hidden = |value: &Value| value["SecretID"] == "<hidden>";
     let one = world
         .root("GET", &format!("/v1/acl/token/{accessor}"), "")

@@ -107,10 +107,8 @@ fn cluster(folder: &Path) -> ([Member; 3], String) {
 
 /// Makes a random change.
 fn change(http: Http, random: &mut fastrand::Rng, archive: &mut Option<Vec<u8>>) {
-    let (node, id) = (
-        format!("h{}", random.u8(0..3)),
-        format!("web-{}", random.u8(0..5)),
-    );
+    let node = format!("h{}", random.u8(0..3));
+    let id = format!("web-{}", random.u8(0..5));
     let status = ["passing", "warning", "critical"][random.usize(0..3)];
     match random.u8(0..20) {
         0..8 => {

@@ -50,7 +50,8 @@ fn every_field_of_a_check_is_documented() {
 
 #[test]
 fn the_examples_register_services_that_pass() {
-    let (node, backend) = (Node::dev(), Backend::start("ok"));
+    let node = Node::dev();
+    let backend = Backend::start("ok");
     let page = page();
     let examples = page
         .split("```json\n")

@@ -59,7 +59,8 @@ fn datagrams_until(socket: &UdpSocket, last: &str) -> Vec<String> {
     socket
         .set_read_timeout(Some(SENT_LIMIT))
         .expect("a timeout is possible");
-    let (mut lines, mut buffer) = (Vec::new(), [0; 2048]);
+    let mut lines = Vec::new();
+    let mut buffer = [0; 2048];
     while !lines.iter().any(|line: &String| line.starts_with(last)) {
         let length = socket.recv(&mut buffer).expect("metrics arrive");
         lines.extend(
@@ -74,7 +75,8 @@ fn datagrams_until(socket: &UdpSocket, last: &str) -> Vec<String> {
 #[test]
 fn statsd_dogstatsd_and_statsite_get_the_metrics() {
     let bind = || UdpSocket::bind("127.0.0.1:0").expect("a port is free");
-    let (statsd, dogstatsd) = (bind(), bind());
+    let statsd = bind();
+    let dogstatsd = bind();
     let statsite = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let settings = serde_json::json!({"telemetry": {
         "statsd_address": statsd.local_addr().unwrap().to_string(),

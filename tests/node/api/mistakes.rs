@@ -83,7 +83,9 @@ fn every_write_refuses_or_names_a_misspelt_field() {
         .ok()
         .json()["ID"],
     );
-    let (before, mut wrong, mut free) = (data(&http), Vec::new(), Vec::new());
+    let before = data(&http);
+    let mut wrong = Vec::new();
+    let mut free = Vec::new();
     for (method, path, operation) in operations(&http)
         .into_iter()
         .filter(|(method, ..)| method != "GET")
@@ -144,7 +146,8 @@ fn every_route_that_consul_forwards_refuses_an_unknown_datacenter() {
         "/v1/operator/keyring",
     ];
     let (_node, http) = world();
-    let (before, mut wrong) = (data(&http), Vec::new());
+    let before = data(&http);
+    let mut wrong = Vec::new();
     for query in ["dc=dc2", "datacenter=dc2", "dc=dc1&dc=dc2"] {
         for (method, path, _) in operations(&http) {
             // These do not end, or end the node.
@@ -177,10 +180,8 @@ fn every_route_that_consul_forwards_refuses_an_unknown_datacenter() {
 #[test]
 fn mistakes_widen_no_deletion_and_others_are_named_also_at_a_client_agent() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let (server, agent) = (
-        bootstrapped("server", dir.path()),
-        Member::start("agent", dir.path(), &[]),
-    );
+    let server = bootstrapped("server", dir.path());
+    let agent = Member::start("agent", dir.path(), &[]);
     agent.join(&server);
     wait_for_leader(&agent);
     fill(&server.http);

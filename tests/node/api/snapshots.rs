@@ -28,10 +28,8 @@ fn a_restore_replaces_the_data_and_ends_all_blocking_queries() {
     }
     let now = http.put("/v1/kv/a", "now");
     assert_eq!(now.status, 200);
-    let (key, nodes) = (
-        http.get("/v1/kv/a").index(),
-        http.get("/v1/catalog/nodes").index(),
-    );
+    let key = http.get("/v1/kv/a").index();
+    let nodes = http.get("/v1/catalog/nodes").index();
     let (woken, listed) = thread::scope(|scope| {
         let key = scope.spawn(move || http.get(&format!("/v1/kv/a?index={key}&wait=25s")));
         let nodes =

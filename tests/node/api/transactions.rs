@@ -47,7 +47,8 @@ fn a_transaction_is_atomic() {
                 rows[at]["ModifyIndex"].as_u64().expect("an index"),
             )
         };
-        let ((a, a_index), (b, b_index)) = (row(0), row(1));
+        let (a, a_index) = row(0);
+        let (b, b_index) = row(1);
         assert_eq!(
             (a + b, a_index),
             (100, b_index),
@@ -116,7 +117,8 @@ fn a_transaction_respects_the_lock_delay() {
             .json();
         made["ID"].as_str().expect("an id").to_owned()
     };
-    let (first, second) = (session("50s"), session("0s"));
+    let first = session("50s");
+    let second = session("0s");
     let lock = |session: &str| {
         json!([
             {"KV": {"Verb": "set", "Key": "beside", "Value": "eA=="}},

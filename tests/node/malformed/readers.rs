@@ -186,7 +186,8 @@ fn ten_times_the_size_takes_about_ten_times_the_time() {
         };
         // Filters are short, so that their usual size is smaller.
         let count = if name == "filter" { 70 } else { 400 };
-        let (usual, longer) = (time(&make(count), 200), time(&make(count * 10), 20));
+        let usual = time(&make(count), 200);
+        let longer = time(&make(count * 10), 20);
         // Both read as much text. If the time were quadratic, the longer ones would take ten times
         // as long.
         let limit = usual * 3 + Duration::from_millis(20);

@@ -40,7 +40,9 @@ fn the_recording_with_access_control_replays() {
 }
 
 fn play(numbers: RangeInclusive<usize>) {
-    let (mut federation, mut state, mut unlisted) = (Federation::new(), String::new(), Vec::new());
+    let mut federation = Federation::new();
+    let mut state = String::new();
+    let mut unlisted = Vec::new();
     let mut ids: Vec<(String, String)> = Vec::new();
     let mut secrets = BTreeMap::from([("(management)".to_owned(), MANAGEMENT.to_owned())]);
     for (number, line) in (1..)
@@ -64,10 +66,8 @@ fn play(numbers: RangeInclusive<usize>) {
                 .put(&format!("/v1/agent/check/{verb}/service:web-2"), b"");
         }
         let request = &exchange["request"];
-        let (node, method) = (
-            federation.node(&text(&request["at"])),
-            text(&request["method"]),
-        );
+        let node = federation.node(&text(&request["at"]));
+        let method = text(&request["method"]);
         let token = request["token"].as_str().map(|name| secrets[name].clone());
         let ask = || {
             let (mut found, body) = match &*method {

@@ -83,9 +83,13 @@ impl Federation {
     }
 
     fn start(&mut self, number: u8, guarded: bool, join: Option<u8>) {
-        let (datacenter, name) = (format!("dc{number}"), format!("s{number}"));
-        let (lan, wan) = (format!("127.0.{number}.1"), format!("127.1.{number}.1"));
-        let (port, server_port, leads) = (free_port(), free_port(), guarded || number != 4);
+        let datacenter = format!("dc{number}");
+        let name = format!("s{number}");
+        let lan = format!("127.0.{number}.1");
+        let wan = format!("127.1.{number}.1");
+        let port = free_port();
+        let server_port = free_port();
+        let leads = guarded || number != 4;
         let mut settings = json!({
             "server": true, "bootstrap": leads, "primary_datacenter": "dc1", "serf_wan": wan, "advertise_addr_wan": wan,
             "ports": {"serf_wan": port}, "translate_wan_addrs": number == 3 && !guarded,

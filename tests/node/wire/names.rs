@@ -38,7 +38,8 @@ pub(crate) struct Recorded {
 
 /// Sends every recorded query. Returns a row for each, and the unexplained differences.
 pub(crate) fn ask_all(dns: Dns) -> (Vec<Row>, Vec<String>) {
-    let (mut rows, mut unexplained) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut unexplained = Vec::new();
     for recorded in RECORDING
         .split("### dig ")
         .filter(|text| !text.trim().is_empty())
@@ -106,7 +107,10 @@ pub(crate) fn read(text: &str) -> Recorded {
 
 /// Sends the query that these arguments of `dig` describe.
 pub(crate) fn ask(dns: Dns, arguments: &str) -> Recorded {
-    let (mut payload_size, mut tcp, mut name, mut kind) = (Some(1232), false, "", RecordType::A);
+    let mut payload_size = Some(1232);
+    let mut tcp = false;
+    let mut name = "";
+    let mut kind = RecordType::A;
     for word in arguments.split_whitespace() {
         match word {
             "+tcp" => tcp = true,

@@ -53,7 +53,8 @@ const UNKNOWN_SECRET: &str = "00000000-0000-4000-8000-0000000000ff";
 pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Replay {
     let paths = description::paths(&http, None);
     let mut used = BTreeSet::new();
-    let (mut unexplained, mut rows) = (Vec::new(), Vec::new());
+    let mut unexplained = Vec::new();
+    let mut rows = Vec::new();
     let mut ids: Vec<(String, String)> = Vec::new();
     // The secret of the token with the description "limited".
     let mut limited = None;

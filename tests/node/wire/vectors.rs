@@ -415,7 +415,8 @@ fn sessions_hold_and_release_locks() {
             .expect("vector 15: an id")
             .to_owned()
     };
-    let (one, two) = (create(), create());
+    let one = create();
+    let two = create();
     assert_eq!(one.len(), 36, "vector 15");
     assert_eq!(
         http.put(&format!("/v1/kv/l?acquire={one}"), "me").json(),

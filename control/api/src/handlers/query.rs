@@ -283,7 +283,8 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
             known_leader: copy.is_live,
             last_contact: copy.age,
         };
-        (found, datacenter) = (copy.matching(&wanted), copy.datacenter.as_str().into());
+        found = copy.matching(&wanted);
+        datacenter = copy.datacenter.as_str().into();
     }
     let view = source;
     let datacenter = &datacenter;

@@ -394,7 +394,8 @@ impl<'a> Call<'a> {
         }
         // Boxed, so that other requests have a small state.
         let whole = Box::pin(collect(sent.ask(), max)).await?;
-        (self.body, self.received) = (None, whole.clone());
+        self.body = None;
+        self.received = whole.clone();
         Ok(whole)
     }
 

@@ -146,7 +146,8 @@ mod tests {
             index: Index(1),
         };
         for (size, entries_max) in [(10, QUERIES_MAX), (BYTES_MAX / 8, 8), (BYTES_MAX + 1, 2)] {
-            let (cache, body) = (ResponseCache::default(), Bytes::from(vec![0; size]));
+            let cache = ResponseCache::default();
+            let body = Bytes::from(vec![0; size]);
             for query in 0..2 * QUERIES_MAX {
                 cache.get(&query.to_string(), age, || SharedAnswer {
                     body: body.clone(),

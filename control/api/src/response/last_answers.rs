@@ -179,7 +179,8 @@ mod tests {
     fn answer(index: u64, length: usize, asked: Instant) -> LastAnswer {
         let mut headers = HeaderMap::new();
         headers.insert(meta::INDEX, index.into());
-        let (body, at) = (vec![0; length].into(), asked + Duration::from_secs(1));
+        let body = vec![0; length].into();
+        let at = asked + Duration::from_secs(1);
         LastAnswer {
             status: StatusCode::OK,
             headers,
@@ -214,7 +215,9 @@ mod tests {
 
     #[test]
     fn a_lower_index_counts_only_for_a_later_request() {
-        let (answers, question, start) = (LastAnswers::default(), question("a"), Instant::now());
+        let answers = LastAnswers::default();
+        let question = question("a");
+        let start = Instant::now();
         for (index, seconds, expected) in [(9, 0, 9), (8, 0, 9), (3, 2, 3)] {
             answers.record(
                 &question,

@@ -39,10 +39,12 @@ mod tests {
 
     #[tokio::test]
     async fn other_work_overtakes_a_crowd_of_answers() {
-        let (turns, answered) = (Arc::new(Turns::default()), Arc::new(AtomicUsize::new(0)));
+        let turns = Arc::new(Turns::default());
+        let answered = Arc::new(AtomicUsize::new(0));
         let mut crowd = JoinSet::new();
         for _ in 0..5000 {
-            let (turns, answered) = (turns.clone(), answered.clone());
+            let turns = turns.clone();
+            let answered = answered.clone();
             crowd.spawn(async move {
                 turns.wait().await;
                 answered.fetch_add(1, Relaxed);

@@ -53,7 +53,8 @@ impl<'a> Position<'a> {
         }
         if let Some((flag, value)) = at.flag_with_value(&at.begun) {
             at.lead = at.begun[..at.begun.len() - value.len()].to_owned();
-            (at.argument, at.begun) = (Some(flag), value);
+            at.argument = Some(flag);
+            at.begun = value;
         } else if at.argument.is_none() && !at.begun.starts_with('-') {
             at.argument = at.command.get_positionals().nth(positionals);
         }

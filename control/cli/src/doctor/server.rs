@@ -119,7 +119,8 @@ fn ahead(theirs: i64, sent: SystemTime, received: SystemTime) -> i64 {
             .unwrap_or_default();
         i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
     };
-    let (first, last) = (seconds(sent), seconds(received));
+    let first = seconds(sent);
+    let last = seconds(received);
     if theirs < first {
         theirs - first
     } else {
@@ -144,11 +145,9 @@ fn seconds(text: &str) -> Option<i64> {
     )
     .ok()?;
     let mut clock = words.next()?.split(':').map(str::parse::<u8>);
-    let (hour, minute, second) = (
-        clock.next()?.ok()?,
-        clock.next()?.ok()?,
-        clock.next()?.ok()?,
-    );
+    let hour = clock.next()?.ok()?;
+    let minute = clock.next()?.ok()?;
+    let second = clock.next()?.ok()?;
     let time = date.with_hms(hour, minute, second).ok()?;
     Some(OffsetDateTime::unix_timestamp(time.assume_utc()))
 }

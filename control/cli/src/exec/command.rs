@@ -96,8 +96,9 @@ impl Exec {
 
     /// Checks that the filters are valid.
     fn validate(&self) -> Result<(), Failure> {
-        let (node_filter, service_filter, tag_filter) =
-            (self.node.clone(), self.service.clone(), self.tag.clone());
+        let node_filter = self.node.clone();
+        let service_filter = self.service.clone();
+        let tag_filter = self.tag.clone();
         let event = UserEvent {
             node_filter,
             service_filter,
@@ -126,10 +127,8 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
             "exec does not work during a move from Consul, until the cutover",
         ));
     }
-    let (mut terminate, mut interrupt) = (
-        listen(SignalKind::terminate())?,
-        listen(SignalKind::interrupt())?,
-    );
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let settings = SessionSettings {
         name: "Remote Exec".to_owned(),
         ttl: TTL,
@@ -208,7 +207,8 @@ impl RemoteJob<'_> {
             .maybe("tag", Some(&exec.tag));
         self.api.put("Error firing event", target, call).await?;
         self.print_step("Event fired; waiting for nodes");
-        let (tally, mut lines) = (&mut Tally::default(), Lines::default());
+        let tally = &mut Tally::default();
+        let mut lines = Lines::default();
         let started = Instant::now();
         let followed = self.follow(wait, tally, &mut lines).await;
         if !write_if_read(&lines.unfinished_lines())? || !followed? {
@@ -229,7 +229,8 @@ impl RemoteJob<'_> {
         tally: &mut Tally,
         lines: &mut Lines,
     ) -> Result<bool, Failure> {
-        let (client, folder) = (&self.api.client, self.keys.folder());
+        let client = &self.api.client;
+        let folder = self.keys.folder();
         let mut tree = Tree::new(self.keys.clone());
         let mut options = ReadOptions::default();
         let mut quiet = Instant::now() + wait;

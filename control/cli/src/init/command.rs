@@ -108,10 +108,8 @@ pub(crate) async fn run(init: Init) -> CommandResult {
         days,
         folder,
     } = init;
-    let (client, service) = (
-        single(client, "-client", "run the command for each host")?,
-        single(service, "-service", "a sidecar stands for one service")?,
-    );
+    let client = single(client, "-client", "run the command for each host")?;
+    let service = single(service, "-service", "a sidecar stands for one service")?;
     let adds = client.is_some() || prometheus || renew;
     let folder = folder.unwrap_or_else(|| {
         if adds && Path::new(MANAGEMENT_TOKEN).exists() {
@@ -261,7 +259,9 @@ fn summary(folder: &Path, servers: &[Node]) -> String {
         "  consul-agent-ca-key.pem",
         "signs certificates: keep it off the servers",
     ]));
-    let (folder, parts, first) = (folder.display(), table(&parts), &servers[0].name);
+    let folder = folder.display();
+    let parts = table(&parts);
+    let first = &servers[0].name;
     format!(
         "\
 Created {folder}, readable only by you:

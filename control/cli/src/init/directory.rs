@@ -60,7 +60,9 @@ impl Directory {
             key: read(CA_KEY)?,
         };
         let management_token = read(MANAGEMENT_TOKEN)?.trim().to_owned();
-        let (mut datacenter, mut addresses, mut nodes) = (None, Vec::new(), Vec::new());
+        let mut datacenter = None;
+        let mut addresses = Vec::new();
+        let mut nodes = Vec::new();
         for path in entries
             .iter()
             .map(|entry| entry.path().join("callboard.hcl"))

@@ -45,7 +45,8 @@ impl Cluster {
         } else {
             (new_authority()?, Uuid::new_v4().to_string())
         };
-        let (gossip_key, dns_token) = (gossip_key()?, Uuid::new_v4());
+        let gossip_key = gossip_key()?;
+        let dns_token = Uuid::new_v4();
         let RoleParts {
             links,
             token,

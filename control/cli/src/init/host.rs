@@ -50,7 +50,8 @@ impl Host {
         let mut addition = Addition::begin(cluster, name).await?;
         self.check_catalog(&addition.api).await?;
         let mut files = self.agent_files(cluster, &mut addition).await?;
-        let (mut parts, mut units) = ("a client agent".to_owned(), "callboard");
+        let mut parts = "a client agent".to_owned();
+        let mut units = "callboard";
         if let Some(service) = &self.service {
             files.extend(self.sidecar_files(service, cluster, &mut addition));
             parts += &format!(" and a sidecar for {}", service.name);
@@ -156,7 +157,8 @@ Copy the directory to {address}, and run there:
         cluster: &Directory,
         addition: &mut Addition,
     ) -> Result<Vec<(&str, String)>, Failure> {
-        let (Node { name, address }, datacenter) = (&self.node, &cluster.datacenter);
+        let Node { name, address } = &self.node;
+        let datacenter = &cluster.datacenter;
         let issued = issue(
             &self.node,
             Role::Client,

@@ -138,7 +138,8 @@ impl Report {
     async fn send(&self, verb: &str, status: &str) -> CommandResult {
         let target = Target::of(&format!("/v1/agent/check/{verb}/"), &self.check)
             .maybe("note", self.note.as_deref());
-        let (api, doing) = (self.client.api()?, "updating the check");
+        let api = self.client.api()?;
+        let doing = "updating the check";
         api.require_own_datacenter(doing).await?;
         api.put(doing, target, "").await?;
         print_line(format!("The status of {} is {status}", self.check))?;

@@ -25,10 +25,8 @@ pub(super) async fn follow<T: DeserializeOwned>(
     target: Target,
     mut each: impl FnMut(T) -> Result<(), Failure>,
 ) -> CommandResult {
-    let (mut terminate, mut interrupt) = (
-        listen(SignalKind::terminate())?,
-        listen(SignalKind::interrupt())?,
-    );
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let rounds = async {
         let (first, index) = read(api, &target, None).await?;
         each(first)?;

@@ -143,10 +143,8 @@ fn change(row: &Value, terminal: &Terminal) -> String {
         _ => Tone::Plain,
     };
     let [time, kind, action, subject] = [&time, kind, action, &subject].map(printable_cell);
-    let (time, action) = (
-        terminal.paint(Tone::Faint, &time),
-        terminal.paint(tone, &format!("{action:<12}")),
-    );
+    let time = terminal.paint(Tone::Faint, &time);
+    let action = terminal.paint(tone, &format!("{action:<12}"));
     format!("{time}  {kind:<8}  {action}  {subject}\n")
 }
 

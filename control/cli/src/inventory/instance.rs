@@ -82,7 +82,8 @@ impl Which {
         expiry: &Expiry,
     ) -> Result<(), Failure> {
         let instance = self.find().await?;
-        let (id, node) = (&self.instance, &instance.node.name);
+        let id = &self.instance;
+        let node = &instance.node.name;
         instance.warn_if_last();
         let question = if instance.would_return() {
             "Drain"
@@ -90,10 +91,8 @@ impl Which {
             "Drain and deregister"
         };
         consent.require(&format!("{question} {id} on {node}?"))?;
-        let (mut terminate, mut interrupt) = (
-            listen(SignalKind::terminate())?,
-            listen(SignalKind::interrupt())?,
-        );
+        let mut terminate = listen(SignalKind::terminate())?;
+        let mut interrupt = listen(SignalKind::interrupt())?;
         instance.subject().start(DRAINED, expiry).await?;
         print_note(format!(
             "Waiting {} for calls in flight",
@@ -153,10 +152,8 @@ impl Which {
             Ok(instance) => instance.node.name,
             Err(failure) => self.node_of_deregistered(failure).await?,
         };
-        let (doing, target) = (
-            format!("resetting the weight of {id}"),
-            About::Weight.target(&node, id),
-        );
+        let doing = format!("resetting the weight of {id}");
+        let target = About::Weight.target(&node, id);
         print_line(
             match decisions::end(&self.client.api()?, &doing, target).await? {
                 true => format!("{id} has its registered weight again"),
@@ -191,7 +188,8 @@ impl Which {
 
     /// Finds the one instance that the arguments name.
     pub(super) async fn find(&self) -> Result<Instance, Failure> {
-        let (api, id) = (self.client.api()?, self.instance.clone());
+        let api = self.client.api()?;
+        let id = self.instance.clone();
         let mut nodes = Node::all(&api).await?;
         let (place, definition) = self.select(&nodes)?;
         if definition["Service"] == CONSUL_SERVICE {

@@ -71,7 +71,8 @@ pub(super) async fn end_for_deregistered(
 impl Subject<'_> {
     /// Starts the maintenance.
     pub(super) async fn start(&self, reason: &str, expiry: &Expiry) -> Result<(), Failure> {
-        let (api, name) = (self.api, self.name());
+        let api = self.api;
+        let name = self.name();
         let doing = format!("starting the maintenance of {name}");
         if !decisions::make(
             api,
@@ -94,7 +95,9 @@ impl Subject<'_> {
     }
 
     async fn end(&self) -> Result<(), Failure> {
-        let (api, name, node) = (self.api, self.name(), &self.node.name);
+        let api = self.api;
+        let name = self.name();
+        let node = &self.node.name;
         let doing = format!("ending the maintenance of {name}");
         if !decisions::end(api, &doing, self.decision()).await? {
             api.require_own_datacenter("ending a maintenance that is no decision")

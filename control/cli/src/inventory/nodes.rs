@@ -94,7 +94,8 @@ pub(crate) async fn run(nodes: Nodes) -> CommandResult {
 }
 
 async fn get(name: &str, listing: &Listing) -> CommandResult {
-    let (api, shape) = (listing.client.api()?, &listing.shape);
+    let api = listing.client.api()?;
+    let shape = &listing.shape;
     let mut node = Node::named(&api, name).await?;
     fill_outputs(&api, node.checks.iter_mut()).await?;
     let row = |of: &Value| {

@@ -22,7 +22,8 @@ pub(super) struct Edit {
 
 /// Runs `kv edit`.
 pub(super) async fn run(edit: Edit) -> CommandResult {
-    let (api, key) = (edit.client.api()?, without_leading_slash(&edit.key));
+    let api = edit.client.api()?;
+    let key = without_leading_slash(&edit.key);
     let row = one(&api, key).await?;
     let before = row.as_ref().map(value).transpose()?.unwrap_or_default();
     // Editors choose the syntax by the extension.

@@ -81,10 +81,8 @@ pub(super) async fn run(flags: Move) -> CommandResult {
 
 /// Reads the keys, and rejects a move that is certain to fail before anything changes.
 async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
-    let (from, to) = (
-        without_leading_slash(&flags.key),
-        without_leading_slash(&flags.other),
-    );
+    let from = without_leading_slash(&flags.key);
+    let to = without_leading_slash(&flags.other);
     if from.ends_with('/') != to.ends_with('/') {
         let failure = Failure::usage(format!("only one of {from:?} and {to:?} ends with a slash"));
         return Err(failure.hint("name two keys, or two directories such as old/ and new/"));

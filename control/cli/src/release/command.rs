@@ -181,7 +181,8 @@ async fn start(flags: Start) -> CommandResult {
         ..new.plan()
     };
     let timeout = timeout.map(|text| time("-timeout", &text)).transpose()?;
-    let (api, doing) = (of.client.api()?, "starting the release");
+    let api = of.client.api()?;
+    let doing = "starting the release";
     let report = decode(
         doing,
         &api.put_json(doing, Target::of(ROUTE, &of.service), &json!(plan))
@@ -195,7 +196,8 @@ async fn start(flags: Start) -> CommandResult {
 
 /// Waits for the end of a release, also through elections and restarts of the agent.
 async fn follow(api: &Api, mut report: ReleaseReport, timeout: Option<Duration>) -> CommandResult {
-    let (id, began) = (report.current.release, Instant::now());
+    let id = report.current.release;
+    let began = Instant::now();
     let mut progress = Progress::default();
     let mut is_away = false;
     loop {

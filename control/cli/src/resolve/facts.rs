@@ -21,7 +21,8 @@ use crate::sight::{Sight, Source as _};
 /// # Errors
 /// If they cannot be read for another reason than a missing permission.
 pub(crate) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), Failure> {
-    let (mut entries, mut is_incomplete) = (Vec::new(), false);
+    let mut entries = Vec::new();
+    let mut is_incomplete = false;
     for kind in RULE_KINDS {
         let shown: Sight<Vec<ConfigShown>> =
             api.look(Target::new(format!("/v1/config/{kind}"))).await?;
@@ -68,10 +69,8 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
     let mut cut_off = Vec::new();
     for name in names {
         if let (service, Some(datacenter)) = spill::split(&name) {
-            let (doing, target) = (
-                format!("reading {name:?}"),
-                Target::of("/v1/health/service/", service),
-            );
+            let doing = format!("reading {name:?}");
+            let target = Target::of("/v1/health/service/", service);
             // Clients go on without a datacenter that they cannot read, and the explanation says
             // so.
             let answer = api

@@ -179,7 +179,8 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         "{alive} of {} voters alive, {} needed",
         voters.known, voters.quorum
     );
-    let (clients, services) = (&report.clients, &report.services);
+    let clients = &report.clients;
+    let services = &report.services;
     let counted = |counts: &[(usize, &str)]| {
         let shown = counts
             .iter()
@@ -203,7 +204,8 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
             true => format!("{text}, as far as visible"),
             false => text,
         };
-    let (clients, services) = (seen("members", clients), seen("services", services));
+    let clients = seen("members", clients);
+    let services = seen("services", services);
     let mut rows = vec![
         vec!["Leader".into(), leader],
         vec!["Quorum".into(), quorum.into()],

@@ -106,16 +106,16 @@ async fn read(api: &Api, top: &Top, after: Duration) -> Result<Reading, Failure>
 
 /// Draws until the user ends it. While reads fail, the last metrics stay with their age.
 async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> Result<(), Failure> {
-    let (mut interrupt, mut terminate) = (
-        listen(SignalKind::interrupt())?,
-        listen(SignalKind::terminate())?,
-    );
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
     let mut resized = listen(SignalKind::window_change())?;
     let mut display = Display::open()?;
-    let (mut read_at, mut problem) = (Instant::now(), None::<String>);
+    let mut read_at = Instant::now();
+    let mut problem = None::<String>;
     let mut next = Box::pin(read(api, top, PAUSE));
     loop {
-        let (terminal, age) = (Terminal::of_stdout(), read_at.elapsed());
+        let terminal = Terminal::of_stdout();
+        let age = read_at.elapsed();
         let footer = match problem
             .as_deref()
             .or((age > FRESH).then_some("waiting for the agent"))

@@ -102,10 +102,8 @@ fn totals(report: &TrafficReport) -> String {
 }
 
 fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
-    let (problems, mut out) = (
-        report.problems.as_deref().unwrap_or_default(),
-        String::new(),
-    );
+    let problems = report.problems.as_deref().unwrap_or_default();
+    let mut out = String::new();
     for problem in problems.iter().take(PROBLEMS_MAX) {
         let text = terminal.wrap(2, &format!("{}: {}", problem.service, problem.sentence()));
         out += &(terminal.paint(

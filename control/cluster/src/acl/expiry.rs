@@ -29,7 +29,8 @@ fn due(registry: &Registry, now: Duration) -> (Vec<Text>, Option<Duration>) {
     let ends = registry
         .acl_tokens()
         .filter_map(|token| Some((token.expires?, &token.accessor)));
-    let (mut over, mut next) = (Vec::new(), None::<Duration>);
+    let mut over = Vec::new();
+    let mut next = None::<Duration>;
     for (expires, accessor) in ends {
         match expires.checked_sub(now).filter(|left| !left.is_zero()) {
             None => over.push(accessor.clone()),
@@ -110,11 +111,9 @@ mod tests {
             cluster.propose(Command::Acl(command)).await.unwrap();
             accessor
         };
-        let (ends, later, stays) = (
-            put("a", Some(10)).await,
-            put("b", Some(1000)).await,
-            put("c", None).await,
-        );
+        let ends = put("a", Some(10)).await;
+        let later = put("b", Some(1000)).await;
+        let stays = put("c", None).await;
         assert_eq!(
             due(&cluster.registry(), Duration::from_secs(9)),
             (vec![], Some(Duration::from_secs(1)))

@@ -322,7 +322,9 @@ fn check_times(
         0 => default,
         _ => given.to_std(),
     };
-    let (issued, start, end) = (time("iat")?, time("nbf")?, time("exp")?);
+    let issued = time("iat")?;
+    let start = time("nbf")?;
+    let end = time("exp")?;
     let latest = issued.max(start);
     let end =
         end.or_else(|| Some(latest?.saturating_add(leeway(settings.expiration_leeway, LEEWAY))));
@@ -506,7 +508,8 @@ fn bound(
     method: &AuthMethodRow,
     claims: &Claims,
 ) -> Result<(Sources, Vec<Text>), LoginError> {
-    let (mut sources, mut roles) = (Sources::default(), Vec::new());
+    let mut sources = Sources::default();
+    let mut roles = Vec::new();
     let rules = registry
         .acl_binding_rules()
         .filter(|rule| rule.auth_method.eq_ignore_ascii_case(&method.name));

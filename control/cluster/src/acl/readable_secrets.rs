@@ -100,7 +100,8 @@ mod tests {
             hide_secrets,
             ..AclSettings::default()
         };
-        let (mut new, mut old) = (Registry::default(), Registry::default());
+        let mut new = Registry::default();
+        let mut old = Registry::default();
         assert!(seeded(&with(None), &mut new), "a new cluster keeps secrets");
         assert!(!seeded(&with(Some(true)), &mut old));
         assert!(

@@ -132,7 +132,9 @@ impl Acl {
     /// Resolves tokens as a server of another datacenter does, which has these settings.
     #[must_use]
     pub fn of_datacenter(datacenter: &str, rules: AccessRules) -> Acl {
-        let (enabled, fallback, datacenter) = (rules.enabled, rules.fallback(), datacenter.into());
+        let enabled = rules.enabled;
+        let fallback = rules.fallback();
+        let datacenter = datacenter.into();
         Acl::with_tokens(
             AclSettings {
                 enabled,

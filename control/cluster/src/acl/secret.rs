@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn secrets_are_compared_by_their_hashes_alone() {
-        let (one, other) = (Secret::new("swordfish"), Secret::new("mackerel"));
+        let one = Secret::new("swordfish");
+        let other = Secret::new("mackerel");
         let dressed = Secret {
             text: other.text.clone(),
             hash: one.hash,

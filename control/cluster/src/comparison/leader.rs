@@ -52,7 +52,9 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
 }
 
 async fn compare_regularly(cluster: &Cluster, term: u64) {
-    let (mut compared, mut due, mut retry) = (Vec::new(), Instant::now(), LOOK);
+    let mut compared = Vec::new();
+    let mut due = Instant::now();
+    let mut retry = LOOK;
     loop {
         let members = participants(cluster);
         if !members.is_empty() && (members != compared || Instant::now() >= due) {
@@ -78,7 +80,8 @@ async fn compare_regularly(cluster: &Cluster, term: u64) {
 }
 
 fn participants(cluster: &Cluster) -> Vec<Participant> {
-    let (status, members) = (cluster.status(), cluster.members());
+    let status = cluster.status();
+    let members = cluster.members();
     let participant = |peer: &Peer| {
         let member = members
             .by_raft_id(peer.id)
@@ -125,7 +128,9 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
             .map(|member| ask(cluster, &member.peer, &request, wait)),
     )
     .await;
-    let (mut hashes, mut silent, mut differing) = (Vec::new(), 0, Vec::new());
+    let mut hashes = Vec::new();
+    let mut silent = 0;
+    let mut differing = Vec::new();
     for (member, report) in members.iter().zip(&reports) {
         match report {
             Report::Hash(hash) if member.votes => hashes.push((member.peer.id, *hash)),
@@ -173,7 +178,8 @@ async fn compare(cluster: &Cluster, term: u64, members: &[Participant]) -> Resul
 
 /// Stops members from serving, and sends them the registry of this leader.
 async fn replace(cluster: &Cluster, term: u64, members: &[&Peer]) -> Result<(), Error> {
-    let (forwarder, request) = (&cluster.forwarder, Request::Differs { term });
+    let forwarder = &cluster.forwarder;
+    let request = Request::Differs { term };
     // The next comparison finds a member that misses this.
     join_all(
         members

@@ -20,7 +20,8 @@ pub(super) fn verdict(own: u64, others: &[(u64, u64)], silent: usize) -> Verdict
         .filter(|(_, hash)| *hash != own)
         .map(|(id, hash)| (count(*hash), *id))
         .max();
-    let (agreeing, (opposed, rival)) = (count(own) + 1, rival.unwrap_or_default());
+    let agreeing = count(own) + 1;
+    let (opposed, rival) = rival.unwrap_or_default();
     if opposed > agreeing + silent {
         Verdict::Outvoted(rival)
     } else if opposed + silent > agreeing {

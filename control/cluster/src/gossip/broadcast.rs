@@ -285,10 +285,12 @@ mod tests {
                 .map(|event| event.time)
                 .collect::<Vec<_>>()
         };
-        let (one, other) = (BroadcastReceiver::default(), BroadcastReceiver::default());
+        let one = BroadcastReceiver::default();
+        let other = BroadcastReceiver::default();
         one.receive_local(&event(2).encode());
         // The nodes join: earlier events are not exchanged.
-        let (time, theirs) = (one.time(), other.time());
+        let time = one.time();
+        let theirs = other.time();
         one.join(theirs);
         other.join(time);
         other.witness(time);

@@ -112,7 +112,8 @@ mod tests {
 
     #[test]
     fn two_nodes_estimate_the_round_trip_time_between_them() {
-        let (mut one, mut two) = (probe(1), probe(2));
+        let mut one = probe(1);
+        let mut two = probe(2);
         let mut now = Instant::now();
         let rtt = Duration::from_millis(40);
         for _ in 0..100 {

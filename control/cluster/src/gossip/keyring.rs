@@ -170,7 +170,9 @@ impl Keyring {
         SystemRandom::new()
             .fill(&mut salt)
             .map_err(|_| KeyError::Random)?;
-        let (keys, sent, dropped) = (RwLock::new(keys), AtomicU64::new(0), AtomicU64::new(0));
+        let keys = RwLock::new(keys);
+        let sent = AtomicU64::new(0);
+        let dropped = AtomicU64::new(0);
         Ok(Keyring {
             keys,
             file,
@@ -400,7 +402,8 @@ mod tests {
 
     #[test]
     fn a_running_cluster_can_migrate_to_encryption() {
-        let (key, plain) = (key(1, 32), open(None, None));
+        let key = key(1, 32);
+        let plain = open(None, None);
         let soft = KeyringOptions {
             key: Some(&key),
             accept_plain: true,
@@ -431,7 +434,8 @@ mod tests {
     #[test]
     fn a_damaged_line_of_the_file_does_not_keep_a_node_from_starting() {
         let data_dir = tempfile::tempdir().unwrap();
-        let (configured, other) = (key(1, 32), key(2, 16));
+        let configured = key(1, 32);
+        let other = key(2, 16);
         std::fs::write(
             data_dir.path().join(FILE),
             format!("{other}\n{}", &configured[..9]),
@@ -446,7 +450,8 @@ mod tests {
     #[test]
     fn keys_rotate_and_are_stored() {
         let data_dir = tempfile::tempdir().unwrap();
-        let (old, new) = (key(1, 32), key(2, 16));
+        let old = key(1, 32);
+        let new = key(2, 16);
         let ring = open(Some(&old), Some(data_dir.path()));
         assert!(matches!(ring.use_key(&new), Err(KeyError::Unknown)));
         ring.install(&new).unwrap();

@@ -359,7 +359,8 @@ mod tests {
     #[test]
     fn members_that_are_down_are_merged_and_removed_after_the_retention() {
         let now = Instant::now();
-        let (mut members, mut other) = (MemberList::default(), MemberList::default());
+        let mut members = MemberList::default();
+        let mut other = MemberList::default();
         members.member_up(&info("a", 1), now);
         members.member_down(&info("a", 1), now);
         other.merge(members.rows(), now);

@@ -102,7 +102,8 @@ async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInf
 async fn answer(gossip: &Gossip, request: Request) -> Response {
     match request {
         Request::PushPull(theirs) => {
-            let (member, address) = (theirs.sender.name.clone(), theirs.sender.gossip);
+            let member = theirs.sender.name.clone();
+            let address = theirs.sender.gossip;
             let refused = |reason: String| {
                 warn!(
                     member,

@@ -170,11 +170,9 @@ mod tests {
 
     #[test]
     fn members_learn_the_newest_statement_of_each_other() {
-        let (one, two, three) = (
-            Statements::new(1, 10),
-            Statements::new(2, 10),
-            Statements::new(3, 10),
-        );
+        let one = Statements::new(1, 10);
+        let two = Statements::new(2, 10);
+        let three = Statements::new(3, 10);
         two.receive(&one.encode_own());
         assert_eq!(
             two.of(1).map(|statement| statement.release),

@@ -285,10 +285,8 @@ impl GossipTask {
             }
             TaskRequest::Broadcast(broadcast) => self.broadcast(broadcast),
             TaskRequest::SendStatement => {
-                let (members, is_server) = (
-                    self.foca.iter_members().map(|it| it.id()),
-                    self.foca.identity().is_server(),
-                );
+                let members = self.foca.iter_members().map(|it| it.id());
+                let is_server = self.foca.identity().is_server();
                 self.statement_to.extend(
                     members
                         .filter(|it| is_server || it.is_server())
@@ -298,7 +296,8 @@ impl GossipTask {
             TaskRequest::AnnounceLeave(answer) => {
                 self.leaving = true;
                 let local = self.foca.identity();
-                let (name, incarnation) = (local.name.clone(), local.incarnation);
+                let name = local.name.clone();
+                let incarnation = local.incarnation;
                 self.broadcast(Broadcast::Leave {
                     name,
                     incarnation,
@@ -329,7 +328,8 @@ impl GossipTask {
         if !self.leaving {
             members.push(FocaMember::alive(sender.clone()));
         }
-        let (time, events) = (self.broadcasts.time(), self.broadcasts.events());
+        let time = self.broadcasts.time();
+        let events = self.broadcasts.events();
         ClusterState {
             sender,
             members,
@@ -360,7 +360,8 @@ impl GossipTask {
                 .map(|statement| statement.cluster)
                 .unwrap_or_default()
         };
-        let (theirs, ours) = (cluster(sender.raft_id), cluster(local.raft_id));
+        let theirs = cluster(sender.raft_id);
+        let ours = cluster(local.raft_id);
         if !theirs.is_empty() && !ours.is_empty() && theirs != ours {
             return Err(format!(
                 "member {} belongs to the cluster {theirs}, and {} to {ours}; to move a node to \

@@ -270,7 +270,8 @@ mod tests {
     #[test]
     fn outliers_do_not_change_the_estimate() {
         let mut rng = fastrand::Rng::with_seed(4);
-        let (mut vivaldi, other) = (Vivaldi::default(), Coordinate::default());
+        let mut vivaldi = Vivaldi::default();
+        let other = Coordinate::default();
         for n in 0..200 {
             let rtt = if n % 7 == 0 { 900 } else { 20 };
             vivaldi.update("other", &other, Duration::from_millis(rtt), &mut rng);

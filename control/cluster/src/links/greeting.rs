@@ -34,7 +34,8 @@ impl Greeting {
     /// Checks that the sender of another greeting may be linked with the sender of this one.
     /// Datacenters of one federation may differ about the primary, after a promotion.
     pub(super) fn admits(&self, other: &Greeting, is_federated: bool) -> Result<(), String> {
-        let (ours, theirs) = (&self.datacenter, &other.datacenter);
+        let ours = &self.datacenter;
+        let theirs = &other.datacenter;
         if !is_name(theirs) {
             return Err(format!(
                 "{theirs:?} cannot be the name of a linked datacenter"

@@ -167,10 +167,8 @@ impl Links {
         });
         let advertised =
             Mutex::new([(cluster.local_member().name.clone(), options.advertise)].into());
-        let (directory, changed) = (
-            watch::Sender::new(directory.unwrap_or_default()),
-            watch::Sender::default(),
-        );
+        let directory = watch::Sender::new(directory.unwrap_or_default());
+        let changed = watch::Sender::default();
         Self(Arc::new(Shared {
             cluster,
             options,
@@ -232,7 +230,8 @@ impl Links {
     /// The servers of this datacenter.
     #[must_use]
     pub fn own_servers(&self) -> Vec<WanServer> {
-        let (members, advertised) = (self.0.cluster.members(), self.0.advertised.lock());
+        let members = self.0.cluster.members();
+        let advertised = self.0.advertised.lock();
         let servers = members
             .iter()
             .filter(|member| member.info.is_server() && member.status != MemberStatus::Left);
@@ -241,7 +240,8 @@ impl Links {
                 .get(&member.info.name)
                 .copied()
                 .unwrap_or(member.info.gossip.ip());
-            let (name, id) = (member.info.name.clone(), member.info.node_id.clone());
+            let name = member.info.name.clone();
+            let id = member.info.node_id.clone();
             WanServer {
                 name,
                 id,
@@ -308,7 +308,8 @@ impl Links {
         datacenter: &str,
         request: Request<Body>,
     ) -> Result<Response<Incoming>, LinkError> {
-        let (mut changed, deadline) = (self.subscribe(), Instant::now() + SILENCE_MAX);
+        let mut changed = self.subscribe();
+        let deadline = Instant::now() + SILENCE_MAX;
         let (sender, requests) = loop {
             self.0
                 .directory

@@ -102,7 +102,8 @@ impl Links {
 
     /// Runs one task for each datacenter, and stores their list.
     async fn follow_directory(&self) {
-        let (mut changes, mut tasks) = (self.0.directory.subscribe(), BTreeMap::new());
+        let mut changes = self.0.directory.subscribe();
+        let mut tasks = BTreeMap::new();
         loop {
             let directory = changes.borrow_and_update().clone();
             let names = || {
@@ -185,10 +186,8 @@ impl Links {
     }
 
     async fn inform_siblings(&self) {
-        let (mut directory, mut members) = (
-            self.0.directory.subscribe(),
-            self.0.cluster.gossip().subscribe(),
-        );
+        let mut directory = self.0.directory.subscribe();
+        let mut members = self.0.cluster.gossip().subscribe();
         // A single datacenter sleeps here.
         let _ = directory
             .wait_for(|directory| directory.present().next().is_some())
@@ -262,7 +261,8 @@ impl Links {
             self.connect(address).await
         };
         let mut attempts: FuturesUnordered<_> = (0_u32..).zip(addresses).map(attempt).collect();
-        let (mut leaderless, mut reasons) = (None, Vec::new());
+        let mut leaderless = None;
+        let mut reasons = Vec::new();
         while let Some(result) = attempts.next().await {
             match result {
                 Ok((connection, theirs)) if theirs.datacenter != datacenter => {

@@ -66,14 +66,12 @@ impl Links {
         stop: CancellationToken,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (port, clients) = (
-                Arc::new(Port {
-                    links: self,
-                    handlers,
-                    refusals: Refusals::default(),
-                }),
-                ClientConnections::default(),
-            );
+            let port = Arc::new(Port {
+                links: self,
+                handlers,
+                refusals: Refusals::default(),
+            });
+            let clients = ClientConnections::default();
             while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
                 let (stream, from) = match accepted {
                     Ok(accepted) => accepted,
@@ -149,7 +147,8 @@ impl Port {
             datacenter,
         });
         let service = service_fn(move |request| {
-            let (port, caller) = (self.clone(), caller.clone());
+            let port = self.clone();
+            let caller = caller.clone();
             async move { Ok::<_, Infallible>(port.answer(&caller, request).await) }
         });
         let closed = CancellationToken::new();
@@ -176,7 +175,8 @@ impl Port {
     }
 
     async fn answer(&self, caller: &Caller, request: Request<Incoming>) -> Response<Body> {
-        let (path, datacenter) = (request.uri().path(), caller.datacenter.borrow().clone());
+        let path = request.uri().path();
+        let datacenter = caller.datacenter.borrow().clone();
         if path == greeting::PATH {
             let greeted = self
                 .greeted(caller, request.into_body())

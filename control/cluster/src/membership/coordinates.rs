@@ -37,7 +37,9 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let Ok(node) = NodeName::parse(&cluster.local_member().name) else {
         return;
     };
-    let (begun, mut interval, mut was_known) = (Instant::now(), INITIAL_INTERVAL, false);
+    let begun = Instant::now();
+    let mut interval = INITIAL_INTERVAL;
+    let mut was_known = false;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,

@@ -19,7 +19,8 @@ impl Cluster {
     /// # Errors
     /// See [`Error`].
     pub async fn deregister_former_names(&self) -> Result<(), Error> {
-        let (own, registry) = (self.local_member(), self.registry());
+        let own = self.local_member();
+        let registry = self.registry();
         let is_former = |node: &Node| {
             *node.id == *own.node_id && !node.name.as_str().eq_ignore_ascii_case(&own.name)
         };
@@ -70,7 +71,8 @@ fn removal(registry: &Registry, name: &NodeName) -> Removal {
             last: Command::DeregisterNode { node: name.clone() },
         };
     };
-    let (node, missing) = (|| name.clone(), Missing::Ignore);
+    let node = || name.clone();
+    let missing = Missing::Ignore;
     let instances = go.into_iter().map(|instance| {
         let id = instance.id.clone();
         Command::DeregisterInstance {

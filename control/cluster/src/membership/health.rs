@@ -95,7 +95,8 @@ impl Cluster {
             RequestError::Retry("the leader has not written the autopilot settings yet".to_owned())
         };
         let settings = &registry.autopilot().ok_or_else(unset)?.settings;
-        let (status, followers) = (self.status(), self.forwarder.raft.followers());
+        let status = self.status();
+        let followers = self.forwarder.raft.followers();
         let mut servers = assess(
             self.servers(),
             &status,
@@ -137,7 +138,9 @@ mod tests {
     use super::*;
 
     fn server(raft_id: u64, last_index: u64) -> ServerInfo {
-        let (id, name, address) = (String::new(), format!("s{raft_id}"), String::new());
+        let id = String::new();
+        let name = format!("s{raft_id}");
+        let address = String::new();
         ServerInfo {
             raft_id,
             id,

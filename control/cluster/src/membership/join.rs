@@ -95,7 +95,8 @@ pub(crate) async fn rejoin_known_peers(
 }
 
 fn is_alone(cluster: &Cluster) -> bool {
-    let (own, observes) = (cluster.node_id(), cluster.is_client_agent());
+    let own = cluster.node_id();
+    let observes = cluster.is_client_agent();
     let is_of_use =
         |member: &Member| member.info.raft_id != own && (!observes || member.info.is_server());
     !cluster.is_leaving()
@@ -129,7 +130,8 @@ pub async fn retry_join(
     stop: CancellationToken,
 ) -> bool {
     let begun = Instant::now();
-    let (mut attempts, mut counted) = (0, None::<Instant>);
+    let mut attempts = 0;
+    let mut counted = None::<Instant>;
     loop {
         let joined = join_any(&cluster, &addresses).await;
         let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
@@ -157,7 +159,8 @@ pub async fn retry_join(
                     retry_in = ?pause,
                     "joining the cluster failed"
                 );
-                (attempts, counted) = (attempts + 1, Some(Instant::now()));
+                attempts = attempts + 1;
+                counted = Some(Instant::now());
                 if attempts_max.is_some_and(|max| attempts >= max) {
                     return false;
                 }

@@ -31,7 +31,8 @@ pub(crate) fn stored(data_dir: Option<&Path>) -> Vec<SocketAddr> {
 /// Keeps the file current until stopped.
 pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, stop: CancellationToken) {
     let mut members = cluster.gossip().subscribe();
-    let (own, path) = (cluster.node_id(), data_dir.join(FILE));
+    let own = cluster.node_id();
+    let path = data_dir.join(FILE);
     let mut written = BTreeSet::new();
     loop {
         let addresses = addresses(&members.borrow_and_update(), own);

@@ -138,7 +138,8 @@ impl Cluster {
         let member = members
             .get(name)
             .ok_or_else(|| ForceLeaveError::Unknown(name.to_owned()))?;
-        let (name, incarnation) = (member.info.name.clone(), member.info.incarnation);
+        let name = member.info.name.clone();
+        let incarnation = member.info.incarnation;
         let mut members = self.gossip.subscribe();
         self.gossip
             .broadcast(Broadcast::Leave {
@@ -168,7 +169,8 @@ impl Cluster {
         if let Some(member) = member.filter(|member| member.status == MemberStatus::Alive) {
             // The member's own announcement may not have arrived; without one, the leader would
             // admit it again.
-            let (name, incarnation) = (member.info.name.clone(), member.info.incarnation);
+            let name = member.info.name.clone();
+            let incarnation = member.info.incarnation;
             let leave = Broadcast::Leave {
                 name,
                 incarnation,

@@ -336,7 +336,8 @@ fn updated(written: Result<(), Error>) -> bool {
 
 /// Registers the node, the `serfHealth` check and, for a server, the service `consul`.
 async fn register(cluster: &Cluster, member: &Member) -> bool {
-    let (name, info) = (&member.name, &member.info);
+    let name = &member.name;
+    let info = &member.info;
     let registry = cluster.registry();
     let node = node_row(name, &info.node_id, info.rpc.ip(), info.rpc.ip());
     let known = registry.node(name);
@@ -392,7 +393,8 @@ async fn fail(cluster: &Cluster, node: &NodeName) -> bool {
     if check.status == CheckStatus::Critical {
         return true;
     }
-    let (status, output) = (CheckStatus::Critical, NOT_LIVE.into());
+    let status = CheckStatus::Critical;
+    let output = NOT_LIVE.into();
     propose(
         cluster,
         Command::UpdateCheck {

@@ -38,7 +38,8 @@ impl Cluster {
 /// Runs until stopped.
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     // When a leader was last known, and for how long it had been silent by then.
-    let (mut known_at, mut silent_for) = (Instant::now(), Duration::ZERO);
+    let mut known_at = Instant::now();
+    let mut silent_for = Duration::ZERO;
     let mut changes = cluster.forwarder.raft.subscribe_changes();
     while stop
         .run_until_cancelled(tokio::time::sleep(INTERVAL))
@@ -47,7 +48,8 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     {
         let (is_known, silence) = cluster.forwarder.last_contact();
         if is_known {
-            (known_at, silent_for) = (Instant::now(), silence);
+            known_at = Instant::now();
+            silent_for = silence;
         }
         let is_cut_off = !is_known && known_at.elapsed() + silent_for >= CUT_OFF_AFTER;
         let has_changed = cluster

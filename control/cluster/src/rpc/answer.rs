@@ -280,7 +280,8 @@ fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCo
         return Ok(());
     };
     if parties.to != cluster.node_id() {
-        let (wanted, own) = (node_uuid(parties.to), node_uuid(cluster.node_id()));
+        let wanted = node_uuid(parties.to);
+        let own = node_uuid(cluster.node_id());
         let reason = format!(
             "the message is for server {wanted}, which had this address; this one is {own}"
         );

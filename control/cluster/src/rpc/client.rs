@@ -485,7 +485,8 @@ pub(super) fn message<B>(to: SocketAddr, path: &str, body: B) -> Result<Request<
 
 /// The body of a successful response.
 pub(super) fn successful(to: SocketAddr, response: Response<Bytes>) -> Result<Bytes, RpcError> {
-    let (status, body) = (response.status(), response.into_body());
+    let status = response.status();
+    let body = response.into_body();
     match status {
         StatusCode::OK => Ok(body),
         StatusCode::NOT_FOUND => Err(RpcError::UnknownPath { to }),

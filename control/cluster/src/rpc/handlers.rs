@@ -53,7 +53,9 @@ impl RpcHandlers {
                 author,
                 ..
             } => {
-                let (key, value, condition) = (key.clone(), value.clone(), KvCondition::Always);
+                let key = key.clone();
+                let value = value.clone();
+                let condition = KvCondition::Always;
                 self.permit(
                     agent,
                     &[Command::KvSet {

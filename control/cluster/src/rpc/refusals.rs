@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn a_refusal_is_logged_once_a_minute_per_kind_and_address() {
-        let (refusals, now) = (Refusals::default(), Instant::now());
+        let refusals = Refusals::default();
+        let now = Instant::now();
         let address = |last| IpAddr::from([10, 0, 0, last]);
         assert!(refusals.is_due(address(1), "403", now));
         assert!(!refusals.is_due(address(1), "403", now + Duration::from_secs(59)));

@@ -97,7 +97,8 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
                 let Ok(descriptor) = Descriptor::take(purpose(&service.cluster, from)) else {
                     continue;
                 };
-                let (service, stop) = (service.clone(), stop.clone());
+                let service = service.clone();
+                let stop = stop.clone();
                 tokio::spawn(async move {
                     tokio::select! {
                         () = connection(&service, stream, from) => {}
@@ -120,7 +121,8 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
 /// Servers get descriptors that other callers do not, so that many client agents cannot stop
 /// consensus.
 fn purpose(cluster: &Cluster, from: SocketAddr) -> Purpose {
-    let (members, from) = (cluster.members(), from.ip().to_canonical());
+    let members = cluster.members();
+    let from = from.ip().to_canonical();
     let is_server = members
         .iter()
         .any(|member| member.info.is_server() && member.info.rpc.ip() == from);
@@ -132,7 +134,8 @@ fn purpose(cluster: &Cluster, from: SocketAddr) -> Purpose {
 }
 
 async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {
-    let (tls, issuer) = (service.tls.as_ref(), service.handlers.issuer.as_deref());
+    let tls = service.tls.as_ref();
+    let issuer = service.handlers.issuer.as_deref();
     let (stream, admitted) = match accept(tls, issuer, stream).await {
         Ok(accepted) => accepted,
         // The caller closed the connection without sending anything, as port scans and health
@@ -164,7 +167,8 @@ async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: Socke
         address: from.ip(),
         role,
     };
-    let (service, asked) = (service.clone(), Arc::new(AtomicBool::new(false)));
+    let service = service.clone();
+    let asked = Arc::new(AtomicBool::new(false));
     let is_used = asked.clone();
     let answer = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
         // An issued certificate decides which agent calls.

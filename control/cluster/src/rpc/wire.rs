@@ -68,7 +68,8 @@ impl Parties {
     pub(super) fn read(header: &HeaderValue) -> Option<Parties> {
         let mut parts = header.to_str().ok()?.split('/');
         let mut id = || u64::from_str_radix(parts.next()?, 16).ok();
-        let (from, to) = (id()?, id()?);
+        let from = id()?;
+        let to = id()?;
         let cluster = parts.next()?.to_owned();
         let mut index = || parts.next()?.parse().ok();
         Some(Parties {

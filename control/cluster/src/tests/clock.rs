@@ -53,11 +53,9 @@ async fn start(
 
 #[tokio::test]
 async fn a_node_whose_clock_was_set_back_by_an_hour_is_a_member_again() {
-    let (running, first, second) = (
-        CancellationToken::new(),
-        CancellationToken::new(),
-        CancellationToken::new(),
-    );
+    let running = CancellationToken::new();
+    let first = CancellationToken::new();
+    let second = CancellationToken::new();
     let (one, address) = start("one", 1, 10 * HOUR, &running).await;
     let (two, _) = start("two", 2, 10 * HOUR, &first).await;
     two.join(&address.to_string()).await.unwrap();

@@ -288,7 +288,8 @@ async fn start(folder: &Path, tls: &Arc<Tls>) -> Cluster {
 #[tokio::test]
 async fn every_message_is_answered_to_the_callers_that_need_it_and_refused_to_all_others() {
     let folder = tempfile::tempdir().unwrap();
-    let (own, other) = (an_authority(), an_authority());
+    let own = an_authority();
+    let other = an_authority();
     let server = tls(&folder.path().join("server"), &own, Role::Server);
     let cluster = start(folder.path(), &server).await;
     cluster.propose(set("before")).await.unwrap();

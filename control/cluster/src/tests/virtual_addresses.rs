@@ -33,10 +33,8 @@ async fn start(options: ClusterOptions) -> Cluster {
 
 /// Registers a mesh instance on a node with the name of its service.
 fn register(name: &str, port: u16) -> Command {
-    let (id, service) = (
-        InstanceId::parse(name).unwrap(),
-        ServiceName::parse(name).unwrap(),
-    );
+    let id = InstanceId::parse(name).unwrap();
+    let service = ServiceName::parse(name).unwrap();
     Command::Register(Box::new(Registration {
         node: Node {
             name: NodeName::parse(name).unwrap(),
@@ -103,7 +101,8 @@ async fn a_read_replica_applies_its_write_as_the_leader_converted_it() {
         bootstrap: BootstrapMode::Join,
         ..ClusterOptions::alone().await
     };
-    (options.network.name, options.network.server) = (NodeName::parse("n2").unwrap(), false);
+    options.network.name = NodeName::parse("n2").unwrap();
+    options.network.server = false;
     let replica = start(options).await;
     replica
         .gossip()

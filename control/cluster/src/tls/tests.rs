@@ -95,7 +95,8 @@ fn loaded(settings: TlsSettings) -> Arc<Tls> {
 
 #[tokio::test]
 async fn both_sides_verify_each_other() {
-    let (folder, root) = (tempfile::tempdir().unwrap(), an_authority());
+    let folder = tempfile::tempdir().unwrap();
+    let root = an_authority();
     let all = TlsSettings {
         verify_incoming: true,
         verify_outgoing: true,
@@ -120,7 +121,8 @@ async fn both_sides_verify_each_other() {
 
 #[tokio::test]
 async fn without_verify_server_hostname_any_name_is_accepted() {
-    let (folder, root) = (tempfile::tempdir().unwrap(), an_authority());
+    let folder = tempfile::tempdir().unwrap();
+    let root = an_authority();
     let settings = TlsSettings {
         verify_outgoing: true,
         ..files(folder.path(), &root, &for_role(Role::Server, &root))
@@ -130,7 +132,8 @@ async fn without_verify_server_hostname_any_name_is_accepted() {
         handshake(&tls, &tls, "other.example").await,
         (Ok(()), Ok(()))
     );
-    let (folder, other) = (tempfile::tempdir().unwrap(), an_authority());
+    let folder = tempfile::tempdir().unwrap();
+    let other = an_authority();
     let stranger = loaded(files(
         folder.path(),
         &other,
@@ -145,13 +148,15 @@ async fn without_verify_server_hostname_any_name_is_accepted() {
 
 #[tokio::test]
 async fn verify_incoming_rejects_clients_without_a_certificate() {
-    let (folder, root) = (tempfile::tempdir().unwrap(), an_authority());
+    let folder = tempfile::tempdir().unwrap();
+    let root = an_authority();
     let settings = TlsSettings {
         verify_incoming: true,
         ..files(folder.path(), &root, &for_role(Role::Server, &root))
     };
     let server = loaded(settings);
-    let (elsewhere, other) = (tempfile::tempdir().unwrap(), an_authority());
+    let elsewhere = tempfile::tempdir().unwrap();
+    let other = an_authority();
     let stranger = loaded(files(
         elsewhere.path(),
         &other,
@@ -163,7 +168,8 @@ async fn verify_incoming_rejects_clients_without_a_certificate() {
 
 #[tokio::test]
 async fn a_reload_replaces_the_certificate_and_an_invalid_one_is_ignored() {
-    let (folder, root) = (tempfile::tempdir().unwrap(), an_authority());
+    let folder = tempfile::tempdir().unwrap();
+    let root = an_authority();
     let first = for_role(Role::Server, &root);
     let verifying = TlsSettings {
         verify_outgoing: true,
@@ -194,7 +200,8 @@ async fn a_reload_replaces_the_certificate_and_an_invalid_one_is_ignored() {
         (Ok(()), Ok(()))
     );
     // A new CA: clients that trust only the old one are rejected from now on.
-    let (elsewhere, old) = (tempfile::tempdir().unwrap(), first);
+    let elsewhere = tempfile::tempdir().unwrap();
+    let old = first;
     let old = loaded(TlsSettings {
         verify_outgoing: true,
         ..files(elsewhere.path(), &root, &old)
@@ -241,7 +248,8 @@ fn the_missing_setting_is_named() {
 
 #[test]
 fn keys_are_not_shown() {
-    let (folder, root) = (tempfile::tempdir().unwrap(), an_authority());
+    let folder = tempfile::tempdir().unwrap();
+    let root = an_authority();
     let tls = loaded(files(folder.path(), &root, &for_role(Role::Server, &root)));
     let shown = format!("{tls:?}");
     assert!(
@@ -252,8 +260,10 @@ fn keys_are_not_shown() {
 
 #[test]
 fn a_renewal_outlasts_a_restart_but_not_a_new_key() {
-    let (folder, root) = (tempfile::tempdir().unwrap(), an_authority());
-    let (first, other) = (for_role(Role::Server, &root), for_role(Role::Server, &root));
+    let folder = tempfile::tempdir().unwrap();
+    let root = an_authority();
+    let first = for_role(Role::Server, &root);
+    let other = for_role(Role::Server, &root);
     let renewal_file = Some(folder.path().join("renewed.pem"));
     let settings = TlsSettings {
         renewal_file,

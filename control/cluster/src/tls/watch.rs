@@ -38,10 +38,8 @@ pub async fn watch(all: Vec<Arc<Tls>>, stop: CancellationToken) {
 #[must_use]
 pub fn first_to_expire(all: &[Arc<Tls>]) -> Option<Certificate> {
     let with_ca = |tls: &Arc<Tls>| {
-        let (own, (roots, _)) = (
-            Certificate::from_der(&tls.own_certificate()?)?,
-            tls.credentials(),
-        );
+        let own = Certificate::from_der(&tls.own_certificate()?)?;
+        let (roots, _) = tls.credentials();
         let issuers = roots
             .iter()
             .filter_map(|root| Certificate::from_der(root))

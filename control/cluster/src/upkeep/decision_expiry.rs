@@ -97,10 +97,8 @@ mod tests {
 
     #[test]
     fn the_time_counts_from_the_last_deregistration() {
-        let (node, id) = (
-            NodeName::parse("n").unwrap(),
-            InstanceId::parse("web").unwrap(),
-        );
+        let node = NodeName::parse("n").unwrap();
+        let id = InstanceId::parse("web").unwrap();
         let register = Command::Register(Box::new(Registration {
             node: Node {
                 name: node.clone(),
@@ -121,8 +119,9 @@ mod tests {
             warning: None,
             forget_after: Duration::from_secs(60),
         };
-        let (mut registry, mut absences, start) =
-            (Registry::default(), Absences::default(), Instant::now());
+        let mut registry = Registry::default();
+        let mut absences = Absences::default();
+        let start = Instant::now();
         let mut step = |commands: &[&Command], second: u64| {
             for command in commands {
                 registry.apply(Command::clone(command), &mut ChangedTopics::default());

@@ -35,7 +35,8 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
             .restore_progress()
             .filter(|_| cluster.is_leader());
         if present != progress {
-            (progress, since) = (present, Instant::now());
+            progress = present;
+            since = Instant::now();
         } else if present.is_some() && since.elapsed() >= STALLED_MAX {
             discard_restore(&cluster).await;
         }

@@ -130,9 +130,11 @@ impl Forwarder {
         leader_wait: Duration,
         feed: Option<Arc<Feed>>,
     ) -> Forwarder {
-        let (status, leadership) = (raft.subscribe(), raft.subscribe_leadership());
+        let status = raft.subscribe();
+        let leadership = raft.subscribe_leadership();
         client.state_quorum(leadership.clone());
-        let (contact, shown) = (LeaderContact::new(), Arc::default());
+        let contact = LeaderContact::new();
+        let shown = Arc::default();
         Forwarder {
             raft,
             client,
@@ -255,7 +257,8 @@ impl Forwarder {
         commands: Vec<Command>,
         token: Option<&Secret>,
     ) -> Result<CommittedWrite, Error> {
-        let (deadline, mut commands) = (self.deadline(), Some(commands));
+        let deadline = self.deadline();
+        let mut commands = Some(commands);
         loop {
             let (marked, pending) = self.outcomes.mark(entry, commands.take());
             let attempt = match self.leader() {

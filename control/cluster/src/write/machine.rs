@@ -100,7 +100,8 @@ fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
         Ok(batch) => Ok(batch),
         Err(error @ Unreadable::NeedsRelease(_)) => Err(Error::new(ErrorKind::Unsupported, error)),
         Err(error @ Unreadable::Malformed(_)) => {
-            let (log_index, error) = (entry.log_index, &error as &dyn std::error::Error);
+            let log_index = entry.log_index;
+            let error = &error as &dyn std::error::Error;
             error!(
                 log_index,
                 error, "skipping a log entry without commands, as every node does"
@@ -136,8 +137,8 @@ fn apply_all(
     let before = registry.clone();
     let mut refused = BTreeSet::new();
     loop {
-        let (mut answers, mut changed) =
-            (Vec::with_capacity(entries.len()), ChangedTopics::default());
+        let mut answers = Vec::with_capacity(entries.len());
+        let mut changed = ChangedTopics::default();
         let applied = catch_unwind(AssertUnwindSafe(|| -> Result<()> {
             for entry in entries {
                 if entry.data == log_entry::COMPARE {
@@ -234,7 +235,8 @@ mod tests {
     use callboard_registry::KvCondition;
 
     fn set(key: &str) -> Command {
-        let (key, value) = (Text::from(key), Arc::from(*b"v"));
+        let key = Text::from(key);
+        let value = Arc::from(*b"v");
         Command::KvSet {
             key,
             value,

@@ -77,7 +77,8 @@ impl Quota {
         members: impl Fn() -> Arc<MemberList>,
         commands: &[Command],
     ) -> Result<(), Refusal> {
-        let (size, max) = (self.size(registry), self.max());
+        let size = self.size(registry);
+        let max = self.max();
         if size < max
             || commands
                 .iter()
@@ -94,7 +95,8 @@ impl Quota {
     /// Logs when the registry gets near the quota, reaches it, or has room again. Returns the
     /// percentage from which the present level applies.
     pub(crate) fn log_level_change(&self, registry: &Registry) -> u8 {
-        let (bytes, quota) = (self.size(registry), self.max());
+        let bytes = self.size(registry);
+        let quota = self.max();
         let level = match bytes * 100 / quota.max(1) {
             ..WARNING_PERCENT => Level::Normal,
             WARNING_PERCENT..100 => Level::NearlyFull,

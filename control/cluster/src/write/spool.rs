@@ -63,7 +63,8 @@ impl FileSpool {
         let offset = locked.seek(SeekFrom::End(0))?;
         locked.write_all(bytes)?;
         drop(locked);
-        let (length, hash) = (bytes.len(), crc32fast::hash(bytes));
+        let length = bytes.len();
+        let hash = crc32fast::hash(bytes);
         Ok(Some(PieceInFile {
             file,
             offset,
@@ -94,7 +95,8 @@ impl Spool for FileSpool {
 
 impl PieceInFile {
     fn read(&self) -> io::Result<Piece> {
-        let (mut file, mut bytes) = (self.file.lock(), vec![0; self.length]);
+        let mut file = self.file.lock();
+        let mut bytes = vec![0; self.length];
         file.seek(SeekFrom::Start(self.offset))?;
         file.read_exact(&mut bytes)?;
         if crc32fast::hash(&bytes) != self.hash {

@@ -36,7 +36,8 @@ impl CheckpointReader {
         if self.at >= self.checkpoint.len {
             return Ok(None);
         }
-        let (checkpoint, at) = (self.checkpoint.clone(), self.at);
+        let checkpoint = self.checkpoint.clone();
+        let at = self.at;
         let read = move || {
             let mut piece = vec![0; PIECE_LEN];
             let n = checkpoint.read_at(at, &mut piece)?;

@@ -45,14 +45,12 @@ impl CheckpointStore {
             "{PREFIX}{:016x}",
             uuid::Uuid::new_v4().as_u64_pair().1
         ));
-        let (file, name) = (
-            File::options()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&path)?,
-            final_name(&meta),
-        );
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)?;
+        let name = final_name(&meta);
         let linked = format::write(&file, &meta, state).and_then(|len| {
             if len > room {
                 let reason = format!(

@@ -278,7 +278,8 @@ mod tests {
             len in 0u64..40,
         ) {
             let mut cache = LogCache::new(None, None, None, None, Limit { entries: 3, bytes: usize::MAX });
-            let (mut start, mut end) = (0u64, 0u64);
+            let mut start = 0u64;
+            let mut end = 0u64;
             for (kind, n) in steps {
                 match kind {
                     0 => { cache.append(entries(end..end + n)); end += n; }

@@ -70,8 +70,10 @@ impl Disk {
     /// Starts the thread, which reports durable entries to `cache`.
     pub(super) fn run(files: Files, cache: Arc<Mutex<LogCache>>) -> io::Result<Self> {
         let (queue, commands) = mpsc::channel(QUEUE_MAX);
-        let (folder, index) = (Arc::clone(&files.folder), Arc::clone(&files.index));
-        let (salt, writing) = (files.manifest.salt, WritingSince::default());
+        let folder = Arc::clone(&files.folder);
+        let index = Arc::clone(&files.index);
+        let salt = files.manifest.salt;
+        let writing = WritingSince::default();
         let writer = Writer {
             files,
             cache,
@@ -134,7 +136,8 @@ impl Disk {
     }
 
     pub(super) async fn read(&self, view: View) -> io::Result<Vec<Entry>> {
-        let (folder, salt) = (Arc::clone(&self.folder), self.salt);
+        let folder = Arc::clone(&self.folder);
+        let salt = self.salt;
         unblock(Some(Arc::clone(&folder)), move || view.read(&*folder, salt)).await?
     }
 }

@@ -246,10 +246,8 @@ impl Files {
     }
 
     fn allocate(&mut self) -> io::Result<()> {
-        let (wanted, piece) = (
-            (self.allocated + AHEAD).min(self.segment_bytes),
-            ZEROS.len() as u64,
-        );
+        let wanted = (self.allocated + AHEAD).min(self.segment_bytes);
+        let piece = ZEROS.len() as u64;
         while self.allocated < wanted {
             let length = (piece - self.allocated % piece).min(wanted - self.allocated);
             self.active
@@ -263,13 +261,11 @@ impl Files {
         let Position { segment, offset } = self.end;
         self.active = self.folder.create(&segment_name(segment + 1))?;
         self.folder.sync()?;
-        (self.end, self.allocated) = (
-            Position {
-                segment: segment + 1,
-                offset: 0,
-            },
-            0,
-        );
+        self.end = Position {
+            segment: segment + 1,
+            offset: 0,
+        };
+        self.allocated = 0;
         self.update(|manifest| manifest.sealed.push(offset))
     }
 }

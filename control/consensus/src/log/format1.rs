@@ -85,7 +85,8 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     delete_segments(&**folder)?;
     let mut last = manifest.purged;
     let mut files = Files::create(Arc::clone(folder), manifest, segment_bytes)?;
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     // An interrupted purge leaves earlier entries.
     for row in read
         .open_table(ENTRIES)

@@ -105,7 +105,8 @@ impl Index {
         let from = self
             .runs
             .partition_point(|run| run.entries.end <= entries.start);
-        let (mut runs, mut bytes) = (Vec::new(), 0);
+        let mut runs = Vec::new();
+        let mut bytes = 0;
         for run in self.runs.range(from..) {
             if run.entries.start >= entries.end || bytes >= bytes_max {
                 entries.end = entries.end.min(run.entries.start);
@@ -135,7 +136,8 @@ impl View {
         let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
         let mut found = Vec::new();
         for run in &self.runs {
-            let (name, mut at) = (segment_name(run.start.segment), run.start);
+            let name = segment_name(run.start.segment);
+            let mut at = run.start;
             let mut from = BufReader::with_capacity(
                 32 << 10,
                 Cursor {

@@ -94,10 +94,8 @@ impl Inspected {
             path: folder.clone(),
             source,
         };
-        let (path, offset) = (
-            folder.join(segment_name(self.scan.end.segment)),
-            self.scan.end.offset,
-        );
+        let path = folder.join(segment_name(self.scan.end.segment));
+        let offset = self.scan.end.offset;
         if self.is_damaged() && self.skip_damage(checkpoint.last_log_id).map_err(unusable)? {
             warn!(
                 path = %path.display(),
@@ -105,10 +103,8 @@ impl Inspected {
                 "the log is damaged in a part that a checkpoint replaces; check the disk"
             );
         }
-        let (path, offset) = (
-            folder.join(segment_name(self.scan.end.segment)),
-            self.scan.end.offset,
-        );
+        let path = folder.join(segment_name(self.scan.end.segment));
+        let offset = self.scan.end.offset;
         let intact = self
             .scan
             .last
@@ -167,7 +163,9 @@ impl Inspected {
     /// Skips damage that the checkpoint covers, if intact records continue the checkpoint. Returns
     /// whether it skipped any.
     fn skip_damage(&mut self, checkpoint: Option<LogId>) -> io::Result<bool> {
-        let (mut manifest, mut rest, mut skipped) = (self.manifest.clone(), self.scan.rest, false);
+        let mut manifest = self.manifest.clone();
+        let mut rest = self.scan.rest;
+        let mut skipped = false;
         manifest.purged = checkpoint;
         while let (
             Rest::Damaged {
@@ -184,7 +182,9 @@ impl Inspected {
                 .first()
                 .is_some_and(|(first, _)| first <= checkpoint.next_index())
             {
-                (self.manifest, self.scan, skipped) = (manifest.clone(), scan, true);
+                self.manifest = manifest.clone();
+                self.scan = scan;
+                skipped = true;
             }
         }
         if skipped {
@@ -195,7 +195,8 @@ impl Inspected {
 
     /// Truncates the log before the damage, and keeps the files from there on under other names.
     fn remove_damage(&mut self, repair: Repair) -> io::Result<()> {
-        let (folder, Position { segment, .. }) = (&*self.folder, self.scan.end);
+        let folder = &*self.folder;
+        let Position { segment, .. } = self.scan.end;
         for name in folder
             .list()?
             .iter()

@@ -46,7 +46,8 @@ impl LogStore {
 
     /// Starts to write to files. `limit` is how much of them stays in memory.
     pub(crate) fn on_disk(files: Files, limit: Limit) -> io::Result<Self> {
-        let (manifest, (last, committed)) = (&files.manifest, files.found);
+        let manifest = &files.manifest;
+        let (last, committed) = files.found;
         let needs_repair = manifest.repair != Repair::None;
         let cache = Arc::new(Mutex::new(LogCache::new(
             manifest.vote,

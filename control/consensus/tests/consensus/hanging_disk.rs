@@ -80,7 +80,8 @@ impl File for Gated<fs::File> {
 
 #[tokio::test]
 async fn timers_go_on_while_a_write_hangs_and_no_write_is_lost() {
-    let (dir, gate) = (tempfile::tempdir().unwrap(), Gate::default());
+    let dir = tempfile::tempdir().unwrap();
+    let gate = Gate::default();
     let folder = Arc::new(Gated(dir.path().to_owned(), gate.clone()));
     let options = Options {
         folder: Some(folder),

@@ -51,7 +51,8 @@ impl ChainChange<'_> {
         if !KINDS.contains(&self.kind) {
             return Ok(());
         }
-        let (affected, request) = (self.affected(), &ChainRequest::default());
+        let affected = self.affected();
+        let request = &ChainRequest::default();
         let broken = affected.iter().find_map(|service| {
             let asked = || Asked {
                 service,
@@ -89,7 +90,8 @@ impl ChainChange<'_> {
                     .push(row.entry.name());
             }
         }
-        let (mut found, mut left) = (BTreeSet::new(), vec![self.name]);
+        let mut found = BTreeSet::new();
+        let mut left = vec![self.name];
         while let Some(service) = left.pop() {
             found.insert(service);
             left.extend(

@@ -348,7 +348,8 @@ mod tests {
             &["check warning n1 disk"],
             both,
         );
-        let (node, missing) = (NodeName::parse("N1").unwrap(), Missing::Refuse);
+        let node = NodeName::parse("N1").unwrap();
+        let missing = Missing::Refuse;
         let id = InstanceId::parse("web-1").unwrap();
         check(
             Command::DeregisterInstance {

@@ -97,7 +97,8 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
     let mut leader = None;
     loop {
         let records_rows = is_current;
-        let (mut has_members, mut has_events) = (false, false);
+        let mut has_members = false;
+        let mut has_events = false;
         tokio::select! {
             // In this order, so that rows begin as early as they can.
             biased;
@@ -119,11 +120,13 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             subjects.add(Subject::Events);
         }
         let now = cluster.registry();
-        let (mut rows, mut removed_checks) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut removed_checks = Vec::new();
         if now.restore_generation() == seen.restore_generation() {
             let found = compare(&seen, &now);
             subjects.add_all(&found.subjects);
-            (rows, removed_checks) = (found.rows, found.removed_checks);
+            rows = found.rows;
+            removed_checks = found.removed_checks;
         } else {
             log.restart(now.index());
             rows.push(ChangeRow::new(

@@ -35,7 +35,8 @@ impl Journal {
     /// Adds a row at a time in microseconds since 1970. Ids increase even if the clock does not.
     pub(super) fn add(&mut self, mut row: ChangeRow, now: u64) {
         self.last = now.max(self.last + 1);
-        (row.id, row.time) = (self.last, Moment(self.last));
+        row.id = self.last;
+        row.time = Moment(self.last);
         let rows = match row.kind {
             RowKind::Check => return self.checks.add(row),
             RowKind::Service | RowKind::Instance | RowKind::Node => &mut self.catalog,

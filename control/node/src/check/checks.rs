@@ -138,11 +138,9 @@ impl Checks {
             heard_early: Some(HashSet::new()),
             ..State::default()
         };
-        let (scripts, state, sooner) = (
-            Scripts::new(settings.scripts),
-            Mutex::new(state),
-            Notify::new(),
-        );
+        let scripts = Scripts::new(settings.scripts);
+        let state = Mutex::new(state);
+        let sooner = Notify::new();
         Checks {
             shared: Arc::new(Shared {
                 cluster,

@@ -31,7 +31,9 @@ pub(super) fn remaining(ttl: Duration, silence: Duration) -> Duration {
 
 /// Updates the file after heartbeats, and removes it when other servers can receive them.
 pub(super) async fn keep(file: PathBuf, cluster: &Cluster, heartbeat: &Notify) {
-    let (mut status, mut has_failed, mut is_alone) = (cluster.subscribe(), false, true);
+    let mut status = cluster.subscribe();
+    let mut has_failed = false;
+    let mut is_alone = true;
     loop {
         tokio::select! {
             () = heartbeat.notified(), if is_alone => {}

@@ -183,7 +183,8 @@ impl Watcher {
     /// Restarts every TTL timer: the former leader kept them in its memory. No server received a
     /// heartbeat during `silence`.
     fn start_timers(&self, silence: Duration) {
-        let (mut state, now) = (self.checks.shared.state.lock(), Instant::now());
+        let mut state = self.checks.shared.state.lock();
+        let now = Instant::now();
         let heard = state.heard_early.take().unwrap_or_default();
         for (key, ttl) in self
             .seen
@@ -231,7 +232,9 @@ impl Watcher {
         if *check.output == *output {
             return;
         }
-        let (node, id, status) = (check.node.clone(), check.id.clone(), check.status);
+        let node = check.node.clone();
+        let id = check.id.clone();
+        let status = check.status;
         let command = Command::UpdateCheck {
             node,
             id,
@@ -270,7 +273,8 @@ impl Watcher {
             runner = runner.with_port(instance.port);
         }
         let end = stop.child_token();
-        let (verdicts, place) = (self.verdicts.clone(), key.clone());
+        let verdicts = self.verdicts.clone();
+        let place = key.clone();
         let sink = move |verdict| {
             if verdicts.try_send((place.clone(), verdict)).is_err() {
                 warn!(
@@ -311,7 +315,8 @@ impl Watcher {
         let leads = restarted && self.checks.shared.cluster.is_leader();
         let registry = self.checks.shared.cluster.registry();
         let (ended, fired, outputs) = {
-            let (mut state, now) = (self.checks.shared.state.lock(), Instant::now());
+            let mut state = self.checks.shared.state.lock();
+            let now = Instant::now();
             (
                 std::mem::take(&mut state.ended),
                 state.timers.due(now),
@@ -465,7 +470,9 @@ async fn write_verdicts(checks: Checks, mut found: mpsc::Receiver<(Key, Verdict)
         let writes = verdicts.drain(..).filter_map(|(key, verdict)| {
             let known = registry.check(&key.0, key.1.as_str())?;
             if known.status != verdict.status {
-                let (service, before, now) = (&known.service, known.status, verdict.status);
+                let service = &known.service;
+                let before = known.status;
+                let now = verdict.status;
                 info!(
                     node = %key.0,
                     check = %key.1,

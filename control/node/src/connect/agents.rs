@@ -46,10 +46,8 @@ impl AgentIssuer {
     }
 
     fn permit(&self, agent: Agent) -> Result<NodeName, Refusal> {
-        let (cluster, node) = (
-            &self.authority.shared.cluster,
-            NodeName::parse(&agent.name)?,
-        );
+        let cluster = &self.authority.shared.cluster;
+        let node = NodeName::parse(&agent.name)?;
         let token = agent.token.unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
         let access = self.acl.access(&cluster.registry(), Some(&token))?;
         access
@@ -149,10 +147,8 @@ impl CertificateIssuer for AgentIssuer {
     }
 
     fn roots(&self) -> RootCertStore {
-        let (registry, mut store) = (
-            self.authority.shared.cluster.registry(),
-            RootCertStore::empty(),
-        );
+        let registry = self.authority.shared.cluster.registry();
+        let mut store = RootCertStore::empty();
         let roots = registry
             .ca_roots()
             .filter_map(|root| CertificateDer::from_pem_slice(root.certificate.as_bytes()).ok());

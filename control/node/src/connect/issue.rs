@@ -61,11 +61,9 @@ impl Authority {
             return Err(Error::Busy);
         };
         let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
-        let (domain, datacenter, now) = (
-            registry.trust_domain(),
-            &self.shared.options.datacenter,
-            now(),
-        );
+        let domain = registry.trust_domain();
+        let datacenter = &self.shared.options.datacenter;
+        let now = now();
         // Datacenters that sign with one root count in ranges of their own.
         let range = registry.primary().map_or(0, |_| {
             twox_hash::XxHash3_64::oneshot(datacenter.as_bytes()) >> 40 << 39

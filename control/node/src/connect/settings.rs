@@ -289,7 +289,8 @@ fn validated(shown: StoredSettings) -> Result<CaOptions, SettingsError> {
         };
         let duration = duration.to_std();
         if duration < min || duration > TTL_MAX {
-            let (min, max) = (min.as_secs() / 3600, TTL_MAX.as_secs() / 3600);
+            let min = min.as_secs() / 3600;
+            let max = TTL_MAX.as_secs() / 3600;
             return invalid(format!("{field} is {text}; accepted: {min}h to {max}h"));
         }
         Ok(duration)

@@ -50,10 +50,8 @@ fn openssl(chain: &str, trusted: &CaRoot) -> bool {
         std::fs::write(&path, text).unwrap();
         path
     };
-    let (root, leaf) = (
-        path("root.pem", &trusted.certificate),
-        path("chain.pem", chain),
-    );
+    let root = path("root.pem", &trusted.certificate);
+    let leaf = path("chain.pem", chain);
     let output = Program::new("openssl")
         .args(["verify", "-x509_strict", "-purpose", "sslserver", "-CAfile"])
         .arg(root)
@@ -72,7 +70,8 @@ fn a_root(kind: KeyKind) -> CaRoot {
 #[test]
 fn a_service_certificate_is_trusted_only_with_its_root() {
     for kind in [KeyKind::P256, KeyKind::P384] {
-        let (own, other) = (a_root(kind), a_root(kind));
+        let own = a_root(kind);
+        let other = a_root(kind);
         let signed = service(&own, DOMAIN, "dc1", "web", 2, TTL, now()).unwrap();
         assert_eq!(
             signed.uri,

@@ -40,13 +40,11 @@ impl Copies {
     /// Finds the first datacenter with matching instances. One whose link is down counts only if no
     /// other has any.
     pub async fn fail_over(&self, wanted: &QueryService, token: &Secret) -> Failover {
-        let (mut last, mut stale) = (
-            Failover {
-                tried: 0,
-                view: None,
-            },
-            None,
-        );
+        let mut last = Failover {
+            tried: 0,
+            view: None,
+        };
+        let mut stale = None;
         let Ok(service) = ServiceName::parse(&wanted.service) else {
             return last;
         };

@@ -38,7 +38,8 @@ pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
                     "a copy is not updated"
                 );
             }
-            (state.is_live, state.error) = (false, error);
+            state.is_live = false;
+            state.error = error;
             is_news
         });
         let _ = timeout(RETRY, changes.changed()).await;
@@ -49,7 +50,8 @@ async fn stream(
     copy: &ServiceCopy,
     links: &Links,
 ) -> Result<Infallible, Box<dyn std::error::Error + Send + Sync>> {
-    let (patience, stalled) = (3 * HEARTBEAT, |_| "the stream has stalled");
+    let patience = 3 * HEARTBEAT;
+    let stalled = |_| "the stream has stalled";
     let proof = links
         .primary_row()
         .map(|row| membership_proof(&row, links.own()))
@@ -61,7 +63,8 @@ async fn stream(
         .await
         .map_err(stalled)??
         .into_parts();
-    let (mut buffer, mut is_first) = (BytesMut::new(), true);
+    let mut buffer = BytesMut::new();
+    let mut is_first = true;
     while let Some(frame) = timeout(patience, body.frame()).await.map_err(stalled)? {
         buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
         if !head.status.is_success() {
@@ -98,8 +101,10 @@ fn apply(
         Content::new(head, rows)
     });
     copy.state.send_if_modified(|state| {
-        (state.content, state.is_live, state.error, state.heard) =
-            (content.or(known), true, None, SystemTime::now());
+        state.content = content.or(known);
+        state.is_live = true;
+        state.error = None;
+        state.heard = SystemTime::now();
         is_news
     });
 }

@@ -212,8 +212,11 @@ impl Copies {
     }
 
     fn start(&self, entries: &mut Entries, copy: ServiceCopy) -> Arc<ServiceCopy> {
-        let (copy, end) = (Arc::new(copy), self.0.stop.child_token());
-        let (own, links, folder) = (copy.clone(), self.0.links.clone(), self.0.folder.clone());
+        let copy = Arc::new(copy);
+        let end = self.0.stop.child_token();
+        let own = copy.clone();
+        let links = self.0.links.clone();
+        let folder = self.0.folder.clone();
         tokio::spawn(end.clone().run_until_cancelled_owned(async move {
             let saving = futures_util::future::OptionFuture::from(
                 folder

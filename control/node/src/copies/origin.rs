@@ -84,7 +84,8 @@ impl Origin {
             .query(Consistency::Leader)
             .await
             .map_err(|error| error.to_string())?;
-        let (origin, _waits) = (self.clone(), self.telemetry.waiter());
+        let origin = self.clone();
+        let _waits = self.telemetry.waiter();
         Ok(Feed {
             origin,
             service,
@@ -138,10 +139,8 @@ impl Feed {
     }
 
     fn update(&mut self, registry: &Registry) -> Option<Update> {
-        let (index, mesh_index) = (
-            registry.service_index(&self.service),
-            registry.mesh_index(&self.service),
-        );
+        let index = registry.service_index(&self.service);
+        let mesh_index = registry.mesh_index(&self.service);
         let head = Head {
             index,
             mesh_index,
@@ -174,7 +173,8 @@ impl Feed {
                 .filter(|key| !rows.contains_key(key))
                 .cloned()
                 .collect();
-            (self.sent, self.version) = (rows, version);
+            self.sent = rows;
+            self.version = version;
         }
         (!update.changed.is_empty() || !update.removed.is_empty() || Instant::now() >= self.due)
             .then_some(update)

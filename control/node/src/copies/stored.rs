@@ -94,7 +94,9 @@ pub(super) async fn keep_saved(copy: &Arc<ServiceCopy>, folder: &Path) {
     let _ = changes.wait_for(|state| state.instances() > 0).await;
     loop {
         let saved = changes.borrow_and_update().clone();
-        let (own, folder, state) = (copy.clone(), folder.to_owned(), saved.clone());
+        let own = copy.clone();
+        let folder = folder.to_owned();
+        let state = saved.clone();
         if let Ok(Err(error)) =
             tokio::task::spawn_blocking(move || write(&folder, &own, &state)).await
         {

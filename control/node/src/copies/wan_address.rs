@@ -26,7 +26,8 @@ pub fn instance_for_wan(instance: &Instance) -> Instance {
     let mut shown = instance.clone();
     if let Some(wan) = instance.tagged_addresses.get("wan") {
         if !wan.address.is_empty() {
-            (shown.address, shown.tagged_addresses) = (wan.address.clone(), Map::new());
+            shown.address = wan.address.clone();
+            shown.tagged_addresses = Map::new();
         }
         shown.port = if wan.port == 0 {
             instance.port

@@ -89,13 +89,11 @@ impl Finder {
         token: &Secret,
         agent: Option<&NodeName>,
     ) -> RowsByType {
-        let (
-            Foreign {
-                lookup,
-                translates_addresses,
-            },
-            home,
-        ) = (foreign, self.copies.links().own());
+        let Foreign {
+            lookup,
+            translates_addresses,
+        } = foreign;
+        let home = self.copies.links().own();
         let mut search = Search {
             finder: self,
             question,
@@ -189,7 +187,8 @@ impl Search<'_> {
         else {
             return found;
         };
-        let (wanted, captured) = (&resolved.query.service, &resolved.query.token.0);
+        let wanted = &resolved.query.service;
+        let captured = &resolved.query.token.0;
         let token = if captured.is_empty() {
             self.token
         } else {
@@ -336,13 +335,11 @@ impl Search<'_> {
         if translates {
             healthy = healthy.iter().map(HealthyInstance::for_wan).collect();
         }
-        let (asker, dice) = (
-            Asker {
-                agent: self.agent,
-                address: Some(*client),
-            },
-            fastrand::Rng::new(),
-        );
+        let asker = Asker {
+            agent: self.agent,
+            address: Some(*client),
+        };
+        let dice = fastrand::Rng::new();
         let found = RowsByType::new(|kind| {
             match find_rows(
                 rows.seen(),

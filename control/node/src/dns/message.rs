@@ -115,7 +115,8 @@ impl RowsByType {
     /// names may repeat.
     pub(super) fn united(parts: &[RowsByType]) -> RowsByType {
         RowsByType::new(|kind| {
-            let (mut all, mut common_ttl) = (Vec::new(), 0);
+            let mut all = Vec::new();
+            let mut common_ttl = 0;
             for part in parts {
                 if let FoundRows::Instances { rows, ttl, .. } = part.rows(kind) {
                     all.extend_from_slice(rows);

@@ -146,7 +146,8 @@ impl Responder {
             agent: options.node.as_ref(),
             address: Some(from),
         };
-        let (seen, dice) = (self.rows.seen(), &mut self.random);
+        let seen = self.rows.seen();
+        let dice = &mut self.random;
         let found = find_rows(
             seen,
             &options.settings,
@@ -209,7 +210,8 @@ impl Responder {
             agent: options.node.as_ref(),
             address: None,
         };
-        let (seen, dice) = (self.rows.seen(), &mut self.random);
+        let seen = self.rows.seen();
+        let dice = &mut self.random;
         let found = find_rows(
             seen,
             &options.settings,

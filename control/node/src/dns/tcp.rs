@@ -74,7 +74,8 @@ async fn connect(shared: &Shared, stream: TcpStream) -> io::Result<()> {
     let idle_max = shared.options.connection_idle_max;
     let mut stream = BufReader::new(stream);
     let mut responder = Responder::new(shared);
-    let (mut question, mut framed) = (Vec::new(), Vec::new());
+    let mut question = Vec::new();
+    let mut framed = Vec::new();
     loop {
         if !timeout(idle_max, read_frame(&mut stream, &mut question)).await?? {
             return Ok(());

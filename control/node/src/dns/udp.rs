@@ -69,7 +69,9 @@ async fn answer(
                 }
                 return;
             };
-            let (shared, socket, message) = (shared.clone(), socket.clone(), message.to_vec());
+            let shared = shared.clone();
+            let socket = socket.clone();
+            let message = message.to_vec();
             shared.tasks.clone().spawn(async move {
                 let mut responder = Responder::new(&shared);
                 if let Some(reply) =

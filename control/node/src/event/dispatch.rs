@@ -58,7 +58,9 @@ impl Events {
     /// `calls` and not stored.
     #[must_use]
     pub fn new(cluster: Cluster, node: NodeName, calls: Option<mpsc::Sender<UserEvent>>) -> Events {
-        let (ring, fired, changed) = (Mutex::default(), Mutex::default(), watch::Sender::new(0));
+        let ring = Mutex::default();
+        let fired = Mutex::default();
+        let changed = watch::Sender::new(0);
         Events {
             shared: Arc::new(Shared {
                 cluster,
@@ -157,7 +159,8 @@ impl Events {
                 return false;
             }
         };
-        let (registry, node) = (self.shared.cluster.registry(), &self.shared.node);
+        let registry = self.shared.cluster.registry();
+        let node = &self.shared.node;
         audience.matches(
             node,
             registry.instances_on(node).map(|instance| &**instance),

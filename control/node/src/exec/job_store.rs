@@ -286,10 +286,8 @@ mod tests {
             ..ClusterOptions::alone().await
         };
         let (cluster, _rpc) = Cluster::start(options).await.unwrap();
-        let (acl, stop) = (
-            Arc::new(Acl::new(AclSettings::default()).unwrap()),
-            CancellationToken::new(),
-        );
+        let acl = Arc::new(Acl::new(AclSettings::default()).unwrap());
+        let stop = CancellationToken::new();
         let call = JobCall {
             prefix: "p".to_owned(),
             session: "s".to_owned(),

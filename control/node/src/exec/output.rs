@@ -82,7 +82,8 @@ mod tests {
                 pieces.push(piece);
             }
             prop_assert!(pending.is_empty());
-            let (output, written) = (output.concat(), pieces.concat());
+            let output = output.concat();
+            let written = pieces.concat();
             if output.len() <= max {
                 prop_assert_eq!(output, written);
             } else {

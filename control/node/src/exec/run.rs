@@ -360,7 +360,8 @@ mod tests {
     #[test]
     fn unflushed_output_does_not_delay_the_empty_piece() {
         let now = Instant::now();
-        let (sooner, later) = (now + Duration::from_millis(200), now + FLUSH_AFTER);
+        let sooner = now + Duration::from_millis(200);
+        let later = now + FLUSH_AFTER;
         assert_eq!(next_deadline(None, later), later);
         assert_eq!(next_deadline(Some(sooner), later), sooner);
         assert_eq!(next_deadline(Some(later), sooner), sooner);

@@ -322,7 +322,8 @@ mod tests {
     async fn started(line: &str, lines: usize) -> (ChildProcess, ProcessOutput, String) {
         let line = words(&["/bin/sh", "-c", line]);
         let (program, mut output) = ChildProcess::piped(command(&line, false).unwrap()).unwrap();
-        let (mut output_text, mut buffer) = (String::new(), [0; 64]);
+        let mut output_text = String::new();
+        let mut buffer = [0; 64];
         while output_text.lines().count() < lines || !output_text.ends_with('\n') {
             let read = output.next(&mut buffer).await.unwrap();
             output_text.push_str(std::str::from_utf8(&buffer[..read]).unwrap());

@@ -168,7 +168,8 @@ fn processes() -> usize {
 }
 
 fn disk(unit: u64, [blocks, free, available, files, files_free]: [u64; 5]) -> Value {
-    let (total, used) = (blocks * unit, blocks.saturating_sub(free) * unit);
+    let total = blocks * unit;
+    let used = blocks.saturating_sub(free) * unit;
     let files_used = files.saturating_sub(files_free);
     json!({
         "path": "/", "fstype": "", "total": total, "free": available * unit, "used": used,

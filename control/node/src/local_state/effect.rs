@@ -32,7 +32,8 @@ pub(super) fn added(
     let Command::Register(registration) = command else {
         return None;
     };
-    let (node, instance) = (&registration.node.name, registration.instance.as_ref()?);
+    let node = &registration.node.name;
+    let instance = registration.instance.as_ref()?;
     if before.instance(node, instance.id.as_str()).is_some() {
         return None;
     }
@@ -53,7 +54,8 @@ pub(super) fn added(
             });
     checks.retain(|check| is_of_agent(check));
     checks.shrink_to_fit();
-    let (instance, writer) = (Some(row.clone()), Writer::Client);
+    let instance = Some(row.clone());
+    let writer = Writer::Client;
     has_same_checks.then(|| Registered {
         instance,
         checks,

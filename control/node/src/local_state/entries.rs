@@ -95,7 +95,8 @@ impl Entries {
         effect: &Effect<'_>,
         writer: &Writer,
     ) -> Vec<Key> {
-        let (mut keys, mut checks) = (BTreeSet::new(), Vec::new());
+        let mut keys = BTreeSet::new();
+        let mut checks = Vec::new();
         match command {
             Command::Register(registration) => {
                 keys.extend(
@@ -420,7 +421,8 @@ impl Entries {
     }
 
     fn deregister(&self, key: &Key) -> Command {
-        let (node, missing) = (self.node.clone(), Missing::Ignore);
+        let node = self.node.clone();
+        let missing = Missing::Ignore;
         match key {
             Key::Service(id) => Command::DeregisterInstance {
                 node,

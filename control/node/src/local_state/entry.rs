@@ -91,7 +91,8 @@ impl Entry {
             };
             if !valid {
                 let check = Arc::make_mut(check);
-                (check.status, check.output) = (CheckStatus::Critical, Text::default());
+                check.status = CheckStatus::Critical;
+                check.output = Text::default();
             }
         }
     }
@@ -111,7 +112,8 @@ pub(super) fn same_service(ours: &Instance, theirs: &Instance) -> bool {
     } else {
         &ours.tags
     };
-    let (created, modified) = (theirs.created, theirs.modified);
+    let created = theirs.created;
+    let modified = theirs.modified;
     *theirs
         == Instance {
             tags: tags.clone(),

@@ -234,15 +234,13 @@ mod tests {
     async fn compaction_keeps_entries_and_attempts_that_have_not_ended() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()), (vec![], 0, true));
-        let (id, attempt) = (
-            AttemptId::random(),
-            Attempt {
-                keys: vec![key(1)],
-                removes: false,
-                writer: Writer::Node,
-                after: None,
-            },
-        );
+        let id = AttemptId::random();
+        let attempt = Attempt {
+            keys: vec![key(1)],
+            removes: false,
+            writer: Writer::Node,
+            after: None,
+        };
         let many: Vec<Record> = (0..20_000).map(|_| put(2)).collect();
         write(
             dir.path(),

@@ -123,8 +123,9 @@ impl LocalState {
             .map(|folder| Files::open(folder.path))
             .transpose()?
             .unzip();
-        let (mut entries, mut killed, mut incomplete) =
-            (Entries::new(node.clone(), BTreeMap::new()), false, false);
+        let mut entries = Entries::new(node.clone(), BTreeMap::new());
+        let mut killed = false;
+        let mut incomplete = false;
         let mut interrupted = BTreeMap::new();
         if let (Some(files), Some(stored)) = (&files, stored) {
             killed = stored.killed || outdated;
@@ -226,7 +227,9 @@ impl LocalState {
     pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         let command = Arc::new(command);
         let write = {
-            let (local, writer, command) = (self.clone(), writer.clone(), command.clone());
+            let local = self.clone();
+            let writer = writer.clone();
+            let command = command.clone();
             async move |answer: Answer| {
                 let mut begun = match local.begin(&writer, &command).await {
                     Ok(begun) => begun,
@@ -327,10 +330,8 @@ impl LocalState {
                 } else {
                     after(&before, command).ok()
                 };
-                let (after, written) = (
-                    after.as_ref().unwrap_or(&registry),
-                    Some(&*registry).filter(|_| settled),
-                );
+                let after = after.as_ref().unwrap_or(&registry);
+                let written = Some(&*registry).filter(|_| settled);
                 self.record(
                     command,
                     &Effect {
@@ -435,7 +436,8 @@ impl LocalState {
             () = self.leaderless() => return None,
         };
         let answer = Answer(Arc::default());
-        let (shared, write) = (self.shared.clone(), write(answer.clone()));
+        let shared = self.shared.clone();
+        let write = write(answer.clone());
         // In a task, so that the write reaches its end even if the client leaves.
         let task = tokio::spawn(async move {
             let done = write.await;

@@ -170,7 +170,9 @@ impl Writer {
 
     fn write<'a>(&mut self, records: impl Iterator<Item = &'a Record>) -> io::Result<&File> {
         let file = self.take_file()?;
-        let (mut records, mut lines, mut end) = (records.peekable(), Vec::new(), self.length);
+        let mut records = records.peekable();
+        let mut lines = Vec::new();
+        let mut end = self.length;
         while let Some(record) = records.next() {
             record.append_to(&mut lines);
             if lines.len() >= PIECE_BYTES || records.peek().is_none() {
@@ -179,7 +181,8 @@ impl Writer {
                 lines.clear();
             }
         }
-        (self.length, self.allocated) = (end, self.allocated.max(end));
+        self.length = end;
+        self.allocated = self.allocated.max(end);
         Ok(self.file.insert(file))
     }
 

@@ -85,8 +85,10 @@ enum Subject {
 /// Finds the lines that no later one replaces, and returns their bytes' positions in order; `None`
 /// if a line is damaged.
 pub(super) fn current_lines(mut lines: impl BufRead) -> io::Result<Option<Vec<Range<u64>>>> {
-    let (mut entries, mut attempts) = (BTreeMap::new(), BTreeMap::new());
-    let (mut line, mut start) = (Vec::new(), 0);
+    let mut entries = BTreeMap::new();
+    let mut attempts = BTreeMap::new();
+    let mut line = Vec::new();
+    let mut start = 0;
     while lines.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
         let place = start..start + line.len() as u64;
         start = place.end;
@@ -145,7 +147,8 @@ impl Contents {
             .attempts
             .iter()
             .map(|(id, attempt)| Record::Begin(*id, attempt.clone()));
-        let (mut line, mut length) = (Vec::new(), 0);
+        let mut line = Vec::new();
+        let mut length = 0;
         for record in entries.chain(attempts) {
             line.clear();
             record.append_to(&mut line);

@@ -153,7 +153,8 @@ impl Sync {
                 "could not store the entries adopted from the registry"
             );
         }
-        (self.current, self.compared) = (true, None);
+        self.current = true;
+        self.compared = None;
         self.forget_reaped(&view.registry).await;
         let gone = local.shared.entries.lock().forget_gone(&view.registry);
         self.store(gone).await;
@@ -332,10 +333,8 @@ impl Sync {
                 continue;
             };
             let reaps = registered.checks.iter().filter_map(|check| {
-                let (after, mut reap) = (
-                    check.definition.as_deref()?.reap_after?,
-                    before.remove(&check.id),
-                );
+                let after = check.definition.as_deref()?.reap_after?;
+                let mut reap = before.remove(&check.id);
                 if let Some(row) = registry.check(&check.node, check.id.as_str()) {
                     reap.get_or_insert_with(|| Reap::new(after, row.status, now))
                         .note(row.status, now);

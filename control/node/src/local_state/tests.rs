@@ -288,7 +288,8 @@ fn shown(registry: &Registry) -> String {
 proptest! {
     #[test]
     fn the_registry_ends_with_what_was_registered(steps in proptest::collection::vec(step(), 1..25)) {
-        let (mut host, mut wanted) = (Host::new(), Registry::default());
+        let mut host = Host::new();
+        let mut wanted = Registry::default();
         for step in steps {
             match step {
                 Step::Write(command, leader) => {
@@ -297,7 +298,9 @@ proptest! {
                 }
                 Step::Lose => host.registry = Registry::default(),
                 Step::Mistake(id) => {
-                    let (id, prune, missing) = (instance_id(id), Prune::Keep, Missing::Ignore);
+                    let id = instance_id(id);
+                    let prune = Prune::Keep;
+                    let missing = Missing::Ignore;
                     apply(&mut host.registry, Command::DeregisterInstance { node: node().name, id, prune, missing });
                 }
                 Step::Ghost(id, is_check) => {
@@ -326,7 +329,8 @@ proptest! {
             recording.write(command, *leader);
         }
         let command = register(Some(instance(id, 80)), checks.iter().map(|own| check(*own, id, 1)).collect(), false);
-        let (before, written) = (adding.view(), after(&adding.registry, &command).unwrap());
+        let before = adding.view();
+        let written = after(&adding.registry, &command).unwrap();
         let rows = added(&before, &command, &written).map(|rows| Registered { writer: Writer::Node, ..rows });
         if let Some(key) = rows.and_then(|rows| adding.entries.add(rows)) {
             let effect = Effect { before: &before, after: &written, written: Some(&written) };
@@ -777,15 +781,11 @@ fn after_a_restart_only_a_recent_heartbeat_counts() {
 
 #[test]
 fn the_registry_stands_for_the_effect_only_of_a_new_service_that_it_has_unchanged() {
-    let (empty, command) = (
-        Registry::default(),
-        register(Some(instance(1, 80)), vec![check(1, 1, 10)], false),
-    );
+    let empty = Registry::default();
+    let command = register(Some(instance(1, 80)), vec![check(1, 1, 10)], false);
     let written = after(&empty, &command).unwrap();
-    let (rows, mut entries) = (
-        added(&empty, &command, &written).unwrap(),
-        Host::new().entries,
-    );
+    let rows = added(&empty, &command, &written).unwrap();
+    let mut entries = Host::new().entries;
     assert_eq!(
         [entries.add(rows.clone()), entries.add(rows)],
         [Some(Key::Service(instance_id(1))), None]

@@ -151,7 +151,8 @@ mod tests {
 
     /// Checks with their presences, all lost at the returned time.
     fn lost(checks: &[(Dependent, u64)]) -> (Table, Instant) {
-        let (mut presences, now) = (Table::default(), Instant::now());
+        let mut presences = Table::default();
+        let now = Instant::now();
         for (key, presence) in checks {
             presences.bind(key, Some(PresenceId(*presence)));
             presences.lose(PresenceId(*presence), now);

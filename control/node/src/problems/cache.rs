@@ -33,7 +33,8 @@ impl ProblemCache {
             let last = Arc::clone(&self.last);
             tokio::spawn(async move {
                 let problems = judge.await;
-                (*last.lock(), *judged) = (Some(problems.into()), Some(Instant::now()));
+                *last.lock() = Some(problems.into());
+                *judged = Some(Instant::now());
             });
         }
         drop(tokio::time::timeout(WAIT_MAX, self.judged.lock()).await);

@@ -146,7 +146,8 @@ pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
             )
         },
     )?;
-    let (checks, schedule) = ([critical, warning], Target::new("/v1/operator/snapshots"));
+    let checks = [critical, warning];
+    let schedule = Target::new("/v1/operator/snapshots");
     let (unhealthy, rejections, snapshots) = tokio::try_join!(
         unhealthy(api, &checks),
         api.look_if_known(Target::new("/v1/xds/rejections")),

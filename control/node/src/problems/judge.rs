@@ -19,7 +19,8 @@ pub fn judge(facts: &Facts) -> Report {
     let mut report = Report::default();
     if let Some(node) = facts.node.value() {
         let text = |name: &str| node["Config"][name].as_str().unwrap_or_default().to_owned();
-        (report.node, report.datacenter) = (text("NodeName"), text("Datacenter"));
+        report.node = text("NodeName");
+        report.datacenter = text("Datacenter");
     }
     report.note("the contacted node", &facts.node);
     members(&mut report, facts);
@@ -249,7 +250,8 @@ fn services(report: &mut Report, facts: &Facts) {
             )
         };
         let usable = entries.iter().filter(is_usable).count();
-        let (instances, status) = (entries.len(), worst.map_or("", AggregatedStatus::as_str));
+        let instances = entries.len();
+        let status = worst.map_or("", AggregatedStatus::as_str);
         services.unhealthy.push(Service {
             name: name.clone(),
             status,

@@ -139,8 +139,12 @@ impl Report {
         text: impl Into<String>,
         remedy: impl Into<String>,
     ) -> &mut Problem {
-        let (subject, text, remedy) = (subject.into(), text.into(), remedy.into());
-        let (area, (service, node), place) = (kind.area(), Default::default(), self.problems.len());
+        let subject = subject.into();
+        let text = text.into();
+        let remedy = remedy.into();
+        let area = kind.area();
+        let (service, node) = Default::default();
+        let place = self.problems.len();
         self.problems.push(Problem {
             severity,
             kind,

@@ -130,7 +130,8 @@ fn snapshots(report: &mut Report, facts: &Facts) {
     let Some(seen) = &facts.snapshots else { return };
     report.note_optional("scheduled snapshots", seen);
     let Some(state) = seen.value() else { return };
-    let (leader, warning) = (&state.node, (Severity::Warning, Kind::Snapshots));
+    let leader = &state.node;
+    let warning = (Severity::Warning, Kind::Snapshots);
     let Some(interval) = state.interval_seconds else {
         if facts
             .node
@@ -209,10 +210,8 @@ fn rejections(report: &mut Report, facts: &Facts) {
         reason,
     } in &value.rejections
     {
-        let (subject, text) = (
-            format!("xDS client {client} at {node}"),
-            format!("rejected its {resource}: {reason}"),
-        );
+        let subject = format!("xDS client {client} at {node}");
+        let text = format!("rejected its {resource}: {reason}");
         let remedy = "correct the config entry or the proxy's registration; until then the client \
                       keeps its earlier version";
         report

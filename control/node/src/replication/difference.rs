@@ -117,7 +117,8 @@ impl Difference {
             } else {
                 Index::ZERO
             };
-            let (removed, changed) = (std::mem::take(&mut removed), std::mem::take(&mut changed));
+            let removed = std::mem::take(&mut removed);
+            let changed = std::mem::take(&mut changed);
             let primary = PrimaryRow {
                 replicated,
                 ..primary.clone()

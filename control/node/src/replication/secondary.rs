@@ -48,10 +48,8 @@ impl Replication {
     /// Replicates while this server leads a secondary, until stopped.
     pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (mut links, mut rows) = (
-                self.links.subscribe(),
-                self.cluster.hub().subscribe(&[Topic::Primary]),
-            );
+            let mut links = self.links.subscribe();
+            let mut rows = self.cluster.hub().subscribe(&[Topic::Primary]);
             let rounds = async {
                 loop {
                     let leads = self.cluster.is_leader();

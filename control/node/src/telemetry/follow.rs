@@ -17,7 +17,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// Records the metrics until `stop` is cancelled.
 pub async fn follow(telemetry: Arc<Telemetry>, cluster: Cluster, stop: CancellationToken) {
     let metrics = &telemetry.server;
-    let (mut status, mut role) = (cluster.subscribe(), Role::default());
+    let mut status = cluster.subscribe();
+    let mut role = Role::default();
     let mut ticks = tokio::time::interval(LOOK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

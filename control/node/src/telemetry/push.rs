@@ -81,7 +81,8 @@ pub async fn push(
     receiver: Receiver,
     stop: CancellationToken,
 ) {
-    let (address, mut failing) = (receiver.address(), false);
+    let address = receiver.address();
+    let mut failing = false;
     let interval = async || {
         tokio::time::sleep(until_next_interval()).await;
         let lines = telemetry.statsd(&cluster, receiver.dialect());

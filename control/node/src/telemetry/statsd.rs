@@ -77,7 +77,8 @@ impl Telemetry {
             ));
         }
         for series in samples {
-            let (values, count) = (&series.reading.values, series.reading.last.count);
+            let values = &series.reading.values;
+            let count = series.reading.last.count;
             let kind = rated(values.len(), count);
             let path = series.path.map(label);
             lines.extend(values.iter().map(|value| {

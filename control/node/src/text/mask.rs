@@ -80,7 +80,8 @@ fn hide(value: &mut Value) {
 /// Masks each `name=value` with a secret name.
 fn masked_values(text: &str) -> Cow<'_, str> {
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || "_-.".contains(letter);
-    let (mut masked, mut done) = (String::new(), 0);
+    let mut masked = String::new();
+    let mut done = 0;
     for (at, _) in text.match_indices('=').filter(|(at, _)| *at > 0) {
         let name = text[..at]
             .rsplit(|letter| !is_name(letter))

@@ -154,7 +154,8 @@ pub(super) fn judge(
         .filter(|at| may_read_node(at.node))
         .take(INSTANCES_MAX);
     let instances: Vec<_> = named.map(|at| describe(at)).collect();
-    let (critical, omitted) = (reaches(calls, CRITICAL), failing.len() - instances.len());
+    let critical = reaches(calls, CRITICAL);
+    let omitted = failing.len() - instances.len();
     Some(CallProblem {
         service: service.to_owned(),
         critical,
@@ -214,7 +215,8 @@ fn unanswered(counts: Counts) -> String {
 }
 
 fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
-    let (counts, mut parts) = (instance.counts, Vec::new());
+    let counts = instance.counts;
+    let mut parts = Vec::new();
     if counts.failed > 0 {
         parts.push(format!(
             "{} of {} calls failed{}",

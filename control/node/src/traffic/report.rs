@@ -196,10 +196,8 @@ pub fn report(
         ))
     });
     for (summary, calls) in shown {
-        let (caller, seconds) = (
-            summary.caller.as_str(),
-            f64::from(summary.period_ms) / 1000.0,
-        );
+        let caller = summary.caller.as_str();
+        let seconds = f64::from(summary.period_ms) / 1000.0;
         let Some(service) = row(
             &mut services,
             &calls.service,
@@ -459,7 +457,8 @@ impl<'a> Sum<'a> {
 
     /// In milliseconds, interpolated within its bucket; at most the highest bound.
     fn quantile(&self, share: f64) -> Option<f64> {
-        let (mut rank, mut lower) = (self.durations.iter().sum::<f64>() * share, 0.0);
+        let mut rank = self.durations.iter().sum::<f64>() * share;
+        let mut lower = 0.0;
         if rank <= 0.0 {
             return None;
         }
@@ -468,7 +467,8 @@ impl<'a> Sum<'a> {
             if rank <= count {
                 return Some(rounded(lower + (upper - lower) * rank / count));
             }
-            (rank, lower) = (rank - count, upper);
+            rank = rank - count;
+            lower = upper;
         }
         Some(lower)
     }

@@ -114,7 +114,8 @@ impl TrafficTable {
         self.expire(now);
         let key = (summary.caller.clone(), summary.process.clone());
         self.remove(&key);
-        let (size, mut receipt) = (size(&summary), TrafficReceipt::default());
+        let size = size(&summary);
+        let mut receipt = TrafficReceipt::default();
         receipt.next_ms = self.interval_ms();
         receipt.stored = self.size + size <= SIZE_MAX;
         if !receipt.stored {

@@ -126,7 +126,8 @@ fn failing_services_and_instances_are_named() {
         ),
     ];
     for (instances, expected) in cases {
-        let (mut table, now) = (TrafficTable::default(), Instant::now());
+        let mut table = TrafficTable::default();
+        let now = Instant::now();
         put(&mut table, instances, now);
         assert_eq!(verdict(&mut table, now, "", ""), expected, "{instances:?}");
     }
@@ -134,7 +135,8 @@ fn failing_services_and_instances_are_named() {
 
 #[test]
 fn a_problem_names_only_readable_instances_that_are_in_use() {
-    let (mut table, now) = (TrafficTable::default(), Instant::now());
+    let mut table = TrafficTable::default();
+    let now = Instant::now();
     put(
         &mut table,
         &[(100, 0, 0, None), (0, 0, 0, Some("failures"))],
@@ -151,7 +153,8 @@ fn a_problem_names_only_readable_instances_that_are_in_use() {
 
 #[test]
 fn a_quiet_service_is_judged_by_its_last_calls_and_a_busy_one_by_the_present() {
-    let (mut table, start) = (TrafficTable::default(), Instant::now());
+    let mut table = TrafficTable::default();
+    let start = Instant::now();
     let mut after = |seconds, calls, errors| {
         let now = start + Duration::from_secs(seconds);
         put(&mut table, &[(calls, errors, 0, None)], now);
@@ -171,7 +174,8 @@ fn a_quiet_service_is_judged_by_its_last_calls_and_a_busy_one_by_the_present() {
 
 #[test]
 fn processes_add_up_as_far_as_they_are_readable() {
-    let (mut table, now) = (TrafficTable::default(), Instant::now());
+    let mut table = TrafficTable::default();
+    let now = Instant::now();
     let calls = json!({
         "Service": "db", "Calls": 100, "Errors": 6, "Unanswered": 4, "Durations": [0, 0, 0, 0, 100, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
         "Endpoints": [{"ID": "db-1", "Node": "n1", "Calls": 10, "Errors": 10, "Ejected": "failures"}],
@@ -205,7 +209,8 @@ fn processes_add_up_as_far_as_they_are_readable() {
 
 #[test]
 fn a_silent_process_stops_counting_before_its_edge_goes() {
-    let (mut table, now) = (TrafficTable::default(), Instant::now());
+    let mut table = TrafficTable::default();
+    let now = Instant::now();
     table.put(
         summary("web", "a", 1000, &json!({"Service": "db", "Calls": 7})),
         |_| true,
@@ -222,7 +227,8 @@ fn a_silent_process_stops_counting_before_its_edge_goes() {
 
 #[test]
 fn a_full_table_says_so_and_recovers() {
-    let (mut table, now) = (TrafficTable::default(), Instant::now());
+    let mut table = TrafficTable::default();
+    let now = Instant::now();
     let calls =
         json!({"Service": "db", "Calls": u64::MAX, "Endpoints": [{"ID": "x".repeat(32_000)}]});
     let mut large = summary("web", "", 1, &calls);
@@ -246,10 +252,8 @@ fn a_full_table_says_so_and_recovers() {
 
 #[test]
 fn an_invalid_field_is_named() {
-    let (good, many) = (
-        json!({"Service": "db"}),
-        json!({"Service": "db", "Endpoints": vec![json!({}); 257]}),
-    );
+    let good = json!({"Service": "db"});
+    let many = json!({"Service": "db", "Endpoints": vec![json!({}); 257]});
     for (summary, field) in [
         (summary("", "a", 1, &good), "Caller"),
         (summary("web", "", 1, &good), "Process"),

@@ -115,7 +115,8 @@ impl Timelines {
         let period = Duration::from_millis(summary.period_ms.into());
         let begun = now.checked_sub(period.min(PERIOD_COUNTED)).unwrap_or(now);
         let origin = *self.origin.get_or_insert(begun);
-        let (from, to) = (begun.duration_since(origin), now.duration_since(origin));
+        let from = begun.duration_since(origin);
+        let to = now.duration_since(origin);
         let share = |step: u32| {
             (to.min(STEP * (step + 1)) - from.max(STEP * step)).div_duration_f32(period)
         };
@@ -269,7 +270,8 @@ impl Source {
 
 impl Sample {
     fn new(calls: u64, errors: u64, unanswered: u64, latency_us: Option<u32>) -> Self {
-        let (calls, failed) = (calls as f32, errors.saturating_add(unanswered) as f32);
+        let calls = calls as f32;
+        let failed = errors.saturating_add(unanswered) as f32;
         let (timed, total_ms) =
             latency_us.map_or((0.0, 0.0), |us| (calls, calls * us as f32 / 1000.0));
         Self {

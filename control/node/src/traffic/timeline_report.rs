@@ -77,7 +77,8 @@ impl TimelineReport {
         may_read: impl Fn(Resource, &str) -> bool,
         is_selected: impl Fn(&str, &str) -> bool,
     ) -> Self {
-        let (mut total, mut instances) = (Vec::new(), BTreeMap::<_, (Sample, Vec<_>)>::new());
+        let mut total = Vec::new();
+        let mut instances = BTreeMap::<_, (Sample, Vec<_>)>::new();
         for (source, points) in &window.timeline.series {
             let position = |step| points.partition_point(|(at, _)| *at < step);
             let points = &points[position(window.steps.start)..position(window.steps.end)];

@@ -244,7 +244,8 @@ mod tests {
             (3, 1, false, 0),
             (3, 1, true, 0),
         ] {
-            let (mut verdicts, now) = (Verdicts::default(), Instant::now());
+            let mut verdicts = Verdicts::default();
+            let now = Instant::now();
             assert_eq!(round(&mut verdicts, 3, true, now, |_, n| n == 0), 1);
             assert_eq!(
                 round(

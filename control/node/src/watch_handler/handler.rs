@@ -74,7 +74,8 @@ async fn run_program(
     let mut command = child_process::command(words, by_shell)?;
     command.env("CONSUL_INDEX", change.index.to_string());
     let (mut program, mut pipe) = ChildProcess::with_input(command, change.line().into_bytes())?;
-    let (mut output, mut buffer) = (Vec::new(), vec![0; OUTPUT_MAX]);
+    let mut output = Vec::new();
+    let mut buffer = vec![0; OUTPUT_MAX];
     let mut keep = |bytes: &[u8]| output.extend(bytes.iter().take(OUTPUT_MAX - output.len()));
     let status = loop {
         tokio::select! {

@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn an_entry_names_the_release_of_its_newest_command() {
-        let (mark, format) = (b"mark\0".as_slice(), 3);
+        let mark = b"mark\0".as_slice();
+        let format = 3;
         let plain = || seed(Some("s"));
         let readable = || Command::Acl(plain().with_secrets(&[(hash("s"), "s")]));
         assert_eq!(
@@ -112,11 +113,9 @@ mod tests {
         let beginning = entry_beginning(&[Command::Acl(plain()), readable()], mark, format);
         assert_eq!(beginning, b"mark\0\x050.4.0\x03");
         assert_eq!(known_entry(&beginning, mark), [format]);
-        let (node, instance, verb) = (
-            NodeName::none(),
-            InstanceId::none(),
-            DecisionVerb::EndMaintenance,
-        );
+        let node = NodeName::none();
+        let instance = InstanceId::none();
+        let verb = DecisionVerb::EndMaintenance;
         let decision = Command::Decide(DecisionCommand {
             node,
             instance,

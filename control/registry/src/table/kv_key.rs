@@ -17,7 +17,8 @@ pub(crate) struct KvKey {
 
 impl KvKey {
     fn new(text: &str, whole: impl FnOnce() -> Text) -> KvKey {
-        let (mut head, length) = ([[0; 8]; 3], text.len().min(HEAD_MAX));
+        let mut head = [[0; 8]; 3];
+        let length = text.len().min(HEAD_MAX);
         let bytes = head.as_flattened_mut();
         bytes[..length].copy_from_slice(&text.as_bytes()[..length]);
         bytes[HEAD_MAX] = length as u8;
@@ -49,7 +50,8 @@ mod tests {
     proptest! {
         #[test]
         fn keys_are_ordered_as_their_texts(shared in "a{0,25}", one in "[\\x00aé]{0,4}", other in "[\\x00aé]{0,4}") {
-            let (one, other) = (Text::from(format!("{shared}{one}")), Text::from(format!("{shared}{other}")));
+            let one = Text::from(format!("{shared}{one}"));
+            let other = Text::from(format!("{shared}{other}"));
             prop_assert_eq!(KvKey::from(&one).cmp(&KvKey::from(&*other)), one.cmp(&other));
         }
     }

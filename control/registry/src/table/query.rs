@@ -69,10 +69,8 @@ impl QueryRow {
 
 impl QueryTable {
     pub(crate) fn insert(&mut self, row: QueryRow) {
-        let (id, definition) = (
-            Text::from(row.definition.id.as_str()),
-            row.definition.clone(),
-        );
+        let id = Text::from(row.definition.id.as_str());
+        let definition = row.definition.clone();
         self.remove(&id);
         let name = folded(&definition.name);
         if definition.is_template() {

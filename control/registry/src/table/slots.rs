@@ -197,7 +197,8 @@ impl Slots {
     }
 
     fn verify(&self, service: &ServiceName, is_gone: bool) -> Result<(), String> {
-        let (live, kept) = (self.held.len(), self.kept.len());
+        let live = self.held.len();
+        let kept = self.kept.len();
         let used = self
             .held
             .values()

@@ -71,7 +71,8 @@ pub(super) fn token() -> impl Strategy<Value = Box<TokenRow>> {
 
 fn role() -> impl Strategy<Value = Box<RoleRow>> {
     (id("r"), name(), sources()).prop_map(|(id, name, sources)| {
-        let (description, hash) = (Text::default(), Text::default());
+        let description = Text::default();
+        let hash = Text::default();
         Box::new(RoleRow {
             id,
             name,

@@ -27,7 +27,8 @@ fn with_nodes(count: u8) -> Registry {
             address: "10.0.0.1".into(),
             ..Node::default()
         };
-        let (node_update, instance) = (NodeUpdate::Put, None);
+        let node_update = NodeUpdate::Put;
+        let instance = None;
         let registration = Registration {
             node,
             node_update,

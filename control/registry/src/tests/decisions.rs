@@ -68,13 +68,11 @@ fn register_on(name: NodeName, instance: Option<Instance>, checks: Vec<Check>) -
             status_given: true,
         })
         .collect();
-    let (node, node_update) = (
-        Node {
-            name,
-            ..Node::default()
-        },
-        NodeUpdate::Ensure,
-    );
+    let node = Node {
+        name,
+        ..Node::default()
+    };
+    let node_update = NodeUpdate::Ensure;
     Command::Register(Box::new(Registration {
         node,
         node_update,
@@ -122,13 +120,11 @@ fn host() -> NodeName {
 }
 
 fn register(service: &str, passing: u16) -> Command {
-    let (service, weights) = (
-        ServiceName::parse(service).unwrap(),
-        Weights {
-            passing,
-            warning: passing,
-        },
-    );
+    let service = ServiceName::parse(service).unwrap();
+    let weights = Weights {
+        passing,
+        warning: passing,
+    };
     register_on(
         host(),
         Some(Instance {

@@ -45,7 +45,9 @@ proptest! {
 
     #[test]
     fn changes_lead_to_the_rows_of_a_whole_excerpt(history in history(), step in 1usize..5) {
-        let (mut registry, mut part, own) = (Registry::default(), Registry::default(), node_name(0));
+        let mut registry = Registry::default();
+        let mut part = Registry::default();
+        let own = node_name(0);
         for commands in history.chunks(step) {
             for command in commands {
                 registry.apply(command.clone(), &mut ChangedTopics::default());
@@ -60,13 +62,15 @@ proptest! {
 
     #[test]
     fn changes_of_an_earlier_state_are_exact_or_refused(history in history(), cut: prop::sample::Index) {
-        let (mut registry, own) = (Registry::default(), node_name(0));
+        let mut registry = Registry::default();
+        let own = node_name(0);
         let mut states = Vec::new();
         for command in history {
             registry.apply(command, &mut ChangedTopics::default());
             states.push(registry.clone());
         }
-        let (part, restored) = (Registry::from(registry.excerpt(&own, &SECRETS)), cut.get(&states));
+        let part = Registry::from(registry.excerpt(&own, &SECRETS));
+        let restored = cut.get(&states);
         let (changes, _) = restored.excerpt_changes(&own, &SECRETS, part.excerpt_version());
         if let Some(part) = part.with_excerpt_changes(changes) {
             prop_assert_eq!(part.excerpt(&own, &SECRETS), restored.excerpt(&own, &SECRETS));
@@ -76,7 +80,9 @@ proptest! {
 
 #[test]
 fn an_agent_gets_no_probes_of_a_node_that_it_follows() {
-    let (mut registry, own, other) = (Registry::default(), node_name(0), node_name(2));
+    let mut registry = Registry::default();
+    let own = node_name(0);
+    let other = node_name(2);
     let alias = format!(r#"{{"Name": "alias", "AliasNode": "{other}"}}"#);
     let http =
         r#"{"Name": "web", "HTTP": "http://web", "Interval": "5s", "Header": {"Key": ["hidden"]}}"#;
@@ -87,13 +93,11 @@ fn an_agent_gets_no_probes_of_a_node_that_it_follows() {
                 .validate(&name, InstanceId::none(), Some("c"), None)
                 .unwrap(),
         ];
-        let (node, node_update) = (
-            Node {
-                name,
-                ..Node::default()
-            },
-            NodeUpdate::Ensure,
-        );
+        let node = Node {
+            name,
+            ..Node::default()
+        };
+        let node_update = NodeUpdate::Ensure;
         let registration = Registration {
             node,
             node_update,

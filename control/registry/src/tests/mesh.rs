@@ -17,7 +17,8 @@ fn mesh_instance(id: &str, destination: &str) -> Command {
         name: node_name(0),
         ..Node::default()
     };
-    let (checks, node_update) = (Vec::new(), NodeUpdate::Put);
+    let checks = Vec::new();
+    let node_update = NodeUpdate::Put;
     let instance = Some(instance);
     Command::Register(Box::new(Registration {
         node,
@@ -124,10 +125,8 @@ fn delete_op() -> TxnOp {
 
 /// The ways to replace the only mesh instance of `web` in one command.
 fn replacements() -> [Command; 5] {
-    let (node, instance) = (
-        NodeName::parse("old").unwrap(),
-        InstanceId::parse("b").unwrap(),
-    );
+    let node = NodeName::parse("old").unwrap();
+    let instance = InstanceId::parse("b").unwrap();
     let verb = DecisionVerb::Weigh {
         passing: 7,
         warning: None,

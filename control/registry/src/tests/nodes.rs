@@ -16,7 +16,8 @@ fn put(registry: &mut Registry, name: &str, id: &str, health: Option<CheckStatus
         check,
         status_given: true,
     });
-    let (instance, node_update) = (None, NodeUpdate::Put);
+    let instance = None;
+    let node_update = NodeUpdate::Put;
     let checks = checks.collect();
     let registration = Registration {
         node,

@@ -26,7 +26,8 @@ fn restore(registry: &mut Registry, state: &[u8], changed: &mut ChangedTopics) -
         Outcome::Done
     );
     for (n, piece) in state.chunks(PIECE_MAX).enumerate() {
-        let (offset, bytes) = ((n * PIECE_MAX) as u64, Piece(piece.into()));
+        let offset = (n * PIECE_MAX) as u64;
+        let bytes = Piece(piece.into());
         let piece = RestoreCommand::Piece {
             id: id.clone(),
             offset,
@@ -46,7 +47,8 @@ fn restore(registry: &mut Registry, state: &[u8], changed: &mut ChangedTopics) -
 
 #[test]
 fn a_restored_state_replaces_the_whole_registry() {
-    let (kept, mut registry) = (filled(600), filled(3));
+    let kept = filled(600);
+    let mut registry = filled(3);
     let mut changed = ChangedTopics::default();
     assert_eq!(
         restore(&mut registry, &bytes(&kept), &mut changed),
@@ -64,7 +66,8 @@ fn a_restored_state_replaces_the_whole_registry() {
 #[test]
 fn a_replica_that_starts_during_a_restore_stays_identical() {
     let state = bytes(&filled(600));
-    let (mut one, mut two) = (filled(3), filled(3));
+    let mut one = filled(3);
+    let mut two = filled(3);
     let id = Text::from("r");
     let commands = std::iter::once(RestoreCommand::Begin {
         id: id.clone(),
@@ -138,7 +141,8 @@ fn pieces_of_another_restore_are_refused() {
 
 #[test]
 fn a_restore_shares_equal_keys_and_replaces_the_others() {
-    let (kept, mut registry) = (filled(30), filled(20));
+    let kept = filled(30);
+    let mut registry = filled(20);
     for key in ["a", "k/1", "k/15x", "z"] {
         apply(&mut registry, set(key, b"later", KvCondition::Always));
     }

@@ -296,7 +296,8 @@ fn short_lived_keys_are_forgotten_after_an_hour() {
 proptest! {
     #[test]
     fn notes_change_only_the_history_and_a_checkpoint_keeps_it(commands in history()) {
-        let (mut plain, mut noted) = (Registry::default(), Registry::default());
+        let mut plain = Registry::default();
+        let mut noted = Registry::default();
         trim(&mut noted, 0, HistoryLimits { versions: 3, bytes: 2500, ..HistoryLimits::default() });
         let mut restarted = noted.clone();
         for (count, command) in (0..).zip(commands) {

@@ -35,7 +35,8 @@ const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
     let target = &end.resolver.target;
-    let (name, settings) = (input.cluster_name(target), input.settings);
+    let name = input.cluster_name(target);
+    let settings = input.settings;
     let connect_timeout = match settings.connect_timeout_ms {
         0 => time(end.resolver.connect_timeout),
         milliseconds => Some(Duration::from_millis(milliseconds).min(FOREVER)),

@@ -44,7 +44,8 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
             .clone()
             .map(|(id, _)| input.backends.get(id).map_or(&[][..], Vec::as_slice)),
     );
-    let (mut first, mut later) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut later = Vec::new();
     for ((target, share), backends) in targets.zip(&found) {
         let region = if *target == end.resolver.target {
             ""

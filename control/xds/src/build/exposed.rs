@@ -40,7 +40,8 @@ pub(crate) fn exposed(
         ));
     }
     if let Some(address) = settings.prometheus {
-        let (cluster, prefix_rewrite) = (Some(ADMIN.to_owned()), "/stats/prometheus".to_owned());
+        let cluster = Some(ADMIN.to_owned());
+        let prefix_rewrite = "/stats/prometheus".to_owned();
         let action = RouteAction {
             cluster,
             prefix_rewrite,

@@ -81,10 +81,8 @@ fn any_request() -> RouteMatch {
 
 fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let (path, safe_regex) = (
-        given(&http.path_exact),
-        given(&http.path_regex).map(|regex| regex.as_str().into()),
-    );
+    let path = given(&http.path_exact);
+    let safe_regex = given(&http.path_regex).map(|regex| regex.as_str().into());
     let has_path = path.is_some() || safe_regex.is_some();
     let prefix = given(&http.path_prefix).or_else(|| (!has_path).then(|| "/".to_owned()));
     let mut headers: Vec<HeaderMatcher> = http.header.iter().map(header).collect();

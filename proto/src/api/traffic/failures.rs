@@ -80,10 +80,8 @@ impl<C> Default for FailureLog<C> {
 impl<C: PartialEq + fmt::Display> FailureLog<C> {
     /// Counts a call.
     pub fn add(&self, cause: C, route: &CallRoute) {
-        let (mut route, mut rows) = (
-            route.shortened(),
-            self.0.lock().unwrap_or_else(PoisonError::into_inner),
-        );
+        let mut route = route.shortened();
+        let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if rows.len() >= WITH_ROUTE && !rows.iter().any(|row| row.0 == cause && row.1 == route) {
             route = CallRoute::default();
         }
@@ -129,10 +127,8 @@ impl CallRoute {
     /// a name.
     #[must_use]
     pub fn shortened(&self) -> Self {
-        let (mut route, mut parts) = (
-            Self::default(),
-            self.bytes[..self.len.into()].split(|byte| *byte == b'/'),
-        );
+        let mut route = Self::default();
+        let mut parts = self.bytes[..self.len.into()].split(|byte| *byte == b'/');
         route.push(parts.next().unwrap_or_default());
         for segment in parts.take(2) {
             route.push(b"/");
@@ -196,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_full_table_loses_no_call() {
-        let (log, mut rows) = (FailureLog::default(), Vec::new());
+        let log = FailureLog::default();
+        let mut rows = Vec::new();
         (0..500).for_each(|n| {
             log.add(
                 format!("status {}", n / 20),

@@ -171,11 +171,9 @@ fn terminating(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
         let name = text(service, "Name");
         rules.require(!name.is_empty(), "Service name cannot be blank")?;
         rules.require(names.insert(name), "a service is listed more than once")?;
-        let (ca, cert, key) = (
-            !text(service, "CAFile").is_empty(),
-            !text(service, "CertFile").is_empty(),
-            !text(service, "KeyFile").is_empty(),
-        );
+        let ca = !text(service, "CAFile").is_empty();
+        let cert = !text(service, "CertFile").is_empty();
+        let key = !text(service, "KeyFile").is_empty();
         rules.require(cert == key, "CertFile and KeyFile must be given together")?;
         rules.require(!cert || ca, "CertFile needs a CAFile")?;
     }

@@ -62,7 +62,8 @@ impl Picker for AdaptiveRotation {
             let peers = set.around(hash::below(random as u32, set.len()));
             let peers =
                 peers.filter(|peer| *peer != position && context.allows(set, request, *peer));
-            let (mut sample, mut len) = ([(0, 0); PEERS], 0);
+            let mut sample = [(0, 0); PEERS];
+            let mut len = 0;
             for peer in peers.take(PEERS) {
                 sample[len] = (set.stats(peer)?.response_times().expected(now), peer);
                 len += 1;
@@ -122,7 +123,8 @@ pub(super) fn is_busier(
     other: (usize, u64),
     factor: f32,
 ) -> bool {
-    let (weight, other_weight) = (set.weight_at(one.0) as f32, set.weight_at(other.0) as f32);
+    let weight = set.weight_at(one.0) as f32;
+    let other_weight = set.weight_at(other.0) as f32;
     one.1 as f32 * other_weight > factor * other.1 as f32 * weight + weight.max(other_weight)
 }
 
@@ -130,7 +132,8 @@ pub(super) fn is_busier(
 /// fails fast, is avoided for being slow, has never responded, or is too quick to be doing the same
 /// work.
 pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now: u64) -> bool {
-    let (times, other) = (helper.response_times(), busier.response_times());
+    let times = helper.response_times();
+    let other = busier.response_times();
     let is_plausible = match times.expected(now) {
         0 => times.at_least(now) as f32 <= LATENCY_NOISE,
         expected => {

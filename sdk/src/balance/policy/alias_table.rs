@@ -57,7 +57,8 @@ impl AliasTable {
     /// Draws a position.
     #[inline]
     pub(super) fn draw(&self, random: u64) -> usize {
-        let (column, coin) = ((random >> 32) as u32, random as u32);
+        let column = (random >> 32) as u32;
+        let coin = random as u32;
         let own = hash::below(column, self.0.len() as u32);
         let column = self.0[own as usize];
         // Compiled without a branch, which the processor could not predict.

@@ -76,7 +76,8 @@ impl DxHash {
     /// Builds the picker for a set in which each endpoint has a slot of its own; otherwise `None`.
     pub(super) fn new(set: &EndpointSet) -> Option<Self> {
         let snapshot = set.snapshot();
-        let (mut highest, mut heaviest) = (None, 1);
+        let mut highest = None;
+        let mut heaviest = 1;
         for (position, weight) in set.weighted() {
             highest = highest.max(Some(
                 snapshot
@@ -101,7 +102,8 @@ impl DxHash {
                 *own = weight;
             }
         }
-        let (levels, unit_shift) = ((2 << level(highest?)) - 1, 64 - level(heaviest - 1));
+        let levels = (2 << level(highest?)) - 1;
+        let unit_shift = 64 - level(heaviest - 1);
         Some(Self {
             slots: slots.into(),
             weights: weights.into(),
@@ -131,7 +133,9 @@ impl DxHash {
         // bits, by how often each level was visited, and the highest level that stops is
         // the highest bit.
         let mut words = [0; QUICK];
-        let (mut once, mut twice, mut thrice) = (0u32, 0u32, 0u32);
+        let mut once = 0u32;
+        let mut twice = 0u32;
+        let mut thrice = 0u32;
         for number in 0..QUICK {
             words[number] = word(key, number as u8);
             let [new, second, third, fourth] = words.map(|word| word as u32);

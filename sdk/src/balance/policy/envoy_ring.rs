@@ -47,7 +47,8 @@ fn lay_out(
     let lightest = share(set.weighted().map(|(_, weight)| weight).min()?);
     let scale = ((lightest * min as f64).ceil() / lightest).min(max as f64);
     // Running sums of fractions in Envoy's order, so that both round alike.
-    let (mut target, mut placed) = (0.0, 0);
+    let mut target = 0.0;
+    let mut placed = 0;
     let owners = (0u32..)
         .zip(set.ordered())
         .map(|(rank, (_, weight, member))| {

@@ -34,7 +34,8 @@ impl LeastRequest {
     /// tie.
     #[inline]
     fn less_loaded(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
-        let (mut one, mut other) = (load(set, first), load(set, second));
+        let mut one = load(set, first);
+        let mut other = load(set, second);
         if let Some((factor, other_factor)) = self.choices.factors(set, first, second) {
             one *= u64::from(factor);
             other *= u64::from(other_factor);

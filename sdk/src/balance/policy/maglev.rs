@@ -70,7 +70,8 @@ fn fill(mut fillers: Vec<Filler>) -> Box<[u32]> {
         .map(|filler| filler.share)
         .fold(0.0, f64::max);
     let mut table = vec![FREE; SIZE as usize];
-    let (mut free, mut round) = (if fillers.is_empty() { 0 } else { SIZE }, 1.0);
+    let mut free = if fillers.is_empty() { 0 } else { SIZE };
+    let mut round = 1.0;
     while free > 0 {
         for filler in &mut fillers {
             if free == 0 || round * filler.share < filler.target {

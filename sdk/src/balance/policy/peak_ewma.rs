@@ -41,10 +41,8 @@ impl PeakEwma {
     #[inline]
     fn faster(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
         let now = set.snapshot().ejections().clock().coarse();
-        let (mut one, mut other) = (
-            Candidate::new(set, first, now),
-            Candidate::new(set, second, now),
-        );
+        let mut one = Candidate::new(set, first, now);
+        let mut other = Candidate::new(set, second, now);
         if one.calls + other.calls == 2.0 && !one.is_clearly_slower_than(other) {
             return first;
         }

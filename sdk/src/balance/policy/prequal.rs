@@ -50,7 +50,8 @@ impl Picker for Prequal {
         if !answers_probes(set, proposed) {
             return Some(proposed);
         }
-        let (pool, own) = (set.snapshot().probe_pool(), set.stats(proposed)?);
+        let pool = set.snapshot().probe_pool();
+        let own = set.stats(proposed)?;
         let now = own.clock().micros();
         let weight = |position| {
             let is_usable = position == proposed
@@ -166,7 +167,8 @@ mod tests {
     #[test]
     fn weights_hold_under_any_load() {
         for in_flight in [0, 1, 4, 30] {
-            let (clock, mut random) = (Clock::manual(), fastrand::Rng::with_seed(1));
+            let clock = Clock::manual();
+            let mut random = fastrand::Rng::with_seed(1);
             let weight = |n: usize| if n == 0 { 3 } else { 1 };
             let rows = (0..5).map(|n| {
                 Endpoint::new(&format!("{n}"), "10.0.0.1", 80)
@@ -176,10 +178,8 @@ mod tests {
             let snapshot = Arc::new(
                 Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1),
             );
-            let (balancer, mut held) = (
-                Balancer::with_seed(Policy::PREQUAL, Arc::clone(&snapshot), 1),
-                Vec::new(),
-            );
+            let balancer = Balancer::with_seed(Policy::PREQUAL, Arc::clone(&snapshot), 1);
+            let mut held = Vec::new();
             for _ in 0..3_000 {
                 let reported = |n: usize| snapshot.stats(n).unwrap().in_flight() as u32;
                 (0..5).for_each(|n| note(&balancer, n, reported(n), 1_000 + n as u32 * 50));

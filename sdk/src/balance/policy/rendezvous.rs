@@ -152,11 +152,10 @@ mod tests {
             owners(&rendezvous(&[1; 7]), 500),
             owners(&rendezvous(&[300; 7]), 500)
         );
-        let (equal, nearly) = (
-            rendezvous(&[300; 7]),
-            rendezvous(&[300, 300, 300, 300, 300, 300, 299]),
-        );
-        let (equal, nearly) = (owners(&equal, 500), owners(&nearly, 500));
+        let equal = rendezvous(&[300; 7]);
+        let nearly = rendezvous(&[300, 300, 300, 300, 300, 300, 299]);
+        let equal = owners(&equal, 500);
+        let nearly = owners(&nearly, 500);
         assert!(
             equal
                 .chars()

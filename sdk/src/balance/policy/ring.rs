@@ -219,7 +219,8 @@ fn lines(points: &Points, place_bits: u32) -> Box<[Line]> {
             while next < points.len() && arc(points.at(next).0, len).0 == line {
                 next += 1;
             }
-            let (count, after) = (next - start, points.at(next).1);
+            let count = next - start;
+            let after = points.at(next).1;
             *words = Line(from_fn(|nth| match start + nth {
                 _ if nth == WORDS - 1 && count >= WORDS => OVERFULL,
                 point if point < next => {

@@ -77,7 +77,8 @@ fn golden_rings() {
 #[test]
 fn golden_owners() {
     let nine = nine(|_| 1);
-    let (nginx, envoy) = (nginx(&nine), envoy(&nine));
+    let nginx = nginx(&nine);
+    let envoy = envoy(&nine);
     // Key, owner as nginx chooses it (CRC-32 of the key), by XXH3 on the same ring, as Envoy
     // chooses it.
     for (key, by_crc32, by_key, by_xx64) in [

@@ -18,7 +18,8 @@ pub(super) fn by_hash<T: Copy + Ord + Send + Sync>(
     let mut sorted = points.clone();
     let len = points.len();
     let mut parts = Vec::new();
-    let (mut from, mut to) = (&mut *points, &mut *sorted);
+    let mut from = &mut *points;
+    let mut to = &mut *sorted;
     for size in distribute(from, to, 0, &hash) {
         let (spare, bucket);
         (spare, from) = from.split_at_mut(size);

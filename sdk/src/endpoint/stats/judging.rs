@@ -80,8 +80,9 @@ impl EndpointStats {
     /// Compares the endpoint with its peers after a call that was not good. Returns whether the
     /// call is a failure.
     pub(super) fn judge(&self, failure: Failure, class: Class, key: Option<u64>) -> bool {
-        let (shared, mark, is_certain) =
-            (self.shared(), self.load().mark(), class == Class::Failed);
+        let shared = self.shared();
+        let mark = self.load().mark();
+        let is_certain = class == Class::Failed;
         if failure == Failure::Connect {
             self.count_in_row();
             self.eject_for(REFUSED);
@@ -97,7 +98,8 @@ impl EndpointStats {
         } else {
             0
         };
-        let (now, on_trial) = (self.clock().exact(), mark.has(EjectionMark::TRIAL));
+        let now = self.clock().exact();
+        let on_trial = mark.has(EjectionMark::TRIAL);
         let is_unanswered = matches!(failure, Failure::Timeout | Failure::Cancelled);
         if is_unanswered && mark == EjectionMark::NONE {
             shared.note_unanswered(now);
@@ -193,16 +195,16 @@ impl EndpointStats {
     }
 
     fn eject_for(&self, cause: u64) {
-        let (load, shared, now) = (self.load(), self.shared(), self.clock().exact());
-        let (
-            seen,
-            Standing {
-                level,
-                restored_at,
-                weight,
-                ..
-            },
-        ) = (load.mark(), &self.standing);
+        let load = self.load();
+        let shared = self.shared();
+        let now = self.clock().exact();
+        let seen = load.mark();
+        let Standing {
+            level,
+            restored_at,
+            weight,
+            ..
+        } = &self.standing;
         if !seen.has(EjectionMark::TRIAL) && seen.until() > now {
             // Calls that began before the ejection fail together: one event, which does not
             // lengthen the ejection. But a refused connection turns a soft ejection

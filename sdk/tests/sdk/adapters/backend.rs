@@ -93,7 +93,8 @@ pub async fn server(
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             counts.connections.fetch_add(1, SeqCst);
-            let (counts, respond) = (counts.clone(), respond.clone());
+            let counts = counts.clone();
+            let respond = respond.clone();
             let service = service_fn(move |request| {
                 counts.requests.fetch_add(1, SeqCst);
                 let response = respond(request);

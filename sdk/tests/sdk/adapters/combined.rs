@@ -27,7 +27,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Returns default settings with connections in memory.
 fn in_memory() -> (HttpSettings, MemoryListener) {
-    let ((memory, listener), mut settings) = (memory(), HttpSettings::default());
+    let (memory, listener) = memory();
+    let mut settings = HttpSettings::default();
     settings.pool.dialer = Dialer::Memory(memory);
     (settings, listener)
 }
@@ -109,7 +110,8 @@ fn middleware(balance: Balance) -> ClientWithMiddleware {
 
 #[tokio::test(start_paused = true)]
 async fn a_grpc_call_has_the_time_of_its_deadline() {
-    let (registry, settings) = (registry(), instances(Duration::from_secs(50)));
+    let registry = registry();
+    let settings = instances(Duration::from_secs(50));
     let client = registry.client().unwrap();
     assert_eq!(
         grpc(&client, settings.clone(), Some("1M")).await.unwrap(),
@@ -137,7 +139,8 @@ async fn a_channel_with_settings_follows_the_rules() {
 #[tokio::test(start_paused = true)]
 async fn a_quiet_grpc_stream_pings_at_most_every_five_minutes() {
     const PING: u8 = 6;
-    let (registry, (settings, mut listener)) = (registry(), in_memory());
+    let registry = registry();
+    let (settings, mut listener) = in_memory();
     let client = registry.client().unwrap();
     tokio::spawn(async move { grpc(&client, settings, None).await });
     let (_, mut stream) = listener.accept().await.unwrap();
@@ -187,8 +190,10 @@ async fn the_timeout_of_a_route_replaces_the_general_one() {
 #[tokio::test(start_paused = true)]
 async fn a_stalled_body_ends_with_the_call_timeout() {
     for protocol in [Protocol::Http1, Protocol::Http2] {
-        let (registry, mut settings) = (registry(), instances(Duration::ZERO));
-        (settings.call_timeout, settings.pool.protocol) = (Some(Duration::from_secs(2)), protocol);
+        let registry = registry();
+        let mut settings = instances(Duration::ZERO);
+        settings.call_timeout = Some(Duration::from_secs(2));
+        settings.pool.protocol = protocol;
         let client = registry.client().unwrap();
         let web = web(&client, settings);
         let body = web.get("/").await.unwrap().into_body();

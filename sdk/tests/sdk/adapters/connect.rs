@@ -112,7 +112,9 @@ async fn a_stream_ends_after_the_grace_unless_its_instance_returns() {
         Arc::default(),
     );
     let connect = async || connector.connect(&PickRequest::any()).await.unwrap();
-    let (mut idle, mut reading, mut writing) = (connect().await, connect().await, connect().await);
+    let mut idle = connect().await;
+    let mut reading = connect().await;
+    let mut writing = connect().await;
     let blocked = [
         tokio::spawn(async move { reading.read_u8().await.unwrap_err() }),
         tokio::spawn(async move { writing.write_all(&vec![0; 1 << 20]).await.unwrap_err() }),

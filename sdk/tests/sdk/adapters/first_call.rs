@@ -19,7 +19,8 @@ const SLOW: Duration = Duration::from_millis(200);
 /// A registry that responds late and lists a server as `users`, and `old`, which is redirected to
 /// it.
 async fn registry() -> (Registry, SocketAddr) {
-    let (registry, (address, _)) = (Registry::start(), echo().await);
+    let registry = Registry::start();
+    let (address, _) = echo().await;
     registry.add("users", "users-1", address.port());
     let redirect =
         r#"{"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "users"}}"#;

@@ -77,7 +77,8 @@ impl metrics::HistogramFn for Samples {
 
 #[tokio::test]
 async fn calls_through_an_adapter_have_a_duration_and_a_status_class() {
-    let (recorded, registry) = (Recorded::default(), Registry::start());
+    let recorded = Recorded::default();
+    let registry = Registry::start();
     let _recorder = metrics::set_default_local_recorder(&recorded);
     registry.add("users", "users-1", echo().await.0.port());
     let client = registry.client().unwrap();
@@ -168,10 +169,8 @@ async fn an_abandoned_call_is_reported_after_its_endpoint_was_removed() {
     let catalog = catalog(&["127.0.0.1:1".parse().unwrap()]);
     let balancer = catalog.balancer("users", Policy::default());
     let mut reporter = Reporter::new();
-    let (first, second) = (
-        balancer.pick(&PickRequest::any()).unwrap(),
-        balancer.pick(&PickRequest::any()).unwrap(),
-    );
+    let first = balancer.pick(&PickRequest::any()).unwrap();
+    let second = balancer.pick(&PickRequest::any()).unwrap();
     reporter.report(std::slice::from_ref(&balancer));
     catalog.set("users", []);
     reporter.report(std::slice::from_ref(&balancer));

@@ -38,7 +38,8 @@ fn call_error(error: Error) -> callboard::tower::CallError {
 
 #[tokio::test]
 async fn requests_are_balanced_and_refused_connections_retried() {
-    let (first, second) = (echo().await, echo().await);
+    let first = echo().await;
+    let second = echo().await;
     let catalog = catalog(&[first.0, closed_port().await, second.0]);
     let client = client(Balance::new(round_robin(&catalog)));
     let balancer = catalog.balancer("users", Policy::RoundRobin);

@@ -112,7 +112,8 @@ async fn a_grpc_server_registers_and_finishes_its_streams_before_it_leaves() {
         callboard::tonic::serve(listener().await, Routes::new(health)),
     )
     .await;
-    let (address, id) = (serving.address(), serving.registered().id().to_owned());
+    let address = serving.address();
+    let id = serving.registered().id().to_owned();
     let mut users = HealthClient::new(Channel::of(&client, "users", Policy::default()).unwrap());
     let mut stream = users
         .watch(HealthCheckRequest::default())

@@ -64,7 +64,8 @@ fn trailers(status: &'static str) -> HeaderMap {
 
 #[tokio::test]
 async fn calls_are_balanced_with_one_connection_per_endpoint() {
-    let (first, second) = (health().await, health().await);
+    let first = health().await;
+    let second = health().await;
     let balancer =
         catalog(&[first.0, closed_port().await, second.0]).balancer("users", Policy::RoundRobin);
     let mut client = HealthClient::new(Channel::new(balancer.clone()));
@@ -118,7 +119,8 @@ async fn a_stream_is_in_flight_until_it_is_dropped() {
 
 #[tokio::test]
 async fn a_removed_endpoint_keeps_its_connection_until_its_streams_end() {
-    let (old, new) = (health().await, health().await);
+    let old = health().await;
+    let new = health().await;
     let catalog = catalog(&[old.0]);
     let channel = Channel::new(catalog.balancer("users", Policy::default()));
     let mut client = HealthClient::new(channel.clone());

@@ -68,7 +68,8 @@ fn get() -> Request<Empty<Bytes>> {
 
 #[tokio::test]
 async fn the_layer_balances_over_the_services_of_a_maker() {
-    let (first, second) = (echo().await, echo().await);
+    let first = echo().await;
+    let second = echo().await;
     let balancer =
         catalog(&[first.0, closed_port().await, second.0]).balancer("users", Policy::RoundRobin);
     let made = Arc::new(AtomicUsize::new(0));

@@ -92,10 +92,8 @@ mod through_reqwest {
 
     #[tokio::test]
     async fn the_last_refusal_is_returned_without_its_mark() {
-        let (first, second) = (
-            refusing(Undelivered::Overloaded).await,
-            refusing(Undelivered::Unreachable).await,
-        );
+        let first = refusing(Undelivered::Overloaded).await;
+        let second = refusing(Undelivered::Unreachable).await;
         let response = client(&[first.0, second.0])
             .post("http://users/")
             .body("pay")
@@ -189,7 +187,8 @@ async fn the_tower_layer_clones_a_request_when_it_is_told_to() {
     }
     assert!(failures(&balancer) >= 1 && failures(&balancer) == refusals.counts().1 as u64);
 
-    let (cloned, once) = (layer(&[full, full]), layer(&[full, full]));
+    let cloned = layer(&[full, full]);
+    let once = layer(&[full, full]);
     let last = cloned
         .0
         .retry_undelivered()

@@ -149,10 +149,8 @@ impl Fleet {
             };
             StreamBody::new(futures_util::stream::unfold((), next)).boxed()
         };
-        let (data, mut response) = (
-            || Ok(Frame::data(Bytes::from_static(b"done"))),
-            Response::builder(),
-        );
+        let data = || Ok(Frame::data(Bytes::from_static(b"done")));
+        let mut response = Response::builder();
         let body = match fault {
             Some(Fault::Stalls | Fault::StallsWithoutLength) => frames(Duration::MAX, data),
             Some(Fault::Cuts) => frames(LATENCY, || Err(io::ErrorKind::ConnectionReset.into())),
@@ -179,21 +177,18 @@ impl Fleet {
 
     /// Serves HTTP/1.1 and HTTP/2 over pipes in memory, and returns the settings that reach them.
     fn serve(&self) -> HttpSettings {
-        let ((pipes, mut listener), fleet) = (memory(), self.clone());
+        let (pipes, mut listener) = memory();
+        let fleet = self.clone();
         tokio::spawn(async move {
             while let Some((authority, stream)) = listener.accept().await {
-                let (fleet, port) = (
-                    fleet.clone(),
-                    authority.rsplit(':').next().unwrap().parse().unwrap(),
-                );
+                let fleet = fleet.clone();
+                let port = authority.rsplit(':').next().unwrap().parse().unwrap();
                 let respond = move |request: Request<_>| {
                     fleet.clone().respond(port, request.uri().path().to_owned())
                 };
                 tokio::spawn(async move {
-                    let (server, service) = (
-                        auto::Builder::new(TokioExecutor::new()),
-                        hyper::service::service_fn(respond),
-                    );
+                    let server = auto::Builder::new(TokioExecutor::new());
+                    let service = hyper::service::service_fn(respond);
                     // Callers that give up close their connections.
                     let _ = server.serve_connection(TokioIo::new(stream), service).await;
                 });
@@ -312,7 +307,8 @@ impl Caller {
                 let fleet = fleet.clone();
                 let web = BalanceLayer::http(balancer.clone()).layer(service_fn(
                     move |endpoint: Arc<Endpoint>| {
-                        let (fleet, port) = (fleet.clone(), endpoint.port());
+                        let fleet = fleet.clone();
+                        let port = endpoint.port();
                         std::future::ready(Ok::<_, Infallible>(service_fn(move |path| {
                             fleet.clone().respond(port, path)
                         })))

@@ -21,7 +21,8 @@ async fn arrive(
     patience: Duration,
     path: impl Fn() -> &'static str,
 ) -> f64 {
-    let (mut running, mut at) = (JoinSet::new(), tokio::time::Instant::now());
+    let mut running = JoinSet::new();
+    let mut at = tokio::time::Instant::now();
     for _ in 0..rate * seconds {
         at += Duration::from_secs_f64(-(1.0 - fastrand::f64()).ln() / f64::from(rate));
         tokio::time::sleep_until(at).await;
@@ -128,7 +129,8 @@ fn no_load_without_a_fault_ejects_an_instance_or_moves_its_calls() {
                     partly(path, share),
                 )
                 .await;
-                let (shares, snapshot) = (caller.fleet.take_shares(), caller.balancer.snapshot());
+                let shares = caller.fleet.take_shares();
+                let snapshot = caller.balancer.snapshot();
                 let case = format!("{share} of {path}: {shares:.1?}");
                 assert!(
                     shares

@@ -77,15 +77,14 @@ async fn bad_percent(
     calls: u32,
     path: impl Fn(u32) -> &'static str,
 ) -> f64 {
-    let (mut running, mut ended) = (JoinSet::new(), Vec::new());
+    let mut running = JoinSet::new();
+    let mut ended = Vec::new();
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / pace.rate());
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     for path in (0..calls).map(path) {
         ticks.tick().await;
-        let (call, begun) = (
-            tokio::time::timeout(PATIENCE, caller.call(path)),
-            Instant::now(),
-        );
+        let call = tokio::time::timeout(PATIENCE, caller.call(path));
+        let begun = Instant::now();
         let is_bad = async move {
             let is_bad = call.await != Ok(true) || begun.elapsed() > LATENCY * 10;
             (path != BAD_PATH).then_some(is_bad)
@@ -111,7 +110,8 @@ async fn call_for(caller: &Caller, pace: Pace, seconds: u32) -> f64 {
 /// of that share.
 #[track_caller]
 fn assert_shares(fleet: &Fleet, weights: &[u16], case: Case) {
-    let (shares, total) = (fleet.take_shares(), f64::from(weights.iter().sum::<u16>()));
+    let shares = fleet.take_shares();
+    let total = f64::from(weights.iter().sum::<u16>());
     for (share, weight) in shares.iter().zip(weights) {
         let due = 100.0 * f64::from(*weight) / total;
         assert!(
@@ -201,10 +201,8 @@ fn an_instance_that_was_broken_for_long_has_its_share_again_within_a_minute() {
 fn calls_go_to_the_only_instance_that_is_not_broken() {
     for fault in [Fault::Fails, Fault::Hangs, Fault::Slow] {
         run(|| async move {
-            let (caller, pace) = (
-                Caller::start(Front::Tower, &[1; 3], false).await,
-                Pace::Concurrent(100),
-            );
+            let caller = Caller::start(Front::Tower, &[1; 3], false).await;
+            let pace = Pace::Concurrent(100);
             call_for(&caller, pace, 1).await;
             (0..2).for_each(|instance| caller.fleet.set_fault(instance, Some(fault)));
             let bad = call_for(&caller, pace, FAULT_SECONDS).await;

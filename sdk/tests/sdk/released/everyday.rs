@@ -221,7 +221,8 @@ fn every_policy_picks() {
         let name = policy.name();
         let balancer: Balancer = catalog.balancer("users", policy);
         let mut picked: Picked = balancer.pick(&Ask::key(b"user:7")).unwrap();
-        let (id, key) = (picked.endpoint().id().to_owned(), picked.key());
+        let id = picked.endpoint().id().to_owned();
+        let key = picked.key();
         picked.record(Outcome::Success);
         drop(picked);
         let other = balancer

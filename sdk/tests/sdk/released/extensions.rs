@@ -193,7 +193,8 @@ fn policies_and_statistics() {
         assert_eq!((error.known, error.aside, error.index), (0, 0, 3));
     }
     let group = Group::whole(Arc::new(empty.next(rows(0..3), 1)));
-    let (turns, ask) = (AtomicU64::new(0), Ask::any());
+    let turns = AtomicU64::new(0);
+    let ask = Ask::any();
     let picker = Policy::RoundRobin.build(&group, 7).unwrap();
     assert!(
         picker

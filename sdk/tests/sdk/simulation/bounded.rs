@@ -75,7 +75,8 @@ impl Fleet {
                 )
             })
             .collect();
-        let (running, events) = (Vec::new(), BinaryHeap::new());
+        let running = Vec::new();
+        let events = BinaryHeap::new();
         Self {
             sends_bound,
             refusals: 0,
@@ -205,9 +206,11 @@ fn run(policy: &Policy, sends_bound: bool) -> Figures {
         fleet.advance_to(then);
         let draw = random.f64() * sum;
         let key = zipf.partition_point(|end| *end < draw) as u64;
-        let (client, work) = (random.usize(..CLIENTS), exponential(&mut random, WORK));
+        let client = random.usize(..CLIENTS);
+        let work = exponential(&mut random, WORK);
         if number == WARM_UP {
-            (fleet.refusals, fleet.forced) = (0, 0);
+            fleet.refusals = 0;
+            fleet.forced = 0;
         }
         fleet.call(client, key, work);
         if number >= WARM_UP && number % LOOK == 0 {
@@ -216,7 +219,8 @@ fn run(policy: &Policy, sends_bound: bool) -> Figures {
         }
     }
     ratios.sort_unstable_by(f64::total_cmp);
-    let (looks, calls) = (ratios.len() as f64, (REQUESTS - WARM_UP) as f64);
+    let looks = ratios.len() as f64;
+    let calls = (REQUESTS - WARM_UP) as f64;
     Figures {
         mean: ratios.iter().sum::<f64>() / looks,
         p99: ratios[ratios.len() * 99 / 100],

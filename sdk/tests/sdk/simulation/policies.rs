@@ -126,8 +126,9 @@ fn prequal_is_close_to_ideal_and_never_worse_than_two_choices() {
             .iter()
             .map(|(name, _)| format!("{:>10.1}", results[name].0))
             .collect();
-        let ((prequal, probes), oracle, p2c) =
-            (results["prequal"], results["oracle"].0, results["p2c"].0);
+        let (prequal, probes) = results["prequal"];
+        let oracle = results["oracle"].0;
+        let p2c = results["p2c"].0;
         println!(
             "{:<44}{figures}{:>8.2} {probes:>12.2}",
             scenario.name,

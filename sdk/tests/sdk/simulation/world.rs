@@ -325,10 +325,8 @@ impl World {
         let Some(targets) = &client.targets else {
             return;
         };
-        let (picks, replies) = (
-            targets.snapshot().probe_pool().picks(),
-            targets.snapshot().probe_pool().noted(),
-        );
+        let picks = targets.snapshot().probe_pool().picks();
+        let replies = targets.snapshot().probe_pool().noted();
         let due = client.schedule.due(picks, replies);
         let mut sent = Vec::new();
         for _ in 0..due {

@@ -87,7 +87,8 @@ impl Instance {
         let counted = Arc::clone(&requests);
         let task = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let (handler, counted) = (Arc::clone(&handler), Arc::clone(&counted));
+                let handler = Arc::clone(&handler);
+                let counted = Arc::clone(&counted);
                 let service = service_fn(move |request| {
                     counted.fetch_add(1, Ordering::SeqCst);
                     let answer = handler(request);

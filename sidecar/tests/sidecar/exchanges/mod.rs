@@ -258,7 +258,8 @@ fn the_page_about_forwarding_is_up_to_date() {
             .iter()
             .filter(|kind| difference.proxies.contains(&kind.name))
             .map(|kind| kind.title);
-        let (number, titles) = (position + 1, titles.collect::<Vec<_>>().join(", "));
+        let number = position + 1;
+        let titles = titles.collect::<Vec<_>>().join(", ");
         page.push_str(&format!(
             "| {number} | {titles} | {} | {} |\n",
             difference.does, difference.clause

@@ -26,8 +26,8 @@ impl Scripted {
     async fn start() -> Scripted {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let sidecar = Sidecar::of("a", vec![endpoint("a-1", listener.local_addr().unwrap())]).await;
-        let (connections, (accept, accepted)) =
-            (Arc::new(AtomicUsize::new(0)), mpsc::unbounded_channel());
+        let connections = Arc::new(AtomicUsize::new(0));
+        let (accept, accepted) = mpsc::unbounded_channel();
         let count = Arc::clone(&connections);
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
@@ -52,7 +52,8 @@ impl Scripted {
         if self.instance.is_none() {
             self.instance = self.accepted.recv().await;
         }
-        let (instance, mut seen) = (self.instance.as_mut().unwrap(), Vec::new());
+        let instance = self.instance.as_mut().unwrap();
+        let mut seen = Vec::new();
         while !seen.ends_with(end.as_bytes()) && instance.read_buf(&mut seen).await.unwrap() > 0 {}
         String::from_utf8(seen).unwrap()
     }
@@ -127,7 +128,8 @@ async fn an_answer_in_pieces_follows_a_short_one() {
 
 #[tokio::test]
 async fn a_long_answer_follows_a_short_one() {
-    let (mut scripted, long) = (Scripted::start().await, "x".repeat(40_000));
+    let mut scripted = Scripted::start().await;
+    let long = "x".repeat(40_000);
     scripted.get("/").await;
     scripted.answer(&long).await;
     assert_eq!(scripted.client.answer().await.1, long);

@@ -261,7 +261,8 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
             reply.status,
             reply.text()
         );
-        let (before, now) = (index, reply.index());
+        let before = index;
+        let now = reply.index();
         assert!(
             now >= before,
             "{path}: the index fell from {before} to {now}"
@@ -310,7 +311,8 @@ fn with_access_control_blocking_queries_end_exactly_when_their_data_changes() {
 }
 
 fn random_writes(world: &mut World) {
-    let (seed, acl) = (callboard_tests::seed::seed(), world.acl);
+    let seed = callboard_tests::seed::seed();
+    let acl = world.acl;
     let mut dice = fastrand::Rng::with_seed(seed);
     let writes: Vec<Write> = (0..120).map(|_| random(&mut dice, acl)).collect();
     let _ = one_writer(world, &writes, &format!("seed {seed}"));
@@ -435,7 +437,8 @@ fn many_writers(world: &mut World) {
         endpoints,
         ..
     } = world;
-    let (acl, endpoints) = (*acl, &*endpoints);
+    let acl = *acl;
+    let endpoints = &*endpoints;
     let http = node.http;
     let stop = AtomicBool::new(false);
     let seed = callboard_tests::seed::seed();

@@ -123,7 +123,9 @@ pub(super) fn random(dice: &mut fastrand::Rng, acl: bool) -> Write {
 }
 
 fn any(dice: &mut fastrand::Rng) -> Write {
-    let (node, service, key) = (dice.u8(0..2), dice.u8(0..2), dice.u8(0..3));
+    let node = dice.u8(0..2);
+    let service = dice.u8(0..2);
+    let key = dice.u8(0..3);
     match dice.u8(0..32) {
         0..2 => Write::Node {
             node,

@@ -153,7 +153,9 @@ fn every_answer_has_the_durations_and_the_index_that_clients_expect() {
         let reply = world.send("PUT", path, body);
         assert_eq!(reply.status, 200, "{path} {body}: {}", reply.text());
     }
-    let (mut covered, mut seen, mut wrong) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let mut covered = BTreeSet::new();
+    let mut seen = BTreeSet::new();
+    let mut wrong = Vec::new();
     let mut id = String::new();
     for (method, path, body, wait) in REQUESTS {
         let path = path.replace("{ID}", &id);

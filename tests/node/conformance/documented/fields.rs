@@ -222,7 +222,8 @@ fn is_shown(shown: &Value, set: &Value) -> bool {
 /// Whether a refusal names a field. The source of an intention has its fields without the word
 /// `Source`.
 fn is_named(text: &str, field: &str) -> bool {
-    let (text, field) = (letters(text), letters(field));
+    let text = letters(text);
+    let field = letters(field);
     text.contains(&field)
         || field
             .strip_prefix("source")
@@ -398,7 +399,8 @@ impl Comparison {
 
     fn compare(&mut self, operation: &Operation, body: &str, way: &[Step]) {
         let last = way.last().expect("a way has a step");
-        let (object, field) = (&last.object, &last.field);
+        let object = &last.object;
+        let field = &last.field;
         let name = operation.name();
         let about = [
             format!("{name} {object}.{field}"),

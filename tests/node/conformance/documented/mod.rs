@@ -43,10 +43,8 @@ fn node() -> (Node, Http) {
     let http = node.http.with_token(MANAGEMENT);
     for line in lines(&data("setup.txt")) {
         let mut words = line.splitn(3, ' ');
-        let (method, path) = (
-            words.next().expect("a method"),
-            words.next().expect("a path"),
-        );
+        let method = words.next().expect("a method");
+        let path = words.next().expect("a path");
         let reply = http
             .request(method, path, words.next().unwrap_or_default().as_bytes())
             .expect("the node answers");
@@ -75,10 +73,8 @@ impl Operation {
 fn operations() -> Vec<Operation> {
     let parse = |line: &str| {
         let mut words = line.split(' ').map(str::to_owned);
-        let (method, path) = (
-            words.next().expect("a method"),
-            words.next().expect("a path"),
-        );
+        let method = words.next().expect("a method");
+        let path = words.next().expect("a path");
         let (parameters, bodies): (Vec<String>, Vec<String>) =
             words.partition(|word| word.starts_with('?'));
         let parameters = parameters

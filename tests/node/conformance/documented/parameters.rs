@@ -101,7 +101,8 @@ impl Probe {
         let set = || ask(&format!("{}={}", self.parameter, self.value));
         match self.kind.as_str() {
             "changes" => {
-                let (with, without) = (shown(&set()), shown(&ask(&self.other)));
+                let with = shown(&set());
+                let without = shown(&ask(&self.other));
                 if with.0 == 200 && with != without {
                     Ok(())
                 } else {
@@ -136,7 +137,8 @@ impl Probe {
                 } else {
                     &self.other
                 };
-                let (with, without) = (shown(&set()), shown(&ask(other)));
+                let with = shown(&set());
+                let without = shown(&ask(other));
                 if with == without {
                     Ok(())
                 } else {

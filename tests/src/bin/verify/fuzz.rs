@@ -37,10 +37,8 @@ pub(crate) fn all() -> Outcome {
     needs::find("c++").ok_or_else(|| {
         missing("libFuzzer needs a C++ compiler, and `c++` is missing".to_owned())
     })?;
-    let (sources, target) = (
-        workspace().join("tests/fuzz"),
-        workspace().join("target/fuzz"),
-    );
+    let sources = workspace().join("tests/fuzz");
+    let target = workspace().join("target/fuzz");
     let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?.stdout;
     let host = String::from_utf8_lossy(host.trim_ascii());
     // Optimizing the crates of the control node takes longer than a short run.

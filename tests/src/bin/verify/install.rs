@@ -187,10 +187,8 @@ fn release(commit: &str, directory: &Path) -> Result<(), String> {
         .args(packages)
         .arg("--manifest-path")
         .arg(sources.path().join("Cargo.toml")))?;
-    let (built, installed) = (
-        workspace().join(TARGET).join("debug"),
-        directory.join("bin"),
-    );
+    let built = workspace().join(TARGET).join("debug");
+    let installed = directory.join("bin");
     let copy = |program| fs::copy(built.join(program), installed.join(program)).map(drop);
     fs::create_dir(&installed)
         .and_then(|()| {

@@ -83,8 +83,8 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
         tags["quota_percent"] = json!(stated.quota_percent.to_string());
     }
     if let Some((from, until)) = stated.certificate {
-        (tags["cert_from"], tags["cert_until"]) =
-            (json!(from.to_string()), json!(until.to_string()));
+        tags["cert_from"] = json!(from.to_string());
+        tags["cert_until"] = json!(until.to_string());
     }
     match info.role {
         MemberRole::Client => tags["role"] = json!("node"),

@@ -56,8 +56,10 @@ async fn an_idle_connection_stays_open_for_hours() {
 fn connect(
     stop: &CancellationToken,
 ) -> (DuplexStream, mpsc::Sender<()>, JoinHandle<io::Result<()>>) {
-    let ((client, stream), (release, released)) = (tokio::io::duplex(1 << 20), mpsc::channel(1));
-    let (stop, released) = (stop.clone(), tokio::sync::Mutex::new(released));
+    let (client, stream) = tokio::io::duplex(1 << 20);
+    let (release, released) = mpsc::channel(1);
+    let stop = stop.clone();
+    let released = tokio::sync::Mutex::new(released);
     let served = tokio::spawn(async move {
         let answer = async |request: Request<Incoming>| {
             if request.uri() == "/wait" {
@@ -111,8 +113,8 @@ async fn a_client_that_leaves_ends_its_request() {
 #[tokio::test(start_paused = true)]
 async fn a_stop_closes_idle_connections_and_lets_requests_end() {
     let stop = CancellationToken::new();
-    let ((mut idle, _, idle_served), (mut busy, release, served)) =
-        (connect(&stop), connect(&stop));
+    let (mut idle, _, idle_served) = connect(&stop);
+    let (mut busy, release, served) = connect(&stop);
     send(&mut idle, "/").await;
     send(&mut busy, "/wait").await;
     stop.cancel();

@@ -86,7 +86,8 @@ fn dns(findings: &mut Findings, node: &NodeFacts) {
         };
         return findings.skipped(Part::Dns, reason);
     };
-    let (port, name) = (server.port, format!("consul.service.{}", server.domain));
+    let port = server.port;
+    let name = format!("consul.service.{}", server.domain);
     match reply {
         Err(reason) => findings.failed(
             Part::Dns,

@@ -119,7 +119,8 @@ fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
         let ids: BTreeSet<&str> = known.keys().chain(theirs.keys()).copied().collect();
         for id in ids {
             let status = |view: &Statuses<'_>| view.get(id).map_or("unknown", |(_, status)| status);
-            let (ours, theirs_say) = (status(&known), status(&theirs));
+            let ours = status(&known);
+            let theirs_say = status(&theirs);
             if ours != theirs_say {
                 agree = false;
                 let name = known

@@ -83,7 +83,8 @@ fn host(findings: &mut Findings, host: &Sight<Value>) {
     };
     let number = |part: &str, name: &str| host[part][name].as_u64().unwrap_or_default();
     let gibibytes = |bytes: u64| format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30));
-    let (total, free) = (number("Disk", "total"), number("Disk", "free"));
+    let total = number("Disk", "total");
+    let free = number("Disk", "free");
     if total > 0 {
         let path = host["Disk"]["path"].as_str().unwrap_or("/");
         let text = format!(
@@ -98,7 +99,8 @@ fn host(findings: &mut Findings, host: &Sight<Value>) {
             "free some space; without it, writes fail",
         );
     }
-    let (total, free) = (number("Memory", "total"), number("Memory", "available"));
+    let total = number("Memory", "total");
+    let free = number("Memory", "available");
     if total > 0 {
         let text = format!(
             "memory: {} of {} are available",

@@ -131,10 +131,8 @@ impl Cluster {
                     .address,
             )
         };
-        let (server, shown) = (
-            self.server().or_else(leader).ok_or(Error::NoLeader)?,
-            &self.forwarder.shown,
-        );
+        let server = self.server().or_else(leader).ok_or(Error::NoLeader)?;
+        let shown = &self.forwarder.shown;
         request
             .headers_mut()
             .insert(LOG_INDEX, HeaderValue::from(shown.load(Ordering::Relaxed)));

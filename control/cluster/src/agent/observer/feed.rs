@@ -55,9 +55,11 @@ pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationTok
 impl Feed {
     /// Waits for changes at a server, and moves to another server when it fails or is cut off.
     async fn follow(&self, cluster: &Cluster) {
-        let (mut failures, mut connected) = (0, None);
+        let mut failures = 0;
+        let mut connected = None;
         // The last contact, and whether the agent has left its cluster since.
-        let (mut contact, mut left) = (Instant::now(), false);
+        let mut contact = Instant::now();
+        let mut left = false;
         let mut cut_off = BTreeSet::new();
         loop {
             let up = cluster.servers_up();
@@ -68,7 +70,9 @@ impl Feed {
             };
             match (asked, server) {
                 (Ok(Standing::CutOff), Some(server)) => {
-                    (failures, contact, left) = (0, Instant::now(), false);
+                    failures = 0;
+                    contact = Instant::now();
+                    left = false;
                     debug!(%server, "a server has no leader; asking another one");
                     self.servers.failed(server, Instant::now());
                     if !cut_off.is_empty() {
@@ -77,7 +81,9 @@ impl Feed {
                     cut_off.insert(server);
                 }
                 (Ok(_), _) => {
-                    (failures, contact, left) = (0, Instant::now(), false);
+                    failures = 0;
+                    contact = Instant::now();
+                    left = false;
                     // Requests that still wait at those servers start again at this one.
                     for other in std::mem::take(&mut cut_off)
                         .into_iter()
@@ -242,7 +248,8 @@ impl Feed {
             rows,
             changes,
         } = response;
-        let (mut latest, mut is_news) = (self.latest.lock(), false);
+        let mut latest = self.latest.lock();
+        let mut is_news = false;
         if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
             return Ok(());
         }

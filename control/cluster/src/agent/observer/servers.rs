@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn a_failed_server_is_avoided_and_each_gets_its_share() {
-        let (servers, start) = (Servers::default(), Instant::now());
+        let servers = Servers::default();
+        let start = Instant::now();
         let all: Vec<SocketAddr> = (1..=3)
             .map(|port| SocketAddr::from(([10, 0, 0, 1], port)))
             .collect();

@@ -201,7 +201,8 @@ impl ProxySettings {
         if upstream.destination_type == "prepared_query" {
             return Err("prepared queries are not supported".to_owned());
         }
-        let (mut own, mut merged) = (Fields::of(&upstream.config), Fields::of(merged));
+        let mut own = Fields::of(&upstream.config);
+        let mut merged = Fields::of(merged);
         for name in ["envoy_listener_json", "envoy_cluster_json"] {
             if is_set(&own.take(name)) || is_set(&merged.take(name)) {
                 return Err(format!("Config.{name} is not supported"));

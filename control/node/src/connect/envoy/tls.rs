@@ -148,10 +148,8 @@ fn limits(block: &Value, place: &str) -> Result<TlsLimits, String> {
         )),
     };
     let default = TlsLimits::default();
-    let (min, max) = (
-        version("TLSMinVersion", &min, default.min)?,
-        version("TLSMaxVersion", &max, default.max)?,
-    );
+    let min = version("TLSMinVersion", &min, default.min)?;
+    let max = version("TLSMaxVersion", &max, default.max)?;
     if max < min {
         return Err(format!(
             "{place}.TLSMaxVersion is below TLSMinVersion, which is TLSv1_2 by default"

@@ -54,7 +54,8 @@ fn registry(world: &World) -> Registry {
         );
     }
     for (place, (on, statuses)) in world.instances.iter().enumerate() {
-        let (name, id) = (format!("n{on}"), format!("web{place}"));
+        let name = format!("n{on}");
+        let id = format!("web{place}");
         let checks = statuses
             .iter()
             .enumerate()

@@ -47,7 +47,8 @@ fn options() -> DnsOptions {
 async fn start(registry: Registry, options: DnsOptions) -> Running {
     let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (stop, counters) = (CancellationToken::new(), Arc::<DnsCounters>::default());
+    let stop = CancellationToken::new();
+    let counters = Arc::<DnsCounters>::default();
     let registry = Arc::new(ArcSwap::from_pointee(registry));
     let running = Running {
         udp: udp.local_addr().unwrap(),

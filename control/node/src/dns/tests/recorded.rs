@@ -60,7 +60,8 @@ async fn responses_are_equal_to_recorded_ones() {
     use RecordType::{A, AAAA, ANY, CNAME, MX, NS, PTR, SOA, SRV, TXT};
     let running = start(registry(), options()).await;
     let soa = "; consul. 0 SOA ns.consul. hostmaster.consul. 0";
-    let (nothing, empty) = (vec!["NXDomain aa", soa], vec!["NoError aa", soa]);
+    let nothing = vec!["NXDomain aa", soa];
+    let empty = vec!["NoError aa", soa];
     let n1_address = "+ n1.node.dc1.consul. 0 A 127.0.0.1";
     let table: Vec<(&str, RecordType, Vec<&str>)> = vec![
         (

@@ -60,7 +60,8 @@ async fn recursor(manner: Behavior) -> SocketAddr {
     });
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = tcp.accept().await {
-            let (mut message, mut framed) = (Vec::new(), Vec::new());
+            let mut message = Vec::new();
+            let mut framed = Vec::new();
             assert!(
                 framing::read_frame(&mut stream, &mut message)
                     .await

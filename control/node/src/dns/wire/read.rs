@@ -237,7 +237,8 @@ fn edns<'a>(cursor: &mut Cursor<'a>, records: usize) -> Option<Option<Edns<'a>>>
     for _ in 0..records {
         let is_root = cursor.bytes.get(cursor.at) == Some(&0);
         cursor.skip_name()?;
-        let (kind, size) = (cursor.word()?, cursor.word()?);
+        let kind = cursor.word()?;
+        let size = cursor.word()?;
         let [_, version, flags, _] = *cursor.take(4)? else {
             return None;
         };
@@ -266,7 +267,8 @@ fn client_subnet(options: &[u8]) -> Option<Option<&[u8]>> {
     };
     let mut found = None;
     while cursor.at < options.len() {
-        let (option, length) = (cursor.word()?, cursor.word()?);
+        let option = cursor.word()?;
+        let length = cursor.word()?;
         let data = cursor.take(usize::from(length))?;
         if option == OPTION_CLIENT_SUBNET && is_client_subnet(data) {
             found = Some(data);
