@@ -15,11 +15,10 @@ use tracing::Instrument as _;
 
 use super::attempt_log::OpenAttempt;
 use super::classify::{Awaited, ResponseClassifier, record_failure};
-use super::deadline::Deadline;
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
-use super::plan::CallTarget;
-use super::transport::{Connection, Transport};
+use super::plan::{CallPlan, CallTarget};
+use super::transport::{Connection, SendFailure, Transport};
 use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::endpoint::{EndpointKey, Outcome};
@@ -30,32 +29,23 @@ use crate::net::{Bounds, ConnectError, Protocol, ReplayBody, RequestBody, Upload
 /// Called with the endpoint of each attempt when it begins.
 pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
 
-/// The settings that all attempts of a call share.
+/// How one attempt is made.
 pub(super) struct AttemptSettings<'a, T> {
+    pub(super) plan: &'a CallPlan<'a>,
     pub(super) transport: &'a T,
     pub(super) observer: Option<AttemptObserver<'a>>,
+    /// The target of this attempt. After a failover it differs from that of the plan.
     pub(super) target: CallTarget<'a>,
     pub(super) classifier: ResponseClassifier,
     /// Whether the application set no `Host`, so that it changes with the endpoint.
     pub(super) sets_host: bool,
-    /// Whether the request is idempotent, so that a copy of it is useful.
-    pub(super) repeatable: bool,
-    /// Whether a request that the server did not deliver goes to another endpoint, so that a copy
-    /// of any request is useful.
-    pub(super) follows_undelivered: bool,
     /// Whether the call has an attempt to spare for a reused connection that breaks.
     pub(super) may_resend: bool,
     /// Whether the request carries a capacity bound, by which the server may refuse it.
-    pub(super) bounded: bool,
-    /// How much of a request body is kept to repeat it.
-    pub(super) body_max: usize,
-    pub(super) response_timeout: Option<Duration>,
-    pub(super) per_try_timeout: Option<Duration>,
-    pub(super) deadline: Option<Deadline>,
-    /// When the call began.
-    pub(super) begun: Instant,
+    pub(super) is_bounded: bool,
 }
 
+// A derived implementation would require `T: Clone`.
 impl<T> Clone for AttemptSettings<'_, T> {
     fn clone(&self) -> Self {
         *self
@@ -64,6 +54,9 @@ impl<T> Clone for AttemptSettings<'_, T> {
 
 impl<T> Copy for AttemptSettings<'_, T> {}
 
+/// The result of an attempt over connections of type `C`.
+pub(super) type AttemptResult<B, C> = Result<AttemptResponse<B, C>, Box<FailedAttempt<B>>>;
+
 /// A response whose headers have arrived, with its endpoint.
 pub(super) struct AttemptResponse<B, C: Connection> {
     /// In a box, because it is moved a dozen times on its way to the caller.
@@ -71,7 +64,7 @@ pub(super) struct AttemptResponse<B, C: Connection> {
     pub(super) picked: PickGuard,
     /// Whether the server refused the request because of its capacity bound, which is not a
     /// failure.
-    pub(super) refused: bool,
+    pub(super) is_capacity_refusal: bool,
     pub(super) awaited: Awaited,
     pub(super) resent: Resent,
     pub(super) begun: Instant,
@@ -81,7 +74,7 @@ pub(super) struct AttemptResponse<B, C: Connection> {
 /// delivered.
 pub(super) type Resent = Option<Box<Attempt>>;
 
-/// A failed attempt.
+/// An attempt that got no response.
 pub(super) struct FailedAttempt<B> {
     pub(super) resent: Resent,
     pub(super) key: EndpointKey,
@@ -101,41 +94,411 @@ pub(super) struct Sent<B, C: Connection> {
     pub(super) undelivered: Option<Undelivered>,
 }
 
-/// Why sending failed.
-struct Failure<B> {
-    /// The outcome to record for the endpoint; none when the failure is not its fault.
-    outcome: Option<Outcome>,
-    reason: Reason,
-    cause: Cause,
-    request: Option<BoxedRequest<B>>,
-}
-
-/// When a step must be finished, and the failure when it is not.
-#[derive(Clone, Copy)]
-struct TimeLimit {
-    at: Instant,
-    reason: Reason,
-    cause: &'static str,
-}
-
-/// Waits for `work`, which is pinned by the caller because an async function stores its arguments
-/// twice.
-async fn within<F: Future>(
-    limit: Option<TimeLimit>,
-    work: Pin<&mut F>,
-) -> Result<F::Output, TimeLimit> {
-    match limit {
-        None => Ok(work.await),
-        Some(limit) => tokio::time::timeout_at(limit.at, work)
-            .await
-            .map_err(|_| limit),
+/// Returns whether an application may have seen the request of an attempt.
+pub(super) fn may_have_been_delivered<B, C: Connection>(result: &AttemptResult<B, C>) -> bool {
+    match result {
+        Ok(response) => {
+            let is_refusal = response.is_capacity_refusal || response.sent.undelivered.is_some();
+            response.resent.is_some() || !is_refusal
+        }
+        Err(failed) => failed.resent.is_some() || !failed.attempt.reason.is_unsent(),
     }
 }
 
-fn earlier(first: Option<TimeLimit>, second: Option<TimeLimit>) -> Option<TimeLimit> {
-    match (first, second) {
-        (Some(one), Some(other)) if other.at < one.at => second,
-        _ => first.or(second),
+impl<T> AttemptSettings<'_, T> {
+    /// Sends the request to the picked endpoint, and records what the result says about it.
+    pub(super) async fn run<B: RequestBody>(
+        self,
+        open: OpenAttempt,
+        request: BoxedRequest<B>,
+    ) -> AttemptResult<B, T::Connection>
+    where
+        T: Transport<B>,
+    {
+        if let Some(observer) = self.observer {
+            observer(open.picked.member());
+        }
+
+        let mut resent = None;
+        let result = self
+            .send(&open, request, &mut resent)
+            .instrument(open.span.0.clone())
+            .await;
+
+        match result {
+            Ok(sent) => Ok(self.end_with_response(open, sent, resent)),
+            Err(failure) => Err(self.end_with_failure(open, failure, resent)),
+        }
+    }
+
+    /// Gets a connection, sends the request and waits for the response headers. If a reused
+    /// connection breaks, does all that once more on a new one, and describes the first send in
+    /// `resent` unless it sent nothing.
+    async fn send<B: RequestBody>(
+        &self,
+        open: &OpenAttempt,
+        mut request: BoxedRequest<B>,
+        resent: &mut Resent,
+    ) -> Result<Box<Sent<B, T::Connection>>, Failure<B>>
+    where
+        T: Transport<B>,
+    {
+        let limit = self.time_limit(open.begun);
+        let mut is_second_send = false;
+
+        loop {
+            let mut connection = match self.connect(&open.picked, limit, is_second_send).await {
+                Ok(connection) => connection,
+                Err(failure) => return Err(failure.with_request(request)),
+            };
+            let is_reused = connection.is_reused();
+
+            self.write_headers(open, &mut request);
+            let backup = self.back_up(&mut request);
+
+            let result = {
+                let upload = backup.upload.as_ref();
+                let sending = pin!(self.transport.send(&mut connection, request, upload));
+                // Opening a connection does not use up the response timeout. A reused one took no
+                // time, which saves reading the clock.
+                let sent_at = if is_reused {
+                    open.begun
+                } else {
+                    Instant::now()
+                };
+                self.await_response(sending, sent_at, limit, upload).await
+            };
+            let mut failure = match result {
+                Ok(Ok(response)) => return Ok(backup.into_sent(response, connection)),
+                Err(limit) => return Err(self.timed_out(limit, open.begun, backup)),
+                Ok(Err(error)) => self.send_failed(error, backup),
+            };
+
+            // The server may have closed a reused connection while it was idle, which is no failure
+            // of the endpoint. Only a request that may have been delivered needs a spare attempt.
+            let is_unsent = failure.reason.is_unsent();
+            let sends_again = is_reused && !is_second_send && (is_unsent || self.may_resend);
+            let Some(again) = failure.request.take_if(|_| sends_again) else {
+                return Err(failure);
+            };
+
+            if !is_unsent {
+                *resent = Some(self.describe_broken_send(open, failure.cause));
+            }
+            request = again;
+            is_second_send = true;
+        }
+    }
+
+    /// Returns the limit of an attempt as a whole: the deadline of the call or the timeout of one
+    /// attempt, whichever is earlier.
+    fn time_limit(&self, begun: Instant) -> Option<TimeLimit> {
+        let deadline = self.plan.limits.deadline.map(|deadline| TimeLimit {
+            at: deadline.at(),
+            reason: Reason::Deadline,
+            cause: "no response before the deadline of the call",
+        });
+        let per_try = self.plan.retry.per_try_timeout.map(|timeout| TimeLimit {
+            at: begun + timeout,
+            reason: Reason::Timeout,
+            cause: "no response within the time of one attempt",
+        });
+        earlier(deadline, per_try)
+    }
+
+    /// Gets a connection to the picked endpoint; a new one if `fresh`.
+    async fn connect<B>(
+        &self,
+        picked: &PickGuard,
+        limit: Option<TimeLimit>,
+        fresh: bool,
+    ) -> Result<T::Connection, Failure<B>>
+    where
+        T: Transport<B>,
+    {
+        let target = &self.target;
+        let bounds = Bounds {
+            connections: target.breaker.connections_max,
+            opening: target.breaker.pending_max,
+            connect_timeout: Some(target.connect_timeout),
+        };
+        let connecting =
+            pin!(
+                self.transport
+                    .connect(target.other_service, picked.member(), bounds, fresh)
+            );
+
+        let (reason, cause): (_, Cause) = match within(limit, connecting).await {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(error @ ConnectError::Bound { .. })) => (Reason::Overloaded, error.into()),
+            Ok(Err(error)) => (Reason::Connect, error.into()),
+            Err(limit) if limit.reason == Reason::Deadline => (Reason::Deadline, TOO_LATE.into()),
+            Err(_per_try_timeout) => (Reason::Connect, TOO_LATE.into()),
+        };
+
+        // Neither a limit of this client nor a call that began shortly before its deadline is the
+        // endpoint's fault.
+        let outcome = (reason == Reason::Connect).then_some(Outcome::ConnectFailed);
+        Err(Failure {
+            outcome,
+            reason,
+            cause,
+            request: None,
+        })
+    }
+
+    /// Writes the headers that differ from one attempt to the next.
+    fn write_headers<B>(&self, open: &OpenAttempt, request: &mut BoxedRequest<B>)
+    where
+        T: Transport<B>,
+    {
+        if self.sets_host {
+            let authority = open.picked.endpoint().authority();
+            set_host(request, authority, self.transport.protocol());
+        }
+
+        let method = request.method().clone();
+        open.describe(&method, request.headers_mut(), self.plan.limits.deadline);
+    }
+
+    /// Keeps what is needed to send a request again, if that may become necessary.
+    fn back_up<B: RequestBody>(&self, request: &mut BoxedRequest<B>) -> Backup<B>
+    where
+        T: Transport<B>,
+    {
+        // An HTTP/2 server may refuse any request without having processed it.
+        let may_be_refused =
+            self.plan.retries_undelivered() || self.transport.protocol() == Protocol::Http2;
+
+        let needs_copy = self.plan.repeatable || self.is_bounded || may_be_refused;
+        let copy = if needs_copy {
+            clone_request(request)
+        } else {
+            None
+        };
+
+        // A streamed body cannot be copied. Its beginning is kept as it is sent, which is enough
+        // for a refusal that comes early.
+        let head = (may_be_refused && copy.is_none()).then(|| Box::new(clone_head(request)));
+        let kept_bytes_max = if may_be_refused {
+            self.plan.retry.body_max
+        } else {
+            0
+        };
+        let upload = request.body_mut().share(kept_bytes_max);
+
+        Backup { copy, head, upload }
+    }
+
+    /// Waits for the response headers, until `limit` or the response timeout. That timeout begins
+    /// again whenever the request body moves, so that it does not cut a long upload.
+    async fn await_response<B: RequestBody, F: Future>(
+        &self,
+        mut sending: Pin<&mut F>,
+        mut waits_since: Instant,
+        limit: Option<TimeLimit>,
+        upload: Option<&Upload<B>>,
+    ) -> Result<F::Output, TimeLimit> {
+        loop {
+            let response_limit = self.plan.limits.response_timeout.map(|timeout| TimeLimit {
+                at: waits_since + timeout,
+                reason: Reason::Timeout,
+                cause: "no response in time",
+            });
+            let passed = match within(earlier(limit, response_limit), sending.as_mut()).await {
+                Ok(output) => return Ok(output),
+                Err(passed) => passed,
+            };
+
+            let has_time_left = limit.is_none_or(|limit| Instant::now() < limit.at);
+            match upload.and_then(Upload::moved_at) {
+                Some(moved_at) if has_time_left && moved_at > waits_since => waits_since = moved_at,
+                _ => return Err(passed),
+            }
+        }
+    }
+
+    /// Describes a send that ended with an error, and recovers the request if it may be sent again.
+    #[cold]
+    fn send_failed<B>(&self, error: SendFailure<B>, backup: Backup<B>) -> Failure<B> {
+        let fault = error.fault;
+        if fault == Fault::Caller {
+            return Failure::of_caller(error.cause);
+        }
+
+        let is_unsent = error.request.is_some() || fault.reason().is_unsent();
+        let request = if is_unsent {
+            let upload = backup.upload.as_ref();
+            error
+                .request
+                .or(backup.copy)
+                .or_else(|| reclaim(backup.head, upload))
+        } else if self.plan.repeatable && fault != Fault::Response {
+            backup.copy
+        } else {
+            // A copy that was made for a refusal must not be used for a retry.
+            None
+        };
+
+        Failure {
+            outcome: fault.outcome(),
+            reason: if is_unsent {
+                Reason::Connect
+            } else {
+                fault.reason()
+            },
+            cause: error.cause,
+            request,
+        }
+    }
+
+    /// Describes an attempt without a response in time.
+    #[cold]
+    fn timed_out<B: RequestBody>(
+        &self,
+        limit: TimeLimit,
+        begun: Instant,
+        backup: Backup<B>,
+    ) -> Failure<B> {
+        // An endpoint cannot be expected to respond while the caller withholds the body.
+        let waits_for_caller = backup.upload.as_ref().is_some_and(Upload::waits_for_caller);
+        if waits_for_caller
+            && limit.reason == Reason::Timeout
+            && let Some(timeout) = self.plan.limits.response_timeout
+        {
+            return Failure::of_caller(UploadStalled(timeout).into());
+        }
+
+        let cause = format!(
+            "{}: {:?} after the attempt began",
+            limit.cause,
+            limit.at - begun
+        );
+        Failure {
+            outcome: (!waits_for_caller).then_some(Outcome::Failed),
+            reason: limit.reason,
+            cause: cause.into(),
+            // The request may have been delivered.
+            request: backup.copy.filter(|_| self.plan.repeatable),
+        }
+    }
+
+    #[cold]
+    fn describe_broken_send(&self, open: &OpenAttempt, cause: Cause) -> Box<Attempt> {
+        Box::new(
+            self.plan
+                .failed_attempt(&open.picked, open.begun, Reason::Broken, cause),
+        )
+    }
+
+    /// Records what the response headers say about the endpoint.
+    fn end_with_response<B, C: Connection>(
+        &self,
+        open: OpenAttempt,
+        mut sent: Box<Sent<B, C>>,
+        resent: Resent,
+    ) -> AttemptResponse<B, C> {
+        let mut picked = open.picked;
+        open.span.answered(Some(sent.response.status()));
+
+        // A capacity refusal says nothing about the health of the endpoint.
+        let is_capacity_refusal = self.is_bounded && load::is_refusal(&sent.response);
+        let awaited = if is_capacity_refusal {
+            Awaited::Nothing
+        } else {
+            self.classifier
+                .judge(&sent.response, sent.undelivered, &mut picked)
+        };
+
+        // A copy that was made for a refusal must not be used to repeat a delivered request.
+        let is_delivered = !is_capacity_refusal && sent.undelivered.is_none();
+        if is_delivered && !self.plan.repeatable {
+            sent.copy = None;
+        }
+
+        AttemptResponse {
+            sent,
+            picked,
+            is_capacity_refusal,
+            awaited,
+            resent,
+            begun: open.begun,
+        }
+    }
+
+    /// Records a failure for the endpoint, if it is at fault.
+    #[cold]
+    fn end_with_failure<B>(
+        &self,
+        open: OpenAttempt,
+        failure: Failure<B>,
+        resent: Resent,
+    ) -> Box<FailedAttempt<B>> {
+        let mut picked = open.picked;
+        let reason = failure.reason;
+        open.span.failed(reason);
+
+        match failure.outcome {
+            Some(outcome) => record_failure(&mut picked, outcome, reason),
+            // Dropping the guard counts the call as unanswered.
+            None if reason == Reason::Deadline => {}
+            None => picked.expect_no_response(),
+        }
+
+        // A second send is listed as an attempt of its own, which begins when the first one ends.
+        let begun = open.begun + resent.as_ref().map_or(Duration::ZERO, |first| first.took);
+        Box::new(FailedAttempt {
+            resent,
+            key: picked.key(),
+            attempt: self
+                .plan
+                .failed_attempt(&picked, begun, reason, failure.cause),
+            request: failure.request,
+        })
+    }
+}
+
+/// The cause of a failure to connect within a time limit.
+const TOO_LATE: &str = "no connection in time";
+
+/// What is kept of a request while it is sent, in order to send it again.
+struct Backup<B> {
+    /// The whole request, if its body is buffered.
+    copy: Option<BoxedRequest<B>>,
+    /// The head of a request whose body is streamed.
+    head: Option<Box<Request<()>>>,
+    /// The streamed body.
+    upload: Option<Upload<B>>,
+}
+
+impl<B: RequestBody> Backup<B> {
+    /// Joins the backup with the response to its request.
+    fn into_sent<C: Connection>(
+        self,
+        response: Response<C::Body>,
+        connection: C,
+    ) -> Box<Sent<B, C>> {
+        let Self {
+            mut copy,
+            head,
+            upload,
+        } = self;
+
+        let undelivered = Undelivered::of(response.status(), response.headers());
+        if copy.is_none() && undelivered.is_some() {
+            copy = reclaim(head, upload.as_ref());
+        }
+        if let Some(upload) = &upload {
+            upload.settle();
+        }
+
+        Box::new(Sent {
+            response,
+            connection,
+            copy,
+            upload,
+            undelivered,
+        })
     }
 }
 
@@ -151,315 +514,62 @@ fn reclaim<B>(
     Some(Box::new(head.map(|()| body)))
 }
 
-impl<T> AttemptSettings<'_, T> {
-    /// Sends the request to the picked endpoint.
-    pub(super) async fn run<B: RequestBody>(
-        self,
-        open: OpenAttempt,
-        request: BoxedRequest<B>,
-    ) -> Result<AttemptResponse<B, T::Connection>, Box<FailedAttempt<B>>>
-    where
-        T: Transport<B>,
-    {
-        if let Some(observer) = self.observer {
-            observer(open.picked.member());
-        }
-        let mut resent = None;
-        let result = self
-            .send(&open, request, &mut resent)
-            .instrument(open.span.0.clone())
-            .await;
-        let OpenAttempt {
-            mut picked,
-            span,
-            begun,
-            ..
-        } = open;
-        match result {
-            Ok(sent) => {
-                span.answered(Some(sent.response.status()));
-                Ok(self.classify(sent, picked, begun, resent))
-            }
-            Err(Failure {
-                outcome,
-                reason,
-                cause,
-                request,
-            }) => {
-                span.failed(reason);
-                match outcome {
-                    Some(outcome) => record_failure(&mut picked, outcome, reason),
-                    // Dropping the guard counts the call as unanswered.
-                    None if reason == Reason::Deadline => {}
-                    None => picked.expect_no_response(),
-                }
-                let mut attempt = Attempt::new(picked.endpoint(), reason, cause);
-                let begun = begun + resent.as_ref().map_or(Duration::ZERO, |first| first.took);
-                attempt.begun = begun - self.begun;
-                attempt.took = begun.elapsed();
-                Err(Box::new(FailedAttempt {
-                    resent,
-                    key: picked.key(),
-                    attempt,
-                    request,
-                }))
-            }
-        }
-    }
+/// Why no response arrived.
+struct Failure<B> {
+    /// The outcome to record for the endpoint; none when the failure is not its fault.
+    outcome: Option<Outcome>,
+    reason: Reason,
+    cause: Cause,
+    /// The request, if it may be sent again.
+    request: Option<BoxedRequest<B>>,
+}
 
-    async fn send<B: RequestBody>(
-        &self,
-        open: &OpenAttempt,
-        request: BoxedRequest<B>,
-        resent: &mut Resent,
-    ) -> Result<Box<Sent<B, T::Connection>>, Failure<B>>
-    where
-        T: Transport<B>,
-    {
-        let picked = &open.picked;
-        let begun = open.begun;
-        let protocol = self.transport.protocol();
-        let deadline = self.deadline.map(|deadline| TimeLimit {
-            at: deadline.at(),
-            reason: Reason::Deadline,
-            cause: "no response before the deadline of the call",
-        });
-        let per_try = self.per_try_timeout.map(|time| TimeLimit {
-            at: begun + time,
-            reason: Reason::Timeout,
-            cause: "no response within the time of one attempt",
-        });
-        let limit = earlier(deadline, per_try);
-        let mut request = request;
-        let mut fresh = false;
-        loop {
-            let mut connection = match self.connect(picked, limit, fresh).await {
-                Ok(connection) => connection,
-                Err(failure) => {
-                    return Err(Failure {
-                        request: Some(request),
-                        ..failure
-                    });
-                }
-            };
-            let mut sent = request;
-            if self.sets_host {
-                set_host(&mut sent, picked.endpoint().authority(), protocol);
-            }
-            open.describe(&sent.method().clone(), sent.headers_mut(), self.deadline);
-            // An HTTP/2 server may refuse any request without having processed it.
-            let refusable = self.follows_undelivered || protocol == Protocol::Http2;
-            let is_reused = connection.is_reused();
-            let copy = if self.repeatable || self.bounded || refusable {
-                clone_request(&sent)
-            } else {
-                None
-            };
-            let head = (refusable && copy.is_none()).then(|| Box::new(clone_head(&sent)));
-            let upload = sent
-                .body_mut()
-                .share(if refusable { self.body_max } else { 0 });
-            let result = {
-                let mut sending = pin!(self.transport.send(&mut connection, sent, upload.as_ref()));
-                let mut waits_since = if is_reused { begun } else { Instant::now() };
-                loop {
-                    let pause = self.response_timeout.map(|time| TimeLimit {
-                        at: waits_since + time,
-                        reason: Reason::Timeout,
-                        cause: "no response in time",
-                    });
-                    let result = within(earlier(limit, pause), sending.as_mut()).await;
-                    // The timeout for the response begins again while the request body moves.
-                    match upload.as_ref().and_then(Upload::moved_at) {
-                        Some(moved_at)
-                            if result.is_err()
-                                && limit.is_none_or(|limit| Instant::now() < limit.at) =>
-                        {
-                            if moved_at <= waits_since {
-                                break result;
-                            }
-                            waits_since = moved_at;
-                        }
-                        _ => break result,
-                    }
-                }
-            };
-            let error = match result {
-                Ok(Ok(response)) => {
-                    let undelivered = Undelivered::of(response.status(), response.headers());
-                    let copy =
-                        copy.or_else(|| undelivered.and_then(|_| reclaim(head, upload.as_ref())));
-                    if let Some(upload) = &upload {
-                        upload.settle();
-                    }
-                    return Ok(Box::new(Sent {
-                        response,
-                        connection,
-                        copy,
-                        upload,
-                        undelivered,
-                    }));
-                }
-                Ok(Err(error)) => error,
-                Err(limit) => return Err(self.timed_out(limit, begun, copy, upload.as_ref())),
-            };
-            let fault = error.fault;
-            if fault == Fault::Caller {
-                return Err(Failure {
-                    outcome: None,
-                    reason: Reason::Request,
-                    cause: error.cause,
-                    request: None,
-                });
-            }
-            let unsent = error.request.is_some() || fault.reason().is_unsent();
-            let again = match error.request {
-                Some(request) => Some(request),
-                None if unsent => copy.or_else(|| reclaim(head, upload.as_ref())),
-                // A copy that was made for a refusal must not be used for a retry.
-                None => copy.filter(|_| self.repeatable && fault != Fault::Response),
-            };
-            match again {
-                Some(again) if is_reused && !fresh && unsent => (request, fresh) = (again, true),
-                // The server may have closed the connection while it was idle, which is not a
-                // failure.
-                Some(again) if is_reused && !fresh && self.may_resend => {
-                    let mut attempt = Attempt::new(picked.endpoint(), Reason::Broken, error.cause);
-                    attempt.begun = begun - self.begun;
-                    attempt.took = begun.elapsed();
-                    *resent = Some(Box::new(attempt));
-                    request = again;
-                    fresh = true;
-                }
-                request => {
-                    let reason = if unsent {
-                        Reason::Connect
-                    } else {
-                        fault.reason()
-                    };
-                    return Err(Failure {
-                        outcome: fault.outcome(),
-                        reason,
-                        cause: error.cause,
-                        request,
-                    });
-                }
-            }
-        }
-    }
-
-    /// Describes an attempt without a response in time. A caller that stopped sending its body is
-    /// at fault itself.
-    #[cold]
-    fn timed_out<B: RequestBody>(
-        &self,
-        limit: TimeLimit,
-        begun: Instant,
-        copy: Option<BoxedRequest<B>>,
-        upload: Option<&Upload<B>>,
-    ) -> Failure<B> {
-        let by_caller = upload.is_some_and(Upload::waits_for_caller);
-        let cause = format!(
-            "{}: {:?} after the attempt began",
-            limit.cause,
-            limit.at - begun
-        );
-        match self.response_timeout {
-            Some(time) if by_caller && limit.reason == Reason::Timeout => Failure {
-                outcome: None,
-                reason: Reason::Request,
-                cause: UploadStalled(time).into(),
-                request: None,
-            },
-            _ => Failure {
-                outcome: (!by_caller).then_some(Outcome::Failed),
-                reason: limit.reason,
-                cause: cause.into(),
-                request: copy.filter(|_| self.repeatable),
-            },
-        }
-    }
-
-    /// Gets a connection; a new one if `fresh`.
-    async fn connect<B>(
-        &self,
-        picked: &PickGuard,
-        limit: Option<TimeLimit>,
-        fresh: bool,
-    ) -> Result<T::Connection, Failure<B>>
-    where
-        T: Transport<B>,
-    {
-        let CallTarget {
-            other_service,
-            breaker,
-            connect_timeout,
-            ..
-        } = self.target;
-        let bounds = Bounds {
-            connections: breaker.connections_max,
-            opening: breaker.pending_max,
-            connect_timeout: Some(connect_timeout),
-        };
-        let connecting =
-            pin!(
-                self.transport
-                    .connect(other_service, picked.member(), bounds, fresh)
-            );
-        let (outcome, reason, cause): (_, _, Cause) = match within(limit, connecting).await {
-            Ok(Ok(connection)) => return Ok(connection),
-            // A limit of this client, which is not the endpoint's fault.
-            Ok(Err(error @ ConnectError::Bound { .. })) => (None, Reason::Overloaded, error.into()),
-            Ok(Err(error)) => (Some(Outcome::ConnectFailed), Reason::Connect, error.into()),
-            // A call that began shortly before its deadline is not the endpoint's fault either.
-            Err(TimeLimit {
-                reason: Reason::Deadline,
-                ..
-            }) => (None, Reason::Deadline, "no connection in time".into()),
-            Err(_) => (
-                Some(Outcome::ConnectFailed),
-                Reason::Connect,
-                "no connection in time".into(),
-            ),
-        };
-        Err(Failure {
-            outcome,
-            reason,
+impl<B> Failure<B> {
+    /// A failure of the request's own body, which no other endpoint would mend.
+    fn of_caller(cause: Cause) -> Self {
+        Self {
+            outcome: None,
+            reason: Reason::Request,
             cause,
             request: None,
-        })
+        }
     }
 
-    /// Records what the response headers say about the endpoint.
-    fn classify<B, C: Connection>(
-        self,
-        mut sent: Box<Sent<B, C>>,
-        mut picked: PickGuard,
-        begun: Instant,
-        resent: Resent,
-    ) -> AttemptResponse<B, C> {
-        if self.bounded && load::is_refusal(&sent.response) {
-            return AttemptResponse {
-                sent,
-                picked,
-                refused: true,
-                awaited: Awaited::Nothing,
-                resent,
-                begun,
-            };
+    fn with_request(self, request: BoxedRequest<B>) -> Self {
+        Self {
+            request: Some(request),
+            ..self
         }
-        let awaited = self
-            .classifier
-            .judge(&sent.response, sent.undelivered, &mut picked);
-        sent.copy
-            .take_if(|_| !self.repeatable && sent.undelivered.is_none());
-        AttemptResponse {
-            sent,
-            picked,
-            refused: false,
-            awaited,
-            resent,
-            begun,
-        }
+    }
+}
+
+/// When a step must be finished, and the failure when it is not.
+#[derive(Clone, Copy)]
+struct TimeLimit {
+    at: Instant,
+    reason: Reason,
+    cause: &'static str,
+}
+
+/// Waits for `work`, or returns the limit when it has passed. The caller pins `work`, because an
+/// async function stores its arguments twice.
+async fn within<F: Future>(
+    limit: Option<TimeLimit>,
+    work: Pin<&mut F>,
+) -> Result<F::Output, TimeLimit> {
+    let Some(limit) = limit else {
+        return Ok(work.await);
+    };
+    // Tokio's error says no more than the limit does.
+    tokio::time::timeout_at(limit.at, work)
+        .await
+        .map_err(|_elapsed| limit)
+}
+
+/// Returns the limit that passes first; `first` if both pass together.
+fn earlier(first: Option<TimeLimit>, second: Option<TimeLimit>) -> Option<TimeLimit> {
+    match (first, second) {
+        (Some(first), Some(second)) if second.at < first.at => Some(second),
+        _ => first.or(second),
     }
 }

@@ -23,19 +23,26 @@ use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, CallError, Cause, Reason};
 use crate::retry::{ATTEMPT, may_try_another};
 
+/// The attempts of one call. For nearly all calls its lists stay empty, and so need no allocation.
 pub(crate) struct AttemptLog<'a> {
     plan: &'a CallPlan<'a>,
-    /// Where the next attempt goes, and the positions of the targets before it.
-    pub(super) target: CallTarget<'a>,
-    left: Vec<usize>,
-    /// Whether each attempt has a connection of its own. Then one that sent nothing counts like
-    /// any other.
-    for_connections: bool,
-    /// Attempts that count, and how many of them sent nothing.
-    pub(super) count: usize,
-    pub(super) unsent: usize,
-    // Empty, and so without an allocation, for nearly all calls.
-    pub(super) tried: Vec<EndpointKey>,
+    /// Where the next attempt goes.
+    target: CallTarget<'a>,
+    /// The positions of the targets that the call has left.
+    earlier_targets: Vec<usize>,
+    /// Whether the call is for a connection, not for a request.
+    is_for_connection: bool,
+
+    /// The number of attempts that have begun.
+    begun: usize,
+    /// How many of them found their endpoint without capacity. These do not count at all.
+    skipped: usize,
+    /// How many of them delivered nothing. These count only towards the maximum for all calls, not
+    /// towards that of the retry policy.
+    unsent: usize,
+
+    /// The endpoints that are not picked again.
+    tried: Vec<EndpointKey>,
     failed: Vec<Attempt>,
     /// Why the last attempt failed.
     reason: Reason,
@@ -48,6 +55,7 @@ pub(crate) struct OpenAttempt {
     pub(crate) picked: PickGuard,
     pub(crate) span: CallSpan,
     pub(super) begun: Instant,
+    /// 1 for the first attempt of a call.
     number: usize,
 }
 
@@ -69,6 +77,7 @@ impl OpenAttempt {
     }
 }
 
+// The state of the call, and whether it may go on.
 impl<'a> AttemptLog<'a> {
     /// Starts the log of one request, which adds to the retry budget.
     ///
@@ -76,28 +85,26 @@ impl<'a> AttemptLog<'a> {
     /// When the deadline has passed.
     pub(crate) fn new(plan: &'a CallPlan<'a>) -> Result<Self, Box<CallError>> {
         plan.destination.budget.deposit();
+
         let mut log = Self {
             plan,
             target: plan.target,
-            left: Vec::new(),
-            for_connections: false,
-            count: 0,
+            earlier_targets: Vec::new(),
+            is_for_connection: false,
+            begun: 0,
+            skipped: 0,
             unsent: 0,
-            tried: plan.ask.tried().to_vec(),
+            tried: plan.pick_request.tried().to_vec(),
             failed: Vec::new(),
+            // This stays the reason if the first pick finds nothing.
             reason: Reason::NoEndpoint,
             budget_spent: false,
         };
-        if plan
-            .limits
-            .deadline
-            .is_some_and(|deadline| deadline.left().is_none())
-        {
-            let cause = plan
-                .target
-                .balancer
-                .explain()
-                .unwrap_or_else(|| "it passed before anything was sent".into());
+
+        if plan.limits.deadline.is_some_and(Deadline::has_passed) {
+            // If the time was spent waiting for the registry, the balancer knows the better cause.
+            let explanation = plan.target.balancer.explain();
+            let cause = explanation.unwrap_or_else(|| "it passed before anything was sent".into());
             return Err(log.refuse(Reason::Deadline, cause));
         }
         Ok(log)
@@ -106,23 +113,38 @@ impl<'a> AttemptLog<'a> {
     /// Makes this the log of a connection.
     pub(super) fn for_connection(self) -> Self {
         Self {
-            for_connections: true,
+            is_for_connection: true,
             ..self
         }
+    }
+
+    pub(super) fn plan(&self) -> &'a CallPlan<'a> {
+        self.plan
+    }
+
+    /// Returns where the next attempt goes.
+    pub(super) fn target(&self) -> &CallTarget<'a> {
+        &self.target
+    }
+
+    /// Returns the number of attempts so far.
+    pub(super) fn attempts(&self) -> usize {
+        self.begun - self.skipped
     }
 
     /// Returns whether another attempt at an endpoint that was not tried yet is allowed, apart from
     /// the budget.
     pub(super) fn allows_another(&self) -> bool {
-        may_try_another(
-            self.plan.retry.attempts(),
-            self.count,
-            if self.for_connections { 0 } else { self.unsent },
-        )
+        self.allows_another_after(self.attempts(), self.unsent)
     }
 
-    /// Returns whether an endpoint was at a limit or shed the request, so that a second round would
-    /// add to its load.
+    fn allows_another_after(&self, attempts: usize, unsent: usize) -> bool {
+        // No failed attempt to connect sends anything, so for a connection each of them counts.
+        let unsent = if self.is_for_connection { 0 } else { unsent };
+        may_try_another(self.plan.retry.attempts(), attempts, unsent)
+    }
+
+    /// Returns whether an endpoint was at a limit or shed the request.
     pub(super) fn met_overload(&self) -> bool {
         self.failed
             .iter()
@@ -131,48 +153,52 @@ impl<'a> AttemptLog<'a> {
 
     /// Charges the retry budget for another attempt; false when it is exhausted.
     pub(super) fn charge_budget(&self) -> bool {
-        let granted = self
-            .plan
-            .destination
-            .budget
-            .withdraw(std::time::Instant::now());
-        telemetry::retry(self.target.balancer, granted);
-        if !granted {
-            self.plan.destination.stats.budget_refused();
+        let destination = self.plan.destination;
+        let is_granted = destination.budget.withdraw(std::time::Instant::now());
+
+        telemetry::retry(self.target.balancer, is_granted);
+        if !is_granted {
+            destination.stats.budget_refused();
         }
-        granted
+        is_granted
     }
 
-    /// Returns whether the call has an attempt left, and the budget pays for it.
-    pub(super) fn grants_retry(&mut self) -> bool {
+    /// Charges the budget for a retry, if the call has an attempt left. Returns whether the retry
+    /// may be made.
+    pub(super) fn grant_retry(&mut self) -> bool {
         if !self.allows_another() {
             return false;
         }
         self.budget_spent = !self.charge_budget();
         !self.budget_spent
     }
+}
 
+// Choosing the endpoint of the next attempt.
+impl<'a> AttemptLog<'a> {
     /// Picks an endpoint that was not tried yet and is below its maximum of calls in flight.
     pub(crate) fn pick(&mut self) -> Option<PickGuard> {
         let breaker = self.target.breaker;
-        let (max, what) = match self.for_connections {
-            true => (
+        let (max, unit) = if self.is_for_connection {
+            (
                 breaker.connections_max.min(breaker.requests_max),
                 "connections",
-            ),
-            false => (breaker.requests_max, "requests in flight"),
+            )
+        } else {
+            (breaker.requests_max, "requests in flight")
         };
+
         loop {
-            // `take_error` describes why no endpoint was available.
-            let picked = self
-                .target
-                .balancer
-                .pick(&self.plan.ask.without(&self.tried))
-                .ok()?;
+            // The error is not needed: `take_error` describes why no endpoint was available.
+            let request = self.plan.pick_request.without(&self.tried);
+            let picked = self.target.balancer.pick(&request).ok()?;
+
+            // The count includes this pick.
             if picked.stats().in_flight() <= u64::from(max) {
                 return Some(picked);
             }
-            let cause = format!("limit of {max} {what} to the endpoint reached");
+
+            let cause = format!("limit of {max} {unit} to the endpoint reached");
             let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
             attempt.begun = self.plan.begun.elapsed();
             self.record(picked.key(), attempt);
@@ -180,41 +206,46 @@ impl<'a> AttemptLog<'a> {
         }
     }
 
-    /// Picks the endpoint of a retry; none when the call has failed.
-    pub(crate) fn pick_again(&mut self) -> Option<PickGuard> {
-        self.grants_retry().then(|| self.fail_over())?;
-        self.pick()
-            .inspect(|_| self.plan.destination.stats.retried())
+    /// As [`Self::pick`], but also avoids an endpoint whose attempt is still running.
+    pub(super) fn pick_other_than(&mut self, running: EndpointKey) -> Option<PickGuard> {
+        self.tried.push(running);
+        let picked = self.pick();
+        self.tried.retain(|key| *key != running);
+        picked
     }
 
-    /// Moves a call that could not be sent to the next target, if this one has no usable endpoint
+    /// Picks the endpoint of a retry; none when the call has failed.
+    pub(crate) fn pick_again(&mut self) -> Option<PickGuard> {
+        if !self.grant_retry() {
+            return None;
+        }
+        self.fail_over();
+
+        let picked = self.pick()?;
+        self.plan.destination.stats.retried();
+        Some(picked)
+    }
+
+    /// Moves a call that could not connect to the next target, if this one has no usable endpoint
     /// left or the call has only one attempt left. Returns whether it did.
     #[cold]
     pub(super) fn fail_over(&mut self) -> bool {
-        let is_tried = |target| target == self.target.position || self.left.contains(&target);
-        let Some(next) = self
-            .plan
-            .next_target(is_tried)
-            .filter(|_| self.reason == Reason::Connect)
-        else {
-            return false;
-        };
-        let unsent = if self.for_connections {
-            0
-        } else {
-            self.unsent + 1
-        };
-        let snapshot = self.target.balancer.snapshot();
-        if may_try_another(self.plan.retry.attempts(), self.count + 1, unsent)
-            && usable(self.target.balancer, &snapshot)
-                .any(|stats| !self.tried.contains(&stats.key()))
-        {
+        if self.reason != Reason::Connect {
             return false;
         }
+        let Some(next) = self.next_target() else {
+            return false;
+        };
+
+        // The call stays only if it could still fail over after one more failed connection here.
+        let has_attempt_to_spare = self.allows_another_after(self.attempts() + 1, self.unsent + 1);
+        if has_attempt_to_spare && self.has_untried_endpoint() {
+            return false;
+        }
+
         // Keys are unique only within a service.
         self.tried.clear();
-        self.left
-            .push(std::mem::replace(&mut self.target, next).position);
+        self.move_to(next);
         true
     }
 
@@ -222,31 +253,58 @@ impl<'a> AttemptLog<'a> {
     /// a small canary that fails would get every attempt of a call.
     #[cold]
     pub(super) fn pick_in_other_subset(&mut self) -> Option<PickGuard> {
-        let is_tried = |target| target == self.target.position || self.left.contains(&target);
-        let next = self
-            .plan
-            .next_target(is_tried)
-            .filter(|next| next.other_service == self.target.other_service)?;
-        self.left
-            .push(std::mem::replace(&mut self.target, next).position);
+        let next = self.next_target()?;
+        if next.other_service != self.target.other_service {
+            return None;
+        }
+
+        self.move_to(next);
         self.pick()
     }
 
+    /// Allows every endpoint to be picked again. From here on, the attempts that delivered nothing
+    /// count like the others.
+    pub(super) fn start_new_round(&mut self) {
+        self.tried.clear();
+        self.unsent = 0;
+    }
+
+    fn has_untried_endpoint(&self) -> bool {
+        let snapshot = self.target.balancer.snapshot();
+        usable(self.target.balancer, &snapshot).any(|stats| !self.tried.contains(&stats.key()))
+    }
+
+    /// Returns the first usable target that the call has not been to.
+    fn next_target(&self) -> Option<CallTarget<'a>> {
+        self.plan.next_target(|position| {
+            position == self.target.position || self.earlier_targets.contains(&position)
+        })
+    }
+
+    fn move_to(&mut self, target: CallTarget<'a>) {
+        self.earlier_targets.push(self.target.position);
+        self.target = target;
+    }
+}
+
+// Making and recording attempts.
+impl<'a> AttemptLog<'a> {
     /// Counts an attempt at an endpoint.
     pub(super) fn begin(&mut self, mut picked: PickGuard) -> OpenAttempt {
         picked.label.route = self.plan.route;
-        let span = self.plan.span.attempt(picked.endpoint(), self.count);
-        self.count += 1;
+        let span = self.plan.span.attempt(picked.endpoint(), self.attempts());
+        self.begun += 1;
+
         OpenAttempt {
             picked,
             span,
             begun: Instant::now(),
-            number: self.count,
+            number: self.attempts(),
         }
     }
 
     /// Tries `next` and further endpoints until `open` succeeds at one. `open` must deliver
-    /// nothing, and its error contains the outcome for the endpoint.
+    /// nothing, so that any failure may be retried. Its error contains the outcome for the endpoint.
     pub(crate) async fn connect<T, F>(
         &mut self,
         mut next: Option<PickGuard>,
@@ -257,25 +315,22 @@ impl<'a> AttemptLog<'a> {
     {
         while let Some(picked) = next.take() {
             let attempt = self.begin(picked);
-            let opening = pin!(
-                open(self.target, Arc::clone(attempt.picked.member()))
-                    .instrument(attempt.span.0.clone())
-            );
+            let member = Arc::clone(attempt.picked.member());
+            let opening = pin!(open(self.target, member).instrument(attempt.span.0.clone()));
+
             match Deadline::within(self.plan.limits.deadline, opening).await {
                 Some(Ok(opened)) => return Ok((opened, attempt)),
                 Some(Err((outcome, cause))) => {
                     self.fail(attempt, outcome, Reason::Connect, cause);
-                    next = self
-                        .plan
-                        .retry
-                        .on_connect
-                        .then(|| self.pick_again())
-                        .flatten();
+                    if self.plan.retry.on_connect {
+                        next = self.pick_again();
+                    }
                 }
                 // A call that began shortly before its deadline is not the endpoint's fault.
                 None => self.note(&attempt, Reason::Deadline, "no connection in time".into()),
             }
         }
+
         Err(self.take_error())
     }
 
@@ -295,28 +350,52 @@ impl<'a> AttemptLog<'a> {
     /// Records a failed attempt without an outcome for the endpoint.
     #[cold]
     pub(crate) fn note(&mut self, open: &OpenAttempt, reason: Reason, cause: Cause) {
-        self.unsent += usize::from(reason == Reason::Connect);
-        let mut attempt = Attempt::new(open.picked.endpoint(), reason, cause);
-        attempt.begun = open.begun - self.plan.begun;
-        attempt.took = open.begun.elapsed();
+        let attempt = self
+            .plan
+            .failed_attempt(&open.picked, open.begun, reason, cause);
+
+        // Spans and metrics call an attempt failed only if it has no response.
         if reason != Reason::Status {
             open.span.failed(reason);
             telemetry::attempt_failed(self.target.balancer, &attempt);
         }
-        self.record(open.picked.key(), attempt);
-    }
 
-    /// Counts an attempt whose request was sent again to the same endpoint.
-    #[cold]
-    pub(super) fn record_resent(&mut self, attempt: Attempt) {
-        self.count += 1;
-        self.failed.push(attempt);
+        if reason == Reason::Connect {
+            self.record_unsent(open.picked.key(), attempt);
+        } else {
+            self.record(open.picked.key(), attempt);
+        }
     }
 
     /// Adds a failed attempt to the list. Its endpoint is not picked again.
     pub(super) fn record(&mut self, key: EndpointKey, attempt: Attempt) {
         self.reason = attempt.reason;
         self.tried.push(key);
+        self.failed.push(attempt);
+    }
+
+    /// As [`Self::record`], for an attempt that delivered nothing.
+    pub(super) fn record_unsent(&mut self, key: EndpointKey, attempt: Attempt) {
+        self.unsent += 1;
+        self.record(key, attempt);
+    }
+
+    /// As [`Self::record`], for an attempt that found its endpoint without capacity.
+    pub(super) fn record_skipped(&mut self, key: EndpointKey, attempt: Attempt) {
+        self.skipped += 1;
+        self.record(key, attempt);
+    }
+
+    /// As [`Self::record_unsent`], without listing the attempt in the error of the call.
+    pub(super) fn exclude_as_unsent(&mut self, key: EndpointKey) {
+        self.unsent += 1;
+        self.tried.push(key);
+    }
+
+    /// Counts an attempt whose request was sent again to the same endpoint.
+    #[cold]
+    pub(super) fn record_resent(&mut self, attempt: Attempt) {
+        self.begun += 1;
         self.failed.push(attempt);
     }
 
@@ -333,8 +412,10 @@ impl<'a> AttemptLog<'a> {
     #[cold]
     pub(crate) fn take_error(&mut self) -> Box<CallError> {
         self.plan.failed(self.reason);
+
         let balancer = self.target.balancer;
         let snapshot = balancer.snapshot();
+        let deadline = self.plan.limits.deadline;
         Box::new(CallError {
             reason: self.reason,
             service: snapshot.service().clone(),
@@ -346,11 +427,7 @@ impl<'a> AttemptLog<'a> {
             age: balancer.age(),
             attempts: std::mem::take(&mut self.failed),
             budget_spent: self.budget_spent,
-            deadline_left: self
-                .plan
-                .limits
-                .deadline
-                .map(|deadline| deadline.left().unwrap_or_default()),
+            deadline_left: deadline.map(|deadline| deadline.left().unwrap_or_default()),
             cause: balancer.explain(),
         })
     }

@@ -33,10 +33,14 @@ impl CallerIdentity {
     ) -> Option<(&'a Dialer, &'a str)> {
         let identity = identity?;
         let service = endpoint.mesh_service.as_deref()?;
+
+        // Only a caller with a name can get a certificate.
         if identity.dialer.get().is_none() && identity.name.get().is_some() {
             identity.needed.notify_one();
+            // Boxed, to keep the future of other calls small.
             Box::pin(identity.tried.cancelled()).await;
         }
+
         Some((identity.dialer.get()?, service))
     }
 }

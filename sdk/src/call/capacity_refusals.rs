@@ -14,11 +14,11 @@ const REFUSALS_MAX: u32 = 6;
 #[derive(Debug)]
 pub(super) struct CapacityRefusals<M> {
     count: u32,
-    least: Option<Refusing<M>>,
+    least_loaded: Option<RefusingServer<M>>,
 }
 
 #[derive(Debug)]
-struct Refusing<M> {
+struct RefusingServer<M> {
     server: M,
     in_flight: u32,
     weight: u32,
@@ -28,7 +28,7 @@ impl<M> Default for CapacityRefusals<M> {
     fn default() -> Self {
         Self {
             count: 0,
-            least: None,
+            least_loaded: None,
         }
     }
 }
@@ -44,15 +44,18 @@ impl<M> CapacityRefusals<M> {
     /// Bounds are not compared, because they grow from one refusal to the next.
     pub(super) fn record(&mut self, server: M, in_flight: u32, weight: u32) {
         self.count += 1;
-        let is_more_loaded = |known: &Refusing<M>| {
-            u64::from(known.in_flight) * u64::from(weight.max(1))
-                > u64::from(in_flight) * u64::from(known.weight)
-        };
-        if self.least.as_ref().is_none_or(is_more_loaded) {
-            self.least = Some(Refusing {
+        let weight = weight.max(1);
+
+        // Compares requests per weight without dividing: a / b < c / d if a * d < c * b.
+        let is_least_loaded = self.least_loaded.as_ref().is_none_or(|least| {
+            u64::from(in_flight) * u64::from(least.weight)
+                < u64::from(least.in_flight) * u64::from(weight)
+        });
+        if is_least_loaded {
+            self.least_loaded = Some(RefusingServer {
                 server,
                 in_flight,
-                weight: weight.max(1),
+                weight,
             });
         }
     }
@@ -60,7 +63,7 @@ impl<M> CapacityRefusals<M> {
     /// Takes the least loaded of the refusing servers, if there is one. From here on no server is
     /// given a bound.
     pub(super) fn take_least_loaded(&mut self) -> Option<M> {
-        let least = self.least.take()?;
+        let least = self.least_loaded.take()?;
         self.count = REFUSALS_MAX;
         Some(least.server)
     }
@@ -95,7 +98,9 @@ mod tests {
         let mut refusals = CapacityRefusals::default();
         refusals.record("small", 12, 10);
         refusals.record("large", 101, 100);
-        (2..REFUSALS_MAX).for_each(|_| refusals.record("other", 30, 10));
+        for _ in 2..REFUSALS_MAX {
+            refusals.record("other", 30, 10);
+        }
         assert!(!refusals.allows_another_refusal());
         assert_eq!(refusals.take_least_loaded(), Some("large"));
     }

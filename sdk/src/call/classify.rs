@@ -37,7 +37,7 @@ impl ResponseClassifier {
         if response.status().is_server_error() {
             Some(Outcome::Failed)
         } else if self == ResponseClassifier::Grpc || is_grpc(response.headers()) {
-            grpc(response.headers())
+            grpc_outcome(response.headers())
         } else {
             Some(Outcome::Success)
         }
@@ -47,7 +47,7 @@ impl ResponseClassifier {
     /// [`Self::head`] returned none.
     #[must_use]
     pub fn end(self, trailers: Option<&HeaderMap>) -> Option<Outcome> {
-        match trailers.and_then(grpc) {
+        match trailers.and_then(grpc_outcome) {
             None if self == ResponseClassifier::Grpc => Some(Outcome::Failed),
             outcome => outcome,
         }
@@ -63,21 +63,34 @@ impl ResponseClassifier {
     ) -> Awaited {
         let status = response.status();
         let headers = response.headers();
+
+        // A sidecar that cannot reach its application counts like a refused connection.
         if undelivered.is_some_and(|why| why.outcome() == Outcome::ConnectFailed) {
             picked.record(Outcome::ConnectFailed);
             return Awaited::Nothing;
         }
         picked.answered();
+
         let is_grpc = self == ResponseClassifier::Grpc || is_grpc(headers);
-        match head_failure(status, headers, is_grpc) {
-            None if is_grpc && !headers.contains_key(GRPC_STATUS) => return Awaited::Status,
-            None if !is_grpc && status != StatusCode::SWITCHING_PROTOCOLS => return Awaited::Body,
+        if let Some(failure) = head_failure(status, headers, is_grpc) {
             // An endpoint that sheds load has failed, whichever status it gives.
-            Some(failure) if undelivered.is_some() && failure.class() != Some(Class::Failed) => {
+            if undelivered.is_some() && failure.class() != Some(Class::Failed) {
                 picked.record(Outcome::Failed);
+            } else {
+                picked.end(Some(failure));
             }
-            failure => picked.end(failure),
+            return Awaited::Nothing;
         }
+
+        // A good head is a success only if nothing follows it: after an upgrade, and in a gRPC
+        // response that has its status in the headers.
+        if is_grpc && !headers.contains_key(GRPC_STATUS) {
+            return Awaited::Status;
+        }
+        if !is_grpc && status != StatusCode::SWITCHING_PROTOCOLS {
+            return Awaited::Body;
+        }
+        picked.end(None);
         Awaited::Nothing
     }
 }
@@ -94,7 +107,8 @@ pub(crate) enum Awaited {
 /// Returns why the head of a response is not that of a success.
 fn head_failure(status: StatusCode, headers: &HeaderMap, is_grpc: bool) -> Option<Failure> {
     match status.as_u16() {
-        ..300 | 304 => is_grpc.then(|| grpc_failure(headers).flatten())?,
+        ..300 | 304 if is_grpc => grpc_status(headers)?.err(),
+        ..300 | 304 => None,
         status @ (403 | 429) => refusal(headers).or(Some(Failure::Status(status))),
         // No gRPC server responds like this.
         300..500 if is_grpc && !headers.contains_key(GRPC_STATUS) => Some(Failure::Grpc(UNKNOWN)),
@@ -125,29 +139,30 @@ pub(super) fn record_failure(picked: &mut PickGuard, outcome: Outcome, reason: R
 #[doc(hidden)]
 #[must_use]
 pub fn is_grpc(headers: &HeaderMap) -> bool {
-    let kind = find_header(headers, &CONTENT_TYPE)
-        .and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
-    kind.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';' | b' ')))
+    let Some(content_type) = find_header(headers, &CONTENT_TYPE) else {
+        return false;
+    };
+    let suffix = content_type.as_bytes().strip_prefix(b"application/grpc");
+    suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';' | b' ')))
 }
 
-/// Reads the status of a gRPC call, if the headers have one.
-pub(super) fn grpc_failure(headers: &HeaderMap) -> Option<Option<Failure>> {
-    let status = headers
-        .get(GRPC_STATUS)?
-        .to_str()
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(UNKNOWN);
-    Some((status != 0).then(|| refusal(headers).unwrap_or(Failure::Grpc(status))))
+/// Reads the status of a gRPC call; none if the headers have no status.
+pub(super) fn grpc_status(headers: &HeaderMap) -> Option<Result<(), Failure>> {
+    let text = headers.get(GRPC_STATUS)?.to_str().unwrap_or_default();
+    let code = text.parse().unwrap_or(UNKNOWN);
+    if code == 0 {
+        return Some(Ok(()));
+    }
+    Some(Err(refusal(headers).unwrap_or(Failure::Grpc(code))))
 }
 
-fn grpc(headers: &HeaderMap) -> Option<Outcome> {
-    let is_failed = grpc_failure(headers)?.and_then(Failure::class) == Some(Class::Failed);
-    Some(if is_failed {
-        Outcome::Failed
-    } else {
-        Outcome::Success
-    })
+/// Returns what the status of a gRPC call says about its endpoint. An error that the caller is to
+/// blame for, such as "not found", is a success of the endpoint.
+fn grpc_outcome(headers: &HeaderMap) -> Option<Outcome> {
+    match grpc_status(headers)? {
+        Err(failure) if failure.class() == Some(Class::Failed) => Some(Outcome::Failed),
+        _ => Some(Outcome::Success),
+    }
 }
 
 #[cfg(test)]

@@ -63,6 +63,10 @@ impl Deadline {
         (!left.is_zero()).then_some(left)
     }
 
+    pub(super) fn has_passed(self) -> bool {
+        self.left().is_none()
+    }
+
     /// Reads the deadline from the headers of a request: gRPC's header, else Callboard's, else
     /// Envoy's.
     #[must_use]
@@ -74,16 +78,13 @@ impl Deadline {
         {
             return None;
         }
-        let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-        let grpc = || text(&GRPC).and_then(parse_grpc);
-        let millis = |name| {
-            text(name)
-                .and_then(|text| text.trim().parse().ok())
-                .map(Duration::from_millis)
-        };
-        grpc()
-            .or_else(|| millis(&TIMEOUT))
-            .or_else(|| millis(&ENVOY))
+
+        // A header that does not parse counts as absent.
+        headers
+            .get(&GRPC)
+            .and_then(|value| parse_grpc(value.to_str().ok()?))
+            .or_else(|| parse_millis(headers.get(&TIMEOUT)?))
+            .or_else(|| parse_millis(headers.get(&ENVOY)?))
             .map(Self::after)
     }
 
@@ -97,6 +98,7 @@ impl Deadline {
         } else {
             headers.remove(&GRPC);
         }
+
         // Rounded down, but never to zero, which some servers take for no limit.
         let millis = HeaderValue::from(u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1));
         headers.insert(&ENVOY, millis.clone());
@@ -120,11 +122,9 @@ impl Deadline {
     /// Runs a future whose calls must finish before this deadline, or the surrounding one if that
     /// is earlier.
     pub async fn scope<F: Future>(self, work: F) -> F::Output {
-        let around = PropagatedContext::current();
-        let deadline = Some(around.deadline.map_or(self, |outer| outer.min(self)));
-        INHERITED
-            .scope(PropagatedContext { deadline, ..around }, work)
-            .await
+        let mut context = PropagatedContext::current();
+        context.deadline = Some(context.deadline.map_or(self, |outer| outer.min(self)));
+        INHERITED.scope(context, work).await
     }
 }
 
@@ -155,18 +155,22 @@ impl PropagatedContext {
 /// Returns Envoy's timeout if it is the only limit of a request that may have a body. It is not a
 /// deadline then, because the upload may take any time.
 pub(super) fn timeout_after_upload(method: &Method, headers: &HeaderMap) -> Option<Duration> {
-    let millis: u64 = find_header(headers, &ENVOY)?
-        .to_str()
-        .ok()?
-        .trim()
-        .parse()
-        .ok()?;
+    let timeout = parse_millis(find_header(headers, &ENVOY)?)?;
+
     let may_upload = match headers.get(CONTENT_LENGTH) {
         Some(length) => length != "0",
         None => !method.is_safe() || headers.contains_key(TRANSFER_ENCODING),
     };
-    let has_deadline = millis == 0 || headers.contains_key(&GRPC) || headers.contains_key(&TIMEOUT);
-    (may_upload && !has_deadline).then(|| Duration::from_millis(millis).min(LONGEST))
+    // Zero is read as a deadline that has passed.
+    let has_deadline =
+        timeout.is_zero() || headers.contains_key(&GRPC) || headers.contains_key(&TIMEOUT);
+
+    (may_upload && !has_deadline).then(|| timeout.min(LONGEST))
+}
+
+fn parse_millis(value: &HeaderValue) -> Option<Duration> {
+    let millis = value.to_str().ok()?.trim().parse().ok()?;
+    Some(Duration::from_millis(millis))
 }
 
 /// Parses `Timeout` of gRPC's "PROTOCOL-HTTP2".
@@ -175,6 +179,7 @@ fn parse_grpc(text: &str) -> Option<Duration> {
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let count: u64 = digits.parse().ok()?;
     Some(match unit {
         "H" => Duration::from_secs(count * 3600),
@@ -189,22 +194,25 @@ fn parse_grpc(text: &str) -> Option<Duration> {
 
 /// Formats a duration in the finest unit that needs at most eight digits, rounded down.
 fn format_grpc(left: Duration) -> HeaderValue {
-    const DIGITS: u128 = 100_000_000;
-    let nanos = left.as_nanos();
-    let units = [
-        (1, 'n'),
-        (1_000, 'u'),
-        (1_000_000, 'm'),
-        (1_000_000_000, 'S'),
-        (60_000_000_000, 'M'),
+    const COUNT_MAX: u128 = 99_999_999;
+    /// Each unit with its length in nanoseconds, the finest first.
+    const UNITS: [(char, u128); 5] = [
+        ('n', 1),
+        ('u', 1_000),
+        ('m', 1_000_000),
+        ('S', 1_000_000_000),
+        ('M', 60_000_000_000),
     ];
-    let (count, unit) = units
+
+    let nanos = left.as_nanos();
+    let (count, unit) = UNITS
         .into_iter()
-        .map(|(size, unit)| (nanos / size, unit))
-        .find(|(count, _)| *count < DIGITS)
-        .unwrap_or((DIGITS - 1, 'M'));
+        .map(|(unit, unit_nanos)| (nanos / unit_nanos, unit))
+        .find(|(count, _)| *count <= COUNT_MAX)
+        .unwrap_or((COUNT_MAX, 'M'));
+
     let mut text = String::with_capacity(9);
-    let _ = write!(text, "{count}{unit}");
+    _ = write!(text, "{count}{unit}");
     // Digits and a letter are valid in any header.
     HeaderValue::try_from(text).unwrap_or_else(|_| HeaderValue::from_static("1S"))
 }

@@ -1,5 +1,5 @@
-//! A service as every way to call it sees it: its balancer, the registry's rules, the retry budget
-//! and the counters.
+//! The state of a called service that HTTP calls, connections and the adapters all share: its
+//! balancer, the registry's rules, the retry budget and the counters.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ pub(crate) trait CallSource: Send + Sync {
     /// Returns the identity for endpoints that declare mutual TLS; none if calls do not follow
     /// that.
     fn identity(&self, balancer: &Balancer) -> Option<Arc<CallerIdentity>>;
+    /// Returns the counters of the calls over a balancer.
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
 }
 
@@ -58,67 +59,64 @@ impl Destination {
     /// that accept it.
     pub(super) fn dialed_by(dialer: &Dialer, balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
         let source = balancer.owner::<Box<dyn CallSource>>();
-        let Some(source) = source.filter(|_| dialer.is_mesh()) else {
-            let identity = source
-                .filter(|_| matches!(dialer, Dialer::Tcp))
-                .and_then(|it| it.identity(&balancer));
-            return Self {
-                identity,
+        match source {
+            Some(source) if dialer.is_mesh() => {
+                Self::new(mesh_balancer(&**source, &balancer), budget)
+            }
+            // The settings say nothing about TLS, so calls follow an instance into the mesh.
+            Some(source) if matches!(dialer, Dialer::Tcp) => Self {
+                identity: source.identity(&balancer),
                 ..Self::new(balancer, budget)
-            };
-        };
-        let in_mesh = source.in_mesh(&balancer).unwrap_or_else(|error| {
-            let service = Arc::clone(balancer.snapshot().service());
-            tracing::warn!(
-                %service,
-                error = chain(&error),
-                "could not watch the mesh; calls will find no endpoint"
-            );
-            Balancer::new(
-                balancer.settings().clone(),
-                Snapshot::empty(&service).into(),
-            )
-        });
-        Self::new(in_mesh, budget)
+            },
+            _ => Self::new(balancer, budget),
+        }
     }
 
     /// Counts a new call, and returns the rules for it. The first calls wait for the registry.
     pub(crate) async fn begin(&self, limits: &TimeLimits) -> Option<Arc<ResolvedRules>> {
         self.stats.begin();
-        let is_settled = self
-            .rules
-            .as_ref()
-            .map_or_else(|| self.balancer.has_snapshot(), |rules| rules.is_settled());
+
+        let is_settled = match &self.rules {
+            Some(rules) => rules.is_settled(),
+            None => self.balancer.has_snapshot(),
+        };
         if !is_settled {
-            Box::pin(self.first_responses(limits)).await;
+            // Boxed, to keep the future of later calls small.
+            Box::pin(self.wait_for_registry(limits)).await;
         }
+
+        self.resolved_rules()
+    }
+
+    /// Returns the rules that apply now; none if there are none, or they are not known yet.
+    pub(super) fn resolved_rules(&self) -> Option<Arc<ResolvedRules>> {
         self.rules.as_ref()?.resolved()
     }
 
     /// Waits for the first snapshot and for the rules. After a timeout the call proceeds, and its
     /// error describes the state of the catalog.
     #[cold]
-    async fn first_responses(&self, limits: &TimeLimits) {
-        let responses = async {
-            let Some(rules) = &self.rules else {
-                self.balancer.ready().await;
-                return;
-            };
-            tokio::select! {
-                biased;
-                is_known = self.balancer.ready() => if is_known {
-                    rules.settle().await;
-                },
-                // The cache has no snapshot of a service without instances, but its rules may lead
-                // elsewhere.
-                () = rules.until_followed() => {}
-            }
-        };
+    async fn wait_for_registry(&self, limits: &TimeLimits) {
         match limits.earliest() {
-            Some(at) => tokio::time::timeout_at(at, responses)
-                .await
-                .unwrap_or_default(),
-            None => responses.await,
+            Some(at) => _ = tokio::time::timeout_at(at, self.first_responses()).await,
+            None => self.first_responses().await,
+        }
+    }
+
+    async fn first_responses(&self) {
+        let Some(rules) = &self.rules else {
+            self.balancer.ready().await;
+            return;
+        };
+
+        tokio::select! {
+            biased;
+            has_snapshot = self.balancer.ready() => if has_snapshot {
+                rules.settle().await;
+            },
+            // The cache has no snapshot of a service without instances, but its rules may lead
+            // to another service.
+            () = rules.until_followed() => {}
         }
     }
 
@@ -133,19 +131,34 @@ impl Destination {
 
     /// Returns where calls go: the targets of the rules, or else the service itself.
     pub(super) fn targets(&self) -> Vec<TargetView> {
-        match self.rules.as_ref().and_then(|rules| rules.resolved()) {
-            Some(rules) => rules.views(),
-            None => {
-                let service = Arc::clone(self.balancer.snapshot().service());
-                vec![TargetView {
-                    service,
-                    subset: None,
-                    balancer: self.balancer.clone(),
-                    is_active: true,
-                }]
-            }
+        if let Some(rules) = self.resolved_rules() {
+            return rules.views();
         }
+
+        vec![TargetView {
+            service: Arc::clone(self.balancer.snapshot().service()),
+            subset: None,
+            balancer: self.balancer.clone(),
+            is_active: true,
+        }]
     }
+}
+
+/// Returns a balancer over the endpoints of the same service in the mesh. If they cannot be
+/// watched, it has no endpoints, so that calls fail instead of going to plain ports.
+fn mesh_balancer(source: &dyn CallSource, balancer: &Balancer) -> Balancer {
+    source.in_mesh(balancer).unwrap_or_else(|error| {
+        let service = Arc::clone(balancer.snapshot().service());
+        tracing::warn!(
+            %service,
+            error = chain(&error),
+            "could not watch the mesh; calls will find no endpoint"
+        );
+        Balancer::new(
+            balancer.settings().clone(),
+            Snapshot::empty(&service).into(),
+        )
+    })
 }
 
 impl fmt::Debug for Destination {

@@ -41,20 +41,21 @@ impl Fault {
         if error.is_parse_too_large() {
             return Self::Response;
         }
-        match error
-            .source()
-            .and_then(|source| source.downcast_ref::<h2::Error>())
-        {
-            // A GOAWAY ends only streams that the endpoint has not processed; the others end with
-            // the connection.
-            Some(error) if error.is_remote() && error.is_go_away() => Self::Refused,
-            Some(error)
-                if error.is_remote() && error.reason() == Some(h2::Reason::REFUSED_STREAM) =>
-            {
-                Self::Refused
-            }
-            Some(error) if error.is_reset() => Self::Stream,
-            _ => Self::Connection,
+
+        let source = error.source();
+        let Some(http2) = source.and_then(|source| source.downcast_ref::<h2::Error>()) else {
+            return Self::Connection;
+        };
+
+        // A GOAWAY ends only streams that the endpoint has not processed; the others end with the
+        // connection.
+        let is_refusal = http2.is_go_away() || http2.reason() == Some(h2::Reason::REFUSED_STREAM);
+        if http2.is_remote() && is_refusal {
+            Self::Refused
+        } else if http2.is_reset() {
+            Self::Stream
+        } else {
+            Self::Connection
         }
     }
 

@@ -13,7 +13,7 @@ use super::histogram::Histogram;
 /// The minimum number of samples for a meaningful percentile.
 const SAMPLES_MIN: u64 = 100;
 /// The percentile is recomputed after this many samples.
-const REFRESH: u64 = 64;
+const SAMPLES_PER_REFRESH: u64 = 64;
 
 /// When to hedge.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -41,9 +41,9 @@ impl Default for HedgeSettings {
 pub(super) struct Hedges {
     settings: HedgeSettings,
     histogram: Histogram,
-    seen: AtomicU64,
-    // In microseconds; 0 while there are too few samples.
-    wait: AtomicU64,
+    samples: AtomicU64,
+    /// The percentile as last computed; 0 while there are too few samples.
+    percentile_us: AtomicU64,
 }
 
 impl Hedges {
@@ -51,29 +51,29 @@ impl Hedges {
         Self {
             settings,
             histogram: Histogram::default(),
-            seen: AtomicU64::new(0),
-            wait: AtomicU64::new(0),
+            samples: AtomicU64::new(0),
+            percentile_us: AtomicU64::new(0),
         }
     }
 
-    /// Records a latency; `now` in microseconds of any clock.
-    pub(super) fn record(&self, took: Duration, now: u64) {
-        self.histogram
-            .record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), now);
-        let seen = self.seen.fetch_add(1, Relaxed) + 1;
-        if seen >= SAMPLES_MIN && (seen.is_multiple_of(REFRESH) || seen == SAMPLES_MIN) {
-            self.wait.store(
-                self.histogram
-                    .quantile(self.settings.percentile)
-                    .unwrap_or(0),
-                Relaxed,
-            );
+    /// Records a latency. `now_us` may come from any clock.
+    pub(super) fn record(&self, latency: Duration, now_us: u64) {
+        let latency_us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+        self.histogram.record(latency_us, now_us);
+
+        // The percentile takes a walk over all buckets, which is too much for every call.
+        let samples = self.samples.fetch_add(1, Relaxed) + 1;
+        let is_due = samples == SAMPLES_MIN || samples.is_multiple_of(SAMPLES_PER_REFRESH);
+        if samples >= SAMPLES_MIN && is_due {
+            let percentile_us = self.histogram.quantile(self.settings.percentile);
+            self.percentile_us
+                .store(percentile_us.unwrap_or(0), Relaxed);
         }
     }
 
     /// Returns how long to wait before hedging; none while there are too few samples.
     pub(super) fn wait(&self) -> Option<Duration> {
-        let micros = self.wait.load(Relaxed);
+        let micros = self.percentile_us.load(Relaxed);
         let HedgeSettings { floor, cap, .. } = self.settings;
         (micros != 0).then(|| Duration::from_micros(micros).max(floor).min(cap))
     }

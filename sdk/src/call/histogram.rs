@@ -1,20 +1,24 @@
 //! A histogram of recent latencies, without a lock: two windows that take turns.
 //!
-//! A bucket is an eighth of a power of two of microseconds, so percentiles are accurate to about 12
-//! %. The older window is cleared when the newer one is full of samples or too old. Pure: time is
-//! an argument. Used by `hedge`.
+//! Buckets work like floating-point numbers: the highest set bit of a sample selects a power of two,
+//! and the three bits below it select one of eight steps. So percentiles are accurate to about 12 %.
+//!
+//! The older window is cleared when the newer one is full of samples or too old. Pure: time is an
+//! argument. Used by `hedge`.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
+/// The bits of a sample that select its step within a power of two.
+const STEP_BITS: u64 = 3;
 /// Buckets per power of two.
-const STEPS: u64 = 8;
+const STEPS: u64 = 1 << STEP_BITS;
 /// Up to 2^36 µs, about 19 hours. Longer latencies count in the last bucket.
 const BUCKETS: usize = 34 * STEPS as usize;
 /// After this many samples the windows change places.
 const SAMPLES: u32 = 4096;
-/// They also change places after this many microseconds: ten seconds.
-const PERIOD: u64 = 10_000_000;
+/// They also change places after this time.
+const PERIOD_US: u64 = 10_000_000;
 
 #[derive(Debug)]
 struct Window {
@@ -31,7 +35,9 @@ impl Window {
     }
 
     fn clear(&self) {
-        self.counts.iter().for_each(|count| count.store(0, Relaxed));
+        for count in &self.counts {
+            count.store(0, Relaxed);
+        }
         self.total.store(0, Relaxed);
     }
 }
@@ -41,9 +47,10 @@ impl Window {
 #[derive(Debug)]
 pub struct Histogram {
     windows: [Window; 2],
-    // The number of the current window, which only grows. Its lowest bit is the window's position.
+    /// How often the windows have changed places.
     turn: AtomicU64,
-    began: AtomicU64,
+    /// When the current window began; 0 before the first sample.
+    began_us: AtomicU64,
 }
 
 impl Default for Histogram {
@@ -51,32 +58,37 @@ impl Default for Histogram {
         Self {
             windows: [Window::new(), Window::new()],
             turn: AtomicU64::new(0),
-            began: AtomicU64::new(0),
+            began_us: AtomicU64::new(0),
         }
     }
 }
 
 impl Histogram {
-    /// Records a sample at `now`, both in microseconds.
-    pub fn record(&self, micros: u64, now: u64) {
+    /// Records a sample. `now_us` may come from any clock.
+    pub fn record(&self, micros: u64, now_us: u64) {
         let turn = self.turn.load(Relaxed);
-        let window = &self.windows[(turn & 1) as usize];
+        let window = self.window(turn);
         window.counts[bucket(micros)].fetch_add(1, Relaxed);
         let total = window.total.fetch_add(1, Relaxed) + 1;
-        let began = self.began.load(Relaxed);
-        let old = now.saturating_sub(began) >= PERIOD;
-        if (total >= SAMPLES || old)
-            && self
-                .began
-                .compare_exchange(began, now.max(1), Relaxed, Relaxed)
-                .is_ok()
-        {
-            // The very first sample starts the first window.
-            if began != 0 {
-                self.windows[((turn + 1) & 1) as usize].clear();
-                self.turn.store(turn + 1, Relaxed);
-            }
+
+        let began_us = self.began_us.load(Relaxed);
+        if total < SAMPLES && now_us.saturating_sub(began_us) < PERIOD_US {
+            return;
         }
+
+        // Of several threads that find the window complete, only one begins the next. The very
+        // first time only sets the beginning of the first window.
+        let exchange = self
+            .began_us
+            .compare_exchange(began_us, now_us.max(1), Relaxed, Relaxed);
+        if exchange.is_ok() && began_us != 0 {
+            self.window(turn + 1).clear();
+            self.turn.store(turn + 1, Relaxed);
+        }
+    }
+
+    fn window(&self, turn: u64) -> &Window {
+        &self.windows[(turn % 2) as usize]
     }
 
     /// Returns the number of samples in both windows.
@@ -102,41 +114,48 @@ impl Histogram {
         if total == 0 {
             return None;
         }
-        let wanted = ((total as f64 * share.clamp(0.0, 1.0)).ceil() as u64).max(1);
-        let mut seen = 0;
+
+        let rank = ((total as f64 * share.clamp(0.0, 1.0)).ceil() as u64).max(1);
+        let mut samples_so_far = 0;
         for bucket_index in 0..BUCKETS {
-            let counts = self
-                .windows
-                .iter()
-                .map(|window| u64::from(window.counts[bucket_index].load(Relaxed)));
-            seen += counts.sum::<u64>();
-            if seen >= wanted {
+            for window in &self.windows {
+                samples_so_far += u64::from(window.counts[bucket_index].load(Relaxed));
+            }
+            if samples_so_far >= rank {
                 return Some(upper(bucket_index));
             }
         }
+
+        // Another thread has cleared a window meanwhile.
         None
     }
 }
 
-/// Values below 8 have a bucket each; above, there are eight buckets per power of two.
+/// Returns the bucket of a sample. The buckets are in rows of eight: the first row has the values 0
+/// to 7, and each further row one power of two.
 fn bucket(micros: u64) -> usize {
     if micros < STEPS {
         return micros as usize;
     }
-    let power = u64::from(micros.ilog2());
-    let step = (micros >> (power - 3)) - STEPS;
-    (((power - 2) * STEPS + step) as usize).min(BUCKETS - 1)
+
+    // The width of a bucket in this row is 2^shift.
+    let shift = u64::from(micros.ilog2()) - STEP_BITS;
+    let row = shift + 1;
+    let step = (micros >> shift) - STEPS;
+    ((row * STEPS + step) as usize).min(BUCKETS - 1)
 }
 
-/// The largest value of a bucket.
+/// Returns the largest value of a bucket.
 fn upper(bucket_index: usize) -> u64 {
-    let bucket_index = bucket_index as u64;
-    if bucket_index < STEPS {
-        return bucket_index;
+    let row = bucket_index as u64 / STEPS;
+    let step = bucket_index as u64 % STEPS;
+    if row == 0 {
+        return step;
     }
-    let power = bucket_index / STEPS + 2;
-    let step = bucket_index % STEPS;
-    ((STEPS + step + 1) << (power - 3)) - 1
+
+    let shift = row - 1;
+    let start_of_next_bucket = (STEPS + step + 1) << shift;
+    start_of_next_bucket - 1
 }
 
 #[cfg(test)]
@@ -168,7 +187,7 @@ mod tests {
         }
         for period in 1..=3 {
             for _ in 0..100 {
-                histogram.record(1_000, period * (PERIOD + 1));
+                histogram.record(1_000, period * (PERIOD_US + 1));
             }
         }
         assert!(
@@ -177,7 +196,7 @@ mod tests {
             histogram.quantile(1.0)
         );
         for _ in 0..3 * SAMPLES {
-            histogram.record(50, 3 * PERIOD + 4);
+            histogram.record(50, 3 * PERIOD_US + 4);
         }
         assert!(
             histogram.len() <= 2 * u64::from(SAMPLES),
@@ -197,7 +216,9 @@ mod tests {
         #[test]
         fn a_quantile_has_its_share_of_samples_below_it(samples in proptest::collection::vec(1u64..10_000_000, 1..300), share in 0.0f64..1.0) {
             let histogram = Histogram::default();
-            samples.iter().for_each(|micros| histogram.record(*micros, 1));
+            for micros in &samples {
+                histogram.record(*micros, 1);
+            }
             let value = histogram.quantile(share).unwrap();
             let below = samples.iter().filter(|micros| **micros <= value).count();
             prop_assert!(below as f64 >= (samples.len() as f64 * share).floor());

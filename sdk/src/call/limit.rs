@@ -11,9 +11,9 @@ const BACKOFF: f64 = 0.9;
 /// The lowest factor by which latency reduces the limit in one step.
 const GRADIENT_MIN: f64 = 0.5;
 /// How much slower the long-term latency rises while calls reach the limit.
-const HELD_BACK: f64 = 0.1;
-/// How fast the long-term latency falls per window.
-const FALL: f64 = 0.2;
+const RISE_FACTOR_AT_LIMIT: f64 = 0.1;
+/// The weight of a window whose latency is below the long-term one.
+const FALL_WEIGHT: f64 = 0.2;
 
 /// Settings of the concurrency limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -64,8 +64,8 @@ pub struct LatencyWindow {
 pub struct Gradient {
     settings: LimitSettings,
     limit: f64,
-    // In microseconds; 0 before the first window.
-    long_term: f64,
+    /// The latency without a queue, as far as it is known; 0 before the first window.
+    long_term_us: f64,
 }
 
 impl Gradient {
@@ -82,7 +82,7 @@ impl Gradient {
         Self {
             settings,
             limit,
-            long_term: 0.0,
+            long_term_us: 0.0,
         }
     }
 
@@ -94,44 +94,45 @@ impl Gradient {
 
     /// Applies the measurements of one window and returns the new limit.
     pub fn update(&mut self, window: LatencyWindow) -> u32 {
-        let LimitSettings {
-            min,
-            max,
-            tolerance,
-            queue,
-            smoothing,
-            long_windows,
-            ..
-        } = self.settings;
         if !window.took.is_finite() || window.took <= 0.0 {
             return self.limit();
         }
-        if self.long_term == 0.0 {
-            self.long_term = window.took;
-        }
-        let mut rise = 2.0 / (f64::from(long_windows) + 1.0);
-        if f64::from(window.in_flight) >= self.limit.floor() {
-            // The limit permits a queue, whose latency must hardly raise the long-term one.
-            rise *= HELD_BACK;
-        }
-        let factor = if window.took < self.long_term {
-            FALL.max(rise)
-        } else {
-            rise
-        };
-        self.long_term += (window.took - self.long_term) * factor;
+        self.update_long_term(window);
+
+        let settings = self.settings;
         let mut next = self.limit;
+
         // If calls stay far below the limit, their latency says nothing about it.
         if f64::from(window.in_flight) >= self.limit / 2.0 {
-            let gradient = (tolerance * self.long_term / window.took).clamp(GRADIENT_MIN, 1.0);
-            let wanted = self.limit * gradient + queue;
-            next = self.limit * (1.0 - smoothing) + wanted * smoothing;
+            // Below 1 if calls take longer than tolerated, which means that they queue.
+            let gradient = settings.tolerance * self.long_term_us / window.took;
+            let wanted = self.limit * gradient.clamp(GRADIENT_MIN, 1.0) + settings.queue;
+            next = self.limit * (1.0 - settings.smoothing) + wanted * settings.smoothing;
         }
         if window.lost {
             next = next.min(self.limit * BACKOFF);
         }
-        self.limit = next.clamp(min.into(), max.into());
+
+        self.limit = next.clamp(settings.min.into(), settings.max.into());
         self.limit()
+    }
+
+    /// Adds a window to the exponential moving average of the latency.
+    fn update_long_term(&mut self, window: LatencyWindow) {
+        if self.long_term_us == 0.0 {
+            self.long_term_us = window.took;
+        }
+
+        let mut weight = 2.0 / (f64::from(self.settings.long_windows) + 1.0);
+        // The limit permits a queue, whose latency must hardly raise the long-term one.
+        if f64::from(window.in_flight) >= self.limit.floor() {
+            weight *= RISE_FACTOR_AT_LIMIT;
+        }
+        if window.took < self.long_term_us {
+            weight = FALL_WEIGHT.max(weight);
+        }
+
+        self.long_term_us += (window.took - self.long_term_us) * weight;
     }
 }
 

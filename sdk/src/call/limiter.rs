@@ -14,8 +14,9 @@ use tokio::time::Instant;
 
 use super::limit::{Gradient, LatencyWindow, LimitSettings};
 
-/// The minimum length of a window in microseconds, and its minimum number of calls.
-const WINDOW: u64 = 1_000_000;
+/// The minimum length of a window.
+const WINDOW_US: u64 = 1_000_000;
+/// The minimum number of calls in a window.
 const CALLS_MIN: u32 = 10;
 
 /// A limit on concurrent calls; clones share it.
@@ -29,14 +30,16 @@ struct Shared {
     limit: AtomicU32,
     in_flight: AtomicU32,
     refused: AtomicU64,
-    // The measurements of the current window.
-    took: AtomicU64,
-    calls: AtomicU32,
-    most: AtomicU32,
-    lost: AtomicBool,
-    ends: AtomicU64,
-    began: Instant,
     gradient: Mutex<Gradient>,
+    /// The origin of `window_end_us`.
+    created: Instant,
+
+    // The measurements of the current window.
+    window_end_us: AtomicU64,
+    calls: AtomicU32,
+    latency_sum_us: AtomicU64,
+    in_flight_peak: AtomicU32,
+    has_lost_call: AtomicBool,
 }
 
 impl Limiter {
@@ -49,13 +52,13 @@ impl Limiter {
                 limit: AtomicU32::new(gradient.limit()),
                 in_flight: AtomicU32::new(0),
                 refused: AtomicU64::new(0),
-                took: AtomicU64::new(0),
-                calls: AtomicU32::new(0),
-                most: AtomicU32::new(0),
-                lost: AtomicBool::new(false),
-                ends: AtomicU64::new(WINDOW),
-                began: Instant::now(),
                 gradient: Mutex::new(gradient),
+                created: Instant::now(),
+                window_end_us: AtomicU64::new(WINDOW_US),
+                calls: AtomicU32::new(0),
+                latency_sum_us: AtomicU64::new(0),
+                in_flight_peak: AtomicU32::new(0),
+                has_lost_call: AtomicBool::new(false),
             }),
         }
     }
@@ -82,23 +85,28 @@ impl Limiter {
     /// without [`Permit::done`] is not measured.
     #[must_use]
     pub fn enter(&self) -> Option<Permit> {
+        let shared = &self.shared;
         let limit = self.limit();
-        let more = |in_flight: u32| (in_flight < limit).then_some(in_flight + 1);
-        match self.shared.in_flight.fetch_update(Relaxed, Relaxed, more) {
-            Ok(before) => {
-                self.shared.most.fetch_max(before + 1, Relaxed);
-                Some(Permit {
-                    shared: Arc::clone(&self.shared),
-                    begun: Instant::now(),
-                })
-            }
-            Err(_) => {
-                self.shared.refused.fetch_add(1, Relaxed);
-                // A refusal shows that calls reach the limit.
-                self.shared.most.fetch_max(limit, Relaxed);
-                None
-            }
-        }
+
+        let entered = shared
+            .in_flight
+            .fetch_update(Relaxed, Relaxed, |in_flight| {
+                (in_flight < limit).then_some(in_flight + 1)
+            });
+        let Ok(in_flight_before) = entered else {
+            shared.refused.fetch_add(1, Relaxed);
+            // A refusal shows that calls reach the limit.
+            shared.in_flight_peak.fetch_max(limit, Relaxed);
+            return None;
+        };
+
+        shared
+            .in_flight_peak
+            .fetch_max(in_flight_before + 1, Relaxed);
+        Some(Permit {
+            shared: Arc::clone(shared),
+            begun: Instant::now(),
+        })
     }
 }
 
@@ -127,36 +135,49 @@ impl Drop for Permit {
 }
 
 impl Shared {
-    fn record(&self, took: Duration, lost: bool, now: Instant) {
-        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        self.took.fetch_add(micros(took).max(1), Relaxed);
+    /// Adds a call to the current window, and updates the limit if that completes the window.
+    fn record(&self, latency: Duration, lost: bool, now: Instant) {
+        self.latency_sum_us
+            .fetch_add(micros(latency).max(1), Relaxed);
         let calls = self.calls.fetch_add(1, Relaxed) + 1;
         if lost {
-            self.lost.store(true, Relaxed);
+            self.has_lost_call.store(true, Relaxed);
         }
-        let now = micros(now.duration_since(self.began));
-        if calls < CALLS_MIN || now < self.ends.load(Relaxed) {
+
+        let now_us = micros(now.duration_since(self.created));
+        if calls < CALLS_MIN || now_us < self.window_end_us.load(Relaxed) {
             return;
         }
-        // Another call is updating the limit.
+
+        // Only one call ends a window. Another may be doing so now, or have just done so.
         let Some(mut gradient) = self.gradient.try_lock() else {
             return;
         };
-        if now < self.ends.load(Relaxed) {
+        if now_us < self.window_end_us.load(Relaxed) {
             return;
         }
-        self.ends.store(now + WINDOW, Relaxed);
-        let took = self.took.swap(0, Relaxed);
-        let calls = self.calls.swap(0, Relaxed);
-        let most = self.most.swap(self.in_flight.load(Relaxed), Relaxed);
-        let lost = self.lost.swap(false, Relaxed);
-        let window = LatencyWindow {
-            took: took as f64 / f64::from(calls.max(1)),
-            in_flight: most,
-            lost,
-        };
-        self.limit.store(gradient.update(window), Relaxed);
+
+        self.window_end_us.store(now_us + WINDOW_US, Relaxed);
+        self.limit
+            .store(gradient.update(self.take_window()), Relaxed);
     }
+
+    /// Returns the measurements of the current window, and begins those of the next.
+    fn take_window(&self) -> LatencyWindow {
+        let latency_sum_us = self.latency_sum_us.swap(0, Relaxed);
+        let calls = self.calls.swap(0, Relaxed);
+        let still_in_flight = self.in_flight.load(Relaxed);
+
+        LatencyWindow {
+            took: latency_sum_us as f64 / f64::from(calls.max(1)),
+            in_flight: self.in_flight_peak.swap(still_in_flight, Relaxed),
+            lost: self.has_lost_call.swap(false, Relaxed),
+        }
+    }
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -188,7 +209,9 @@ mod tests {
         let round = async |time| {
             let permits: Vec<Permit> = (0..10).filter_map(|_| limiter.enter()).collect();
             tokio::time::advance(Duration::from_millis(time)).await;
-            permits.iter().for_each(|permit| permit.done(false));
+            for permit in &permits {
+                permit.done(false);
+            }
         };
         for _ in 0..12 {
             round(100).await;

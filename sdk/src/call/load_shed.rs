@@ -75,16 +75,9 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let Some(permit) = self.limiter.enter() else {
-            return Box::pin(async {
-                let mut refused = Response::new(B::default());
-                *refused.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-                refused
-                    .headers_mut()
-                    .insert(RETRY_AFTER, HeaderValue::from_static("1"));
-                Undelivered::Overloaded.mark(&mut refused);
-                Ok(refused)
-            });
+            return Box::pin(async { Ok(refusal()) });
         };
+
         let response = self.inner.call(request);
         Box::pin(async move {
             let response = response.await?;
@@ -92,6 +85,16 @@ where
             Ok(response)
         })
     }
+}
+
+fn refusal<B: Default>() -> Response<B> {
+    let mut response = Response::new(B::default());
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response
+        .headers_mut()
+        .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    Undelivered::Overloaded.mark(&mut response);
+    response
 }
 
 #[cfg(test)]

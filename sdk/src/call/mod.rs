@@ -4,21 +4,23 @@
 //! Every way to call takes one path. `destination` waits for the registry's first responses, `plan`
 //! applies rules and settings, and `attempt_log` picks endpoints and records failures. For HTTP,
 //! `retry_loop` runs the attempts over a `transport`; for connections, `attempt_log` does.
-//! [`HttpService`], [`Connector`] and the adapters are its fronts. For users see [`guide`].
+//! [`HttpService`], [`Connector`] and the adapters all enter this path. Users of the SDK start with
+//! the [`guide`].
 
 #[doc = include_str!("../../docs/retry.md")]
 pub mod guide {}
 
 mod attempt;
 mod attempt_log;
+mod attempt_outcome;
 mod caller_identity;
 mod capacity_refusals;
 mod classify;
 mod deadline;
-mod declarations;
 mod destination;
 mod fault;
 mod hedge;
+mod hedged_attempt;
 mod histogram;
 mod judged_body;
 mod limit;
@@ -54,8 +56,6 @@ mod upstream;
 pub(crate) use caller_identity::CallerIdentity;
 pub use classify::{ResponseClassifier, is_grpc};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
-#[doc(hidden)]
-pub use declarations::Declarations;
 pub(crate) use destination::CallSource;
 pub use hedge::HedgeSettings;
 #[doc(hidden)]
@@ -114,3 +114,5 @@ pub use crate::load::Undelivered;
 #[doc(hidden)]
 pub use crate::retry::Advice;
 pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, RetryBudget, RetryPolicy, UNDELIVERED};
+#[doc(hidden)]
+pub use crate::watch::declarations::Declarations;

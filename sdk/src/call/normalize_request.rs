@@ -4,7 +4,6 @@
 //! Used once per call by `preparation` and `retry_loop`, and for each endpoint by `attempt`.
 
 use std::pin::pin;
-use std::time::Duration;
 
 use http::header::HOST;
 use http::uri::{Authority, PathAndQuery, Scheme};
@@ -13,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::deadline::Deadline;
+use super::time_limits::TimeLimits;
 use crate::error::{Cause, Reason};
 use crate::net::{Protocol, ReplayBody, RequestBody, UploadStalled, has_header};
 
@@ -26,52 +26,62 @@ pub(super) fn normalize_request<B>(
     request: &mut Request<B>,
     protocol: Protocol,
 ) -> Result<bool, Cause> {
+    // A path without its leading slash, such as `users`, parses as an authority.
     let uri = request.uri();
     if uri.authority().is_some() && uri.scheme().is_none() && request.method() != Method::CONNECT {
         return Err("the path of the request does not begin with a slash".into());
     }
-    let own_host = match protocol {
-        Protocol::Http1 => {
-            *request.version_mut() = Version::HTTP_11;
-            let authority = request
-                .uri()
-                .authority()
-                .map(|authority| HeaderValue::from_str(host_of(authority)));
-            if let Some(authority) = authority {
-                request.headers_mut().entry(HOST).or_insert(authority?);
-                let path = request
-                    .uri()
-                    .path_and_query()
-                    .cloned()
-                    .unwrap_or_else(|| PathAndQuery::from_static("/"));
-                *request.uri_mut() = Uri::from(path);
-            }
-            !has_header(request.headers(), &HOST)
+
+    match protocol {
+        Protocol::Http1 => normalize_for_http1(request),
+        Protocol::Http2 => normalize_for_http2(request),
+    }
+}
+
+/// HTTP/1.1 has only the path in the target, and the host in a header. Returns whether the request
+/// lacks a host.
+fn normalize_for_http1<B>(request: &mut Request<B>) -> Result<bool, Cause> {
+    *request.version_mut() = Version::HTTP_11;
+
+    if let Some(authority) = request.uri().authority() {
+        let host = HeaderValue::from_str(host_of(authority))?;
+        request.headers_mut().entry(HOST).or_insert(host);
+
+        let path = request.uri().path_and_query().cloned();
+        *request.uri_mut() = Uri::from(path.unwrap_or_else(root_path));
+    }
+
+    Ok(!has_header(request.headers(), &HOST))
+}
+
+/// HTTP/2 has scheme, host and path in the target, and no `Host` header. Returns whether the
+/// request lacks a host.
+fn normalize_for_http2<B>(request: &mut Request<B>) -> Result<bool, Cause> {
+    *request.version_mut() = Version::HTTP_2;
+
+    let host_header = request.headers_mut().remove(HOST);
+    let authority = match (request.uri().authority(), host_header) {
+        (Some(authority), _) if authority.as_str().contains('@') => {
+            Some(host_of(authority).parse()?)
         }
-        Protocol::Http2 => {
-            *request.version_mut() = Version::HTTP_2;
-            let host = request.headers_mut().remove(HOST);
-            let authority = match (request.uri().authority(), host) {
-                (Some(authority), _) if authority.as_str().contains('@') => {
-                    Some(host_of(authority).parse()?)
-                }
-                (Some(authority), _) => Some(authority.clone()),
-                (None, Some(host)) => Some(Authority::try_from(host.as_bytes())?),
-                (None, None) => None,
-            };
-            let own_host = authority.is_none();
-            let mut parts = std::mem::take(request.uri_mut()).into_parts();
-            parts.scheme = Some(Scheme::HTTP);
-            parts.authority =
-                Some(authority.unwrap_or_else(|| Authority::from_static("localhost")));
-            parts
-                .path_and_query
-                .get_or_insert_with(|| PathAndQuery::from_static("/"));
-            *request.uri_mut() = Uri::from_parts(parts)?;
-            own_host
-        }
+        (Some(authority), _) => Some(authority.clone()),
+        (None, Some(host)) => Some(Authority::try_from(host.as_bytes())?),
+        (None, None) => None,
     };
-    Ok(own_host)
+    let lacks_host = authority.is_none();
+
+    // A URI with a scheme needs an authority. Each attempt replaces the placeholder by its endpoint.
+    let mut parts = std::mem::take(request.uri_mut()).into_parts();
+    parts.scheme = Some(Scheme::HTTP);
+    parts.authority = Some(authority.unwrap_or_else(|| Authority::from_static("localhost")));
+    parts.path_and_query.get_or_insert_with(root_path);
+    *request.uri_mut() = Uri::from_parts(parts)?;
+
+    Ok(lacks_host)
+}
+
+fn root_path() -> PathAndQuery {
+    PathAndQuery::from_static("/")
 }
 
 /// Returns host and port without the user's name and password (RFC 9110, section 4.2.4).
@@ -99,62 +109,64 @@ pub(super) fn set_host<B>(request: &mut Request<B>, authority: &str, protocol: P
 /// Copies a request, if its body is buffered.
 pub(super) fn clone_request<B>(request: &Request<ReplayBody<B>>) -> Option<BoxedRequest<B>> {
     let mut copy = Box::new(Request::new(request.body().try_clone()?));
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.version_mut() = request.version();
-    *copy.headers_mut() = request.headers().clone();
-    *copy.extensions_mut() = request.extensions().clone();
+    copy_head(request, &mut copy);
     Some(copy)
 }
 
 /// Copies the head of a request whose body is not buffered.
 pub(super) fn clone_head<B>(request: &Request<B>) -> Request<()> {
     let mut copy = Request::new(());
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.version_mut() = request.version();
-    *copy.headers_mut() = request.headers().clone();
-    *copy.extensions_mut() = request.extensions().clone();
+    copy_head(request, &mut copy);
     copy
 }
 
-/// Reads a small request body ahead, so that it can be sent again. `pause_max` limits the time
-/// between two frames.
+fn copy_head<A, B>(from: &Request<A>, to: &mut Request<B>) {
+    *to.method_mut() = from.method().clone();
+    *to.uri_mut() = from.uri().clone();
+    *to.version_mut() = from.version();
+    *to.headers_mut() = from.headers().clone();
+    *to.extensions_mut() = from.extensions().clone();
+}
+
+/// Reads a request body of at most `bytes_max` ahead, so that it can be sent again. Fails at the
+/// deadline, and when the pause between two frames exceeds the response timeout.
 pub(super) async fn buffer_body<B: RequestBody>(
     request: BoxedRequest<B>,
-    max: usize,
-    deadline: Option<Deadline>,
-    pause_max: Option<Duration>,
+    bytes_max: usize,
+    limits: &TimeLimits,
 ) -> Result<BoxedRequest<B>, (Reason, Cause)> {
     let (head, body) = request.into_parts();
-    let moved_at = Mutex::new(Instant::now());
-    let mut moved = || *moved_at.lock() = Instant::now();
-    let mut buffering = pin!(body.keep_observed(max, &mut moved));
-    loop {
-        let paused = pause_max.map(|max| *moved_at.lock() + max);
-        let Some(limit) = [paused, deadline.map(|deadline| deadline.at())]
-            .into_iter()
-            .flatten()
-            .min()
-        else {
-            break (&mut buffering).await;
+    let pause_max = limits.response_timeout;
+
+    // Behind a lock, because the future that writes it stays borrowed while the loop reads it.
+    let last_frame_at = Mutex::new(Instant::now());
+    let mut on_frame = || *last_frame_at.lock() = Instant::now();
+    let mut buffering = pin!(body.keep_observed(bytes_max, &mut on_frame));
+
+    let buffered = loop {
+        let stalls_at = pause_max.map(|pause_max| *last_frame_at.lock() + pause_max);
+        let deadline_at = limits.deadline.map(Deadline::at);
+        let Some(wake_at) = stalls_at.into_iter().chain(deadline_at).min() else {
+            break buffering.as_mut().await;
         };
-        match tokio::time::timeout_at(limit, &mut buffering).await {
-            Ok(buffered) => break buffered,
-            Err(_) if deadline.is_some_and(|deadline| deadline.left().is_none()) => {
-                return Err((
-                    Reason::Deadline,
-                    "the request body did not arrive in time".into(),
-                ));
-            }
-            Err(_) => match pause_max {
-                Some(max) if moved_at.lock().elapsed() >= max => {
-                    return Err((Reason::Request, UploadStalled(max).into()));
-                }
-                _ => {}
-            },
+        if let Ok(buffered) = tokio::time::timeout_at(wake_at, buffering.as_mut()).await {
+            break buffered;
         }
+
+        if limits.deadline.is_some_and(Deadline::has_passed) {
+            let cause = "the request body did not arrive in time";
+            return Err((Reason::Deadline, cause.into()));
+        }
+        // A frame that arrived during the wait has moved the limit, and the wait goes on.
+        if let Some(pause_max) = pause_max
+            && last_frame_at.lock().elapsed() >= pause_max
+        {
+            return Err((Reason::Request, UploadStalled(pause_max).into()));
+        }
+    };
+
+    match buffered {
+        Ok(body) => Ok(Box::new(Request::from_parts(head, body))),
+        Err(error) => Err((Reason::Request, error.into())),
     }
-    .map(|body| Box::new(Request::from_parts(head, body)))
-    .map_err(|error| (Reason::Request, error.into()))
 }

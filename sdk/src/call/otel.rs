@@ -11,12 +11,20 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 /// Makes the span of an attempt the parent of the server's span. If a filter disables it, the
 /// current span of the application takes its place. Without either, the headers stay as they are.
 pub(super) fn inject(attempt: &Span, headers: &mut HeaderMap) {
-    let valid = |context: Context| context.span().span_context().is_valid().then_some(context);
-    if let Some(context) = valid(attempt.context()).or_else(|| valid(Context::current())) {
+    let mut context = attempt.context();
+    if !has_span(&context) {
+        context = Context::current();
+    }
+
+    if has_span(&context) {
         get_text_map_propagator(|propagator| {
-            propagator.inject_context(&context, &mut Headers(&mut *headers))
+            propagator.inject_context(&context, &mut Headers(&mut *headers));
         });
     }
+}
+
+fn has_span(context: &Context) -> bool {
+    context.span().span_context().is_valid()
 }
 
 /// Makes the caller's span the parent of the span of a served request.

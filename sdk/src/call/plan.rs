@@ -17,9 +17,9 @@ use super::settings::{BreakerSettings, HttpSettings};
 use super::span::CallSpan;
 use super::telemetry;
 use super::time_limits::TimeLimits;
-use crate::balance::{Balancer, PickRequest, hash};
+use crate::balance::{Balancer, PickGuard, PickRequest, hash};
 use crate::endpoint::Failure;
-use crate::error::Reason;
+use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
 use crate::route::{CallView, Chosen, SourceAddress};
@@ -39,11 +39,21 @@ impl HashKey {
 
 /// What rules can see of a call.
 pub(crate) enum Subject<'a> {
-    /// An HTTP request, which they may change.
+    /// An HTTP request, which the rules may change.
     Request(&'a mut Parts),
     /// A connection or a request of another protocol, with the address of the client for which it
     /// is made.
     Opaque(Option<IpAddr>),
+}
+
+impl Subject<'_> {
+    /// Returns the head of the request, if the call is one over HTTP.
+    fn head(&self) -> Option<&Parts> {
+        match self {
+            Self::Request(head) => Some(head),
+            Self::Opaque(_) => None,
+        }
+    }
 }
 
 /// The endpoints among which an attempt picks, with their limits.
@@ -65,13 +75,14 @@ pub(crate) struct CallPlan<'a> {
     pub(crate) target: CallTarget<'a>,
     settings: &'a HttpSettings,
     pub(super) route: CallRoute,
-    pub(super) ask: PickRequest<'a>,
+    pub(super) pick_request: PickRequest<'a>,
     pub(crate) retry: &'a RetryPolicy,
     /// Whether the request may reach applications twice.
     pub(crate) repeatable: bool,
     pub(crate) limits: TimeLimits,
     pub(super) begun: Instant,
     pub(super) span: CallSpan,
+    /// The rules of the service and what they chose for this call; none without rules.
     chosen: Option<(&'a ResolvedRules, Chosen<'a>)>,
 }
 
@@ -83,15 +94,18 @@ impl<'a> CallPlan<'a> {
         settings: &'a HttpSettings,
         limits: TimeLimits,
         mut subject: Subject<'_>,
-        ask: PickRequest<'a>,
+        mut pick_request: PickRequest<'a>,
     ) -> Self {
-        let head = match &subject {
-            Subject::Request(head) => Some(&**head),
-            Subject::Opaque(_) => None,
-        };
-        let key = head
-            .filter(|_| ask.hashed().is_none())
-            .and_then(|head| head.extensions.get::<HashKey>());
+        // A hash that the caller passed takes precedence over one in the request's extensions.
+        let head = subject.head();
+        if pick_request.hashed().is_none()
+            && let Some(key) = head.and_then(|head| head.extensions.get::<HashKey>())
+        {
+            pick_request = pick_request.with_hash(key.0);
+        }
+
+        // Without rules, the call goes to the service itself, with the application's settings.
+        let route = head.map(|head| CallRoute::new(head.method.as_str(), head.uri.path()));
         let mut plan = Self {
             destination,
             target: CallTarget {
@@ -102,10 +116,8 @@ impl<'a> CallPlan<'a> {
                 connect_timeout: settings.pool.connect_timeout,
             },
             settings,
-            route: head
-                .map(|head| CallRoute::new(head.method.as_str(), head.uri.path()))
-                .unwrap_or_default(),
-            ask: key.map_or(ask, |key| ask.with_hash(key.0)),
+            route: route.unwrap_or_default(),
+            pick_request,
             retry: &settings.retry,
             repeatable: false,
             limits,
@@ -114,75 +126,68 @@ impl<'a> CallPlan<'a> {
             chosen: None,
         };
         if let Some(rules) = rules {
-            plan.follow(rules, &mut subject);
+            plan.apply_rules(rules, &mut subject);
         }
+
+        // This comes after the rules, because a route may bring a retry policy of its own.
         if let Subject::Request(head) = subject {
+            // A call on behalf of a retry is part of that retry.
             if PropagatedContext::current().retry {
-                // A call on behalf of a retry is part of that retry.
-                head.headers
-                    .entry(ATTEMPT)
-                    .or_insert(HeaderValue::from_static("2"));
+                let second_attempt = HeaderValue::from_static("2");
+                head.headers.entry(ATTEMPT).or_insert(second_attempt);
             }
+            // A retry is not repeated again, so that retries do not multiply from hop to hop.
             plan.repeatable = !is_retry(&head.headers) && plan.retry.repeats(&head.method);
         }
         plan
     }
 
-    fn follow(&mut self, resolved: &'a ResolvedRules, subject: &mut Subject<'_>) {
-        let choose =
-            |view: CallView<'_>| resolved.choose(&view, self.ask.hashed(), resolved.next_turn());
-        let chosen = match subject {
-            Subject::Request(head) => {
-                let source = head
-                    .extensions
-                    .get::<SourceAddress>()
-                    .map(|source| source.0);
-                let chosen = choose(CallView {
-                    method: &head.method,
-                    uri: &head.uri,
-                    headers: &head.headers,
-                    source,
-                });
-                chosen.change_request(&mut head.headers);
-                if let Some(rewrite) = &chosen.action.rewrite {
-                    rewrite.apply(&mut head.uri);
-                }
-                chosen
+    /// Lets the rules choose the target and change the request. What they say about hashing,
+    /// retries and timeouts replaces the application's settings.
+    fn apply_rules(&mut self, resolved: &'a ResolvedRules, subject: &mut Subject<'_>) {
+        let chosen = choose(resolved, subject, self.pick_request.hashed());
+
+        if let Subject::Request(head) = subject {
+            chosen.change_request(&mut head.headers);
+            if let Some(rewrite) = &chosen.action.rewrite {
+                rewrite.apply(&mut head.uri);
             }
-            // Only a route for all methods and paths matches this.
-            Subject::Opaque(source) => choose(CallView {
-                method: &Method::CONNECT,
-                uri: &Uri::from_static("/*"),
-                headers: &HeaderMap::new(),
-                source: *source,
-            }),
-        };
-        self.target = self.target_at(resolved, resolved.healthy_target(&chosen));
-        self.ask = chosen
-            .hash
-            .map_or(self.ask, |hash| self.ask.with_hash(hash));
-        self.retry = chosen.action.retry.as_ref().unwrap_or(self.retry);
-        if let Some(timeout) = chosen
-            .action
-            .timeout
-            .or(resolved.rules.targets()[self.target.position].request_timeout)
-        {
+        }
+
+        let position = resolved.healthy_target(&chosen);
+        self.target = self.target_at(resolved, position);
+
+        if let Some(hash) = chosen.hash {
+            self.pick_request = self.pick_request.with_hash(hash);
+        }
+        if let Some(retry) = &chosen.action.retry {
+            self.retry = retry;
+        }
+        let resolver_timeout = resolved.rules.targets()[position].request_timeout;
+        if let Some(timeout) = chosen.action.timeout.or(resolver_timeout) {
             self.limits = self.limits.with_timeout(timeout);
         }
+
         self.chosen = Some((resolved, chosen));
     }
 
+    /// Returns the target at a position of the rules, with the limits that apply to it.
     fn target_at(&self, resolved: &'a ResolvedRules, position: usize) -> CallTarget<'a> {
         let target = &resolved.rules.targets()[position];
+        let is_other_service = !target
+            .service
+            .eq_ignore_ascii_case(resolved.rules.service());
+
+        // Rules can tighten the application's limit of connections, but not lift it.
         let mut breaker = self.settings.breaker;
-        breaker.connections_max = breaker
-            .connections_max
-            .min(target.connections_max.unwrap_or(u32::MAX));
+        if let Some(connections_max) = target.connections_max {
+            breaker.connections_max = breaker.connections_max.min(connections_max);
+        }
+
         CallTarget {
             position,
             balancer: resolved.balancer(position),
-            other_service: Some(&target.service)
-                .filter(|name| !name.eq_ignore_ascii_case(resolved.rules.service())),
+            other_service: is_other_service.then_some(&target.service),
             breaker,
             connect_timeout: target
                 .connect_timeout
@@ -199,11 +204,36 @@ impl<'a> CallPlan<'a> {
             .map(|target| self.target_at(resolved, target))
     }
 
+    /// Returns whether a request that a server did not deliver goes to another endpoint.
+    pub(super) fn retries_undelivered(&self) -> bool {
+        self.retry.on_connect && self.retry.attempts() > 1
+    }
+
     /// Returns whether the request is repeated after a response, even if it was delivered.
     pub(crate) fn follows_response(&self, status: StatusCode, headers: &HeaderMap) -> bool {
-        self.repeatable
-            && (self.retry.follows_answer(status.as_u16(), headers)
-                || self.retry.on_broken && load::is_broken(headers))
+        if !self.repeatable {
+            return false;
+        }
+
+        // An inbound sidecar marks its response if the connection to its application broke.
+        self.retry.follows_answer(status.as_u16(), headers)
+            || (self.retry.on_broken && load::is_broken(headers))
+    }
+
+    /// Describes an attempt that has just failed, for the error of the call.
+    #[cold]
+    pub(super) fn failed_attempt(
+        &self,
+        picked: &PickGuard,
+        begun: Instant,
+        reason: Reason,
+        cause: Cause,
+    ) -> Attempt {
+        Attempt {
+            begun: begun - self.begun,
+            took: begun.elapsed(),
+            ..Attempt::new(picked.endpoint(), reason, cause)
+        }
     }
 
     /// Records that the call has its response or connection, and changes an HTTP response as the
@@ -213,12 +243,11 @@ impl<'a> CallPlan<'a> {
         self.destination.stats.answered(self.begun, status);
         telemetry::call_ended(&self.destination.balancer, self.begun);
         self.span.answered(status);
-        let changes = self
-            .chosen
-            .as_ref()
-            .map(|(_, chosen)| chosen)
-            .filter(|chosen| chosen.changes_response());
-        if let (Some(chosen), Some((_, headers))) = (changes, response) {
+
+        if let Some((_, chosen)) = &self.chosen
+            && chosen.changes_response()
+            && let Some((_, headers)) = response
+        {
             chosen.change_response(headers);
         }
     }
@@ -227,20 +256,42 @@ impl<'a> CallPlan<'a> {
     #[cold]
     pub(crate) fn failed(&self, reason: Reason) {
         self.destination.stats.failed(reason);
-        if matches!(reason, Reason::NoEndpoint | Reason::Overloaded) {
-            let failure = if reason == Reason::NoEndpoint {
-                Failure::NoEndpoint
-            } else {
-                Failure::Overloaded
-            };
-            self.destination
-                .balancer
-                .snapshot()
-                .ejections()
-                .failures
-                .add(failure, &self.route);
+
+        // Other failures are logged by the guard of their endpoint. These two have none.
+        let failure = match reason {
+            Reason::NoEndpoint => Some(Failure::NoEndpoint),
+            Reason::Overloaded => Some(Failure::Overloaded),
+            _ => None,
+        };
+        if let Some(failure) = failure {
+            let snapshot = self.destination.balancer.snapshot();
+            snapshot.ejections().failures.add(failure, &self.route);
         }
+
         telemetry::call_ended(&self.destination.balancer, self.begun);
         self.span.failed(reason);
     }
+}
+
+/// Finds the route and the target of a call.
+fn choose<'a>(rules: &'a ResolvedRules, subject: &Subject<'_>, hash: Option<u64>) -> Chosen<'a> {
+    let call = match subject {
+        Subject::Request(head) => CallView {
+            method: &head.method,
+            uri: &head.uri,
+            headers: &head.headers,
+            source: head
+                .extensions
+                .get::<SourceAddress>()
+                .map(|source| source.0),
+        },
+        // Only a route for all methods and paths matches this.
+        Subject::Opaque(source) => CallView {
+            method: &Method::CONNECT,
+            uri: &Uri::from_static("/*"),
+            headers: &HeaderMap::new(),
+            source: *source,
+        },
+    };
+    rules.choose(&call, hash, rules.next_turn())
 }

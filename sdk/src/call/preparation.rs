@@ -4,7 +4,7 @@
 use http::header::EXPECT;
 use http_body::Body as _;
 
-use super::attempt::{AttemptObserver, AttemptSettings};
+use super::attempt::AttemptObserver;
 use super::attempt_log::AttemptLog;
 use super::capacity_refusals::CapacityRefusals;
 use super::normalize_request::{BoxedRequest, normalize_request};
@@ -14,13 +14,12 @@ use super::transport::Transport;
 use super::upstream::Upstream;
 use crate::error::{CallError, Reason};
 use crate::net::{Protocol, RequestBody, has_header};
-use crate::retry::Advice;
 
 /// The maximum length of a body that is buffered because it is ready, in bytes.
 const READY_BODY_MAX: usize = 16 * 1024;
 
 impl<P> Upstream<P> {
-    /// Prepares a call for its first attempt.
+    /// Prepares a call for its first attempt, and returns the loop that makes the attempts.
     ///
     /// # Errors
     /// When its deadline has passed, the concurrency limit is reached, or the request cannot be
@@ -29,54 +28,43 @@ impl<P> Upstream<P> {
         &'a self,
         plan: &'a CallPlan<'a>,
         transport: &'a T,
-        mut request: BoxedRequest<B>,
+        request: &mut BoxedRequest<B>,
         observer: Option<AttemptObserver<'a>>,
-    ) -> Result<RetryLoop<'a, B, T>, Box<CallError>> {
+    ) -> Result<RetryLoop<'a, T>, Box<CallError>> {
         let mut log = AttemptLog::new(plan)?;
+
+        // One permit covers all attempts of the call.
         let permit = self.limiter.as_ref().and_then(|limiter| limiter.enter());
-        if let (Some(limiter), None) = (&self.limiter, &permit) {
+        if let Some(limiter) = &self.limiter
+            && permit.is_none()
+        {
             let cause = format!("limit of {} concurrent calls reached", limiter.limit());
             return Err(log.refuse(Reason::Overloaded, cause.into()));
         }
+
         let protocol = transport.protocol();
-        let sets_host = normalize_request(&mut request, protocol)
+        let sets_host = normalize_request(request, protocol)
             .map_err(|cause| log.refuse(Reason::Request, cause))?;
-        // A body that is there already is sent in one piece with the head.
-        let may_keep = protocol == Protocol::Http1 && !request.body().is_end_stream();
-        if may_keep
-            && !has_header(request.headers(), &EXPECT)
-            && let Err(error) = request
-                .body_mut()
-                .keep_ready(READY_BODY_MAX.min(plan.retry.body_max))
-        {
-            return Err(log.refuse(Reason::Request, error.into()));
+
+        // A body that has already arrived is sent in one piece with the head. With `Expect`, the
+        // caller sends its body only after the endpoint has seen the head.
+        let has_body = !request.body().is_end_stream();
+        if protocol == Protocol::Http1 && has_body && !has_header(request.headers(), &EXPECT) {
+            let bytes_max = READY_BODY_MAX.min(plan.retry.body_max);
+            if let Err(error) = request.body_mut().keep_ready(bytes_max) {
+                return Err(log.refuse(Reason::Request, error.into()));
+            }
         }
-        let settings = AttemptSettings {
-            transport,
-            observer,
-            target: plan.target,
-            classifier: self.classifier,
-            sets_host,
-            repeatable: plan.repeatable,
-            follows_undelivered: plan.retry.on_connect && plan.retry.attempts() > 1,
-            may_resend: false,
-            bounded: false,
-            body_max: plan.retry.body_max,
-            response_timeout: plan.limits.response_timeout,
-            per_try_timeout: plan.retry.per_try_timeout,
-            deadline: plan.limits.deadline,
-            begun: plan.begun,
-        };
+
         Ok(RetryLoop {
             plan,
+            transport,
+            observer,
+            classifier: self.classifier,
             hedges: self.hedges.as_ref(),
-            settings,
+            sets_host,
             log,
-            request: Some(request),
-            passed_over: false,
             refusals: CapacityRefusals::default(),
-            advice: Advice::default(),
-            last_response: None,
             permit,
         })
     }

@@ -61,33 +61,40 @@ where
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let mut context = PropagatedContext::of(request.headers());
-        context
-            .deadline
-            .take_if(|_| timeout_after_upload(request.method(), request.headers()).is_some());
+        // Envoy's timeout begins only after an upload, so it is no deadline for one.
+        if context.deadline.is_some()
+            && timeout_after_upload(request.method(), request.headers()).is_some()
+        {
+            context.deadline = None;
+        }
+
         if let Some(deadline) = context.deadline {
-            if deadline.left().is_none() {
-                return Box::pin(async {
-                    let mut late = Response::new(B::default());
-                    *late.status_mut() = StatusCode::GATEWAY_TIMEOUT;
-                    Ok(late)
-                });
+            // The caller has stopped waiting, so the handler's work would be wasted.
+            if deadline.has_passed() {
+                return Box::pin(async { Ok(gateway_timeout()) });
             }
             request.extensions_mut().insert(deadline);
         }
         request.extensions_mut().insert(context);
+
+        // A service may work both in `call` and in its future, so the span covers both.
         let trace = TraceContext::of(request.headers());
         let span = CallSpan::server(&request);
-        let handling = span
-            .0
-            .in_scope(|| self.inner.call(request))
-            .instrument(span.0.clone());
+        let handling = span.0.in_scope(|| self.inner.call(request));
+        let handling = handling.instrument(span.0.clone());
+
         Box::pin(async move {
-            context
-                .scope(trace.scope(handling))
-                .await
-                .inspect(|response| span.answered(Some(response.status())))
+            let response = context.scope(trace.scope(handling)).await?;
+            span.answered(Some(response.status()));
+            Ok(response)
         })
     }
+}
+
+fn gateway_timeout<B: Default>() -> Response<B> {
+    let mut response = Response::new(B::default());
+    *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
+    response
 }
 
 #[cfg(test)]

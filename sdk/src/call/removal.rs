@@ -14,9 +14,10 @@ pub const REMOVED_GRACE: Duration = Duration::from_secs(30);
 /// The instance of one connection, and since when it is in no target that gets calls.
 #[derive(Debug)]
 pub struct Removal {
-    /// Its ID, node and address.
-    instance: [Box<str>; 3],
-    since: Option<Instant>,
+    id: Box<str>,
+    node: Box<str>,
+    authority: Box<str>,
+    away_since: Option<Instant>,
 }
 
 impl Removal {
@@ -24,24 +25,40 @@ impl Removal {
     #[must_use]
     pub fn of(instance: &Endpoint) -> Self {
         Self {
-            instance: [instance.id(), instance.node(), instance.authority()].map(Box::from),
-            since: None,
+            id: instance.id().into(),
+            node: instance.node().into(),
+            authority: instance.authority().into(),
+            away_since: None,
         }
     }
 
     /// Returns whether the instance has been away for `grace`. `targets` is none while the rules
     /// are unknown.
     pub fn is_due(&mut self, targets: Option<&[TargetView]>, grace: Duration) -> bool {
-        let [id, node, address] = &self.instance;
-        let may_have_it = |target: &TargetView| {
-            let snapshot = target.balancer.snapshot();
-            let endpoint = snapshot.find(id, node).map(|member| member.endpoint());
-            snapshot.generation() == 0
-                || endpoint.is_some_and(|it| it.authority() == &**address && target.contains(it))
-        };
-        let is_away = targets
-            .is_some_and(|targets| !targets.iter().filter(|it| it.is_active).any(may_have_it));
-        self.since = is_away.then(|| self.since.unwrap_or_else(Instant::now));
-        self.since.is_some_and(|since| since.elapsed() >= grace)
+        let is_away = targets.is_some_and(|targets| {
+            !targets
+                .iter()
+                .any(|target| target.is_active && self.may_be_in(target))
+        });
+        if !is_away {
+            self.away_since = None;
+            return false;
+        }
+
+        self.away_since.get_or_insert_with(Instant::now).elapsed() >= grace
+    }
+
+    fn may_be_in(&self, target: &TargetView) -> bool {
+        // A target without its first snapshot may still turn out to have the instance.
+        let snapshot = target.balancer.snapshot();
+        if snapshot.generation() == 0 {
+            return true;
+        }
+
+        // An instance that has moved to another address is not the one at this connection.
+        snapshot.find(&self.id, &self.node).is_some_and(|member| {
+            let endpoint = member.endpoint();
+            endpoint.authority() == &*self.authority && target.contains(endpoint)
+        })
     }
 }

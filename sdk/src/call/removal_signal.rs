@@ -23,52 +23,68 @@ pub(super) enum Half {
     Write,
 }
 
+/// The waker of each half; none when the removal is due.
+type Wakers = Mutex<Option<[Waker; 2]>>;
+
 /// The stream's end of the signal. Dropping it ends the task.
 #[derive(Debug)]
 pub(super) struct RemovalSignal {
-    /// The waker of each half; none when the removal is due.
-    wakers: Arc<Mutex<Option<[Waker; 2]>>>,
+    wakers: Arc<Wakers>,
     task: JoinHandle<()>,
 }
 
 impl RemovalSignal {
     pub(super) fn start(destination: Destination, member: Arc<Member>, grace: Duration) -> Self {
-        let wakers = Arc::new(Mutex::new(Some([
-            Waker::noop().clone(),
-            Waker::noop().clone(),
-        ])));
-        let waiting = Arc::clone(&wakers);
-        let task = tokio::spawn(async move {
-            let mut removal = Removal::of(member.endpoint());
-            loop {
-                tokio::time::sleep(CHECK_EVERY).await;
-                if removal.is_due(destination.known_targets().as_deref(), grace) {
-                    break;
-                }
-            }
-            let snapshot = destination.balancer.snapshot();
-            let instance = member.endpoint().id();
-            tracing::warn!(
-                service = &**snapshot.service(),
-                instance,
-                "ended a connection to a removed instance"
-            );
-            let wakers = waiting.lock().take();
-            wakers.into_iter().flatten().for_each(Waker::wake);
-        });
+        let not_polled_yet = [Waker::noop().clone(), Waker::noop().clone()];
+        let wakers = Arc::new(Mutex::new(Some(not_polled_yet)));
+        let task = tokio::spawn(signal_when_due(
+            destination,
+            member,
+            grace,
+            Arc::clone(&wakers),
+        ));
         Self { wakers, task }
     }
 
-    /// Fails if the removal is due. Otherwise the calling task is woken then.
+    /// Fails if the removal is due. Otherwise the calling task is woken when it becomes due.
     pub(super) fn check(&self, half: Half, cx: &Context<'_>) -> io::Result<()> {
-        let removed = || {
-            io::Error::new(
+        let mut wakers = self.wakers.lock();
+        let Some(wakers) = wakers.as_mut() else {
+            return Err(io::Error::new(
                 io::ErrorKind::ConnectionReset,
                 "the registry no longer leads to this instance",
-            )
+            ));
         };
-        self.wakers.lock().as_mut().ok_or_else(removed)?[half as usize].clone_from(cx.waker());
+
+        wakers[half as usize].clone_from(cx.waker());
         Ok(())
+    }
+}
+
+async fn signal_when_due(
+    destination: Destination,
+    member: Arc<Member>,
+    grace: Duration,
+    wakers: Arc<Wakers>,
+) {
+    let mut removal = Removal::of(member.endpoint());
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        if removal.is_due(destination.known_targets().as_deref(), grace) {
+            break;
+        }
+    }
+
+    tracing::warn!(
+        service = &**destination.balancer.snapshot().service(),
+        instance = member.endpoint().id(),
+        "ended a connection to a removed instance"
+    );
+
+    // Taking the wakers is the signal. The lock is released before the tasks wake.
+    let waiting = wakers.lock().take();
+    for waker in waiting.into_iter().flatten() {
+        waker.wake();
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use callboard_proto::spill::{self, Capacity, Spill};
 use parking_lot::Mutex;
 
-use super::target_weight::TargetWeight;
+use super::target_weight::{Diversion, TargetWeight};
 use crate::balance::{Balancer, BalancerSettings, EndpointFilter, Policy, hash};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
@@ -24,8 +24,9 @@ pub type WatchService = dyn Fn(&str) -> Result<Watch, Error> + Send + Sync;
 /// The rules of a service with a balancer for each target.
 pub struct ResolvedRules {
     pub(crate) rules: Rules,
-    // In the order of the rules' targets.
+    /// In the order of the rules' targets. Elsewhere a target is named by its position here.
     targets: Vec<ResolvedTarget>,
+    /// Counts calls, to divide them among the shares of a split.
     turn: AtomicU64,
 }
 
@@ -63,16 +64,31 @@ fn is_selected(balancer: &Balancer, endpoint: &Endpoint) -> bool {
 
 struct ResolvedTarget {
     balancer: Balancer,
-    // Updates the balancer.
+    /// Updates the balancer.
     watch: Watch,
-    // The application's filter and the subset: the endpoints that count, whatever their health.
-    only: Option<EndpointFilter>,
+    /// The application's filter. With the subset, it decides which endpoints belong to the target,
+    /// whatever their health.
+    filter: Option<EndpointFilter>,
     subset: Option<Subset>,
-    // The generation of a snapshot without ejected endpoints, and its capacity.
-    measured: Mutex<(u64, Capacity)>,
-    // While it does not get all its calls: its last share, and the time of that in milliseconds.
-    reduced: Mutex<Option<(f64, u64)>>,
-    judged: TargetWeight,
+    measured: Mutex<MeasuredCapacity>,
+    /// Set while the target lacks the capacity for all its calls, and while they slowly return.
+    reduced: Mutex<Option<ReducedShare>>,
+    /// Lowered while the target's calls fail.
+    weight: TargetWeight,
+}
+
+/// The capacity of a target in one snapshot, while none of its endpoints is ejected.
+#[derive(Clone, Copy, Default)]
+struct MeasuredCapacity {
+    generation: u64,
+    capacity: Capacity,
+}
+
+/// The share of its calls that a target got last.
+#[derive(Clone, Copy)]
+struct ReducedShare {
+    share: f64,
+    at_ms: u64,
 }
 
 impl std::fmt::Debug for ResolvedRules {
@@ -93,53 +109,57 @@ impl ResolvedRules {
         settings: &BalancerSettings,
         watch: &WatchService,
     ) -> Result<Self, Error> {
-        let targets = rules.targets().iter().enumerate().map(|(place, target)| {
+        let mut targets = Vec::new();
+        for (position, target) in rules.targets().iter().enumerate() {
             let watch = watch(&target.service)?;
-            let balancer =
-                watch.balancer(target_settings(target, rules.ring_size(place), settings));
-            Ok(ResolvedTarget {
-                balancer,
+            let balancer_settings = target_settings(target, rules.ring_size(position), settings);
+            targets.push(ResolvedTarget {
+                balancer: watch.balancer(balancer_settings),
                 watch,
-                only: settings.only.clone(),
+                filter: settings.only.clone(),
                 subset: target.subset.clone(),
                 measured: Mutex::default(),
                 reduced: Mutex::default(),
-                judged: TargetWeight::default(),
-            })
-        });
-        let targets = targets.collect::<Result<_, Error>>()?;
+                weight: TargetWeight::default(),
+            });
+        }
+
         Ok(Self {
             rules,
             targets,
+            // Otherwise the first calls of all clients would go to the same share of a split.
             turn: AtomicU64::new(fastrand::u64(..)),
         })
     }
 
     /// Waits until every target has a snapshot, or until the timeout.
     pub(super) async fn ready(&self, timeout: Duration) {
-        let all = async {
-            for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
-                // A datacenter that is away must not delay calls that do not need it.
-                if rule.datacenter().is_some()
-                    && self
-                        .rules
-                        .chosen_targets()
-                        .all(|chosen| self.is_served(chosen))
-                {
-                    continue;
-                }
-                // The first calls must have time left for the failover of a target that the cache
-                // does not have.
-                let timeout = if rule.failover.is_empty() {
-                    timeout
-                } else {
-                    timeout / 2
-                };
-                // An error means a timeout or a shutdown.
-                let _ = target.watch.clone().ready(0, timeout).await;
+        // After the timeout, the rules apply with the snapshots that have arrived.
+        _ = tokio::time::timeout(timeout, self.each_target_ready(timeout)).await;
+    }
+
+    async fn each_target_ready(&self, timeout: Duration) {
+        for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
+            // A datacenter that is away must not delay calls that do not need it.
+            let is_remote = rule.datacenter().is_some();
+            if is_remote
+                && self
+                    .rules
+                    .chosen_targets()
+                    .all(|chosen| self.is_served(chosen))
+            {
+                continue;
             }
-        };
-        let _ = tokio::time::timeout(timeout, all).await;
+
+            // If this target does not get its snapshot, its failover needs time for theirs.
+            let timeout = if rule.failover.is_empty() {
+                timeout
+            } else {
+                timeout / 2
+            };
+            // An error means a timeout or a shutdown, and the next target is waited for anyway.
+            _ = target.watch.clone().ready(0, timeout).await;
+        }
     }
 
     /// Returns the number of a call, which divides calls among the shares of a split.
@@ -147,21 +167,19 @@ impl ResolvedRules {
         self.turn.fetch_add(1, Relaxed)
     }
 
-    /// Continues the slow return of calls that earlier rules have begun.
+    /// Takes over the reduced shares of the targets that earlier rules had too. Otherwise any change
+    /// of the rules would return all calls at once to a target that is still recovering.
     pub(super) fn resume(&self, earlier: &Self) {
         for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
-            let subset = rule.subset.as_ref().map(Subset::name);
-            let is_same = |old: &Target| {
-                old.service == rule.service && old.subset.as_ref().map(Subset::name) == subset
+            let mut earlier_rules = earlier.rules.targets().iter();
+            let Some(position) = earlier_rules.position(|other| is_same_target(other, rule)) else {
+                continue;
             };
-            if let Some(old) = earlier.rules.targets().iter().position(is_same) {
-                *target.reduced.lock() = *earlier.targets[old].reduced.lock();
-                let now = target.balancer.snapshot().ejections().clock().coarse();
-                target
-                    .judged
-                    .weight
-                    .lower(earlier.targets[old].judged.weight.at(now), now);
-            }
+            let earlier_target = &earlier.targets[position];
+
+            *target.reduced.lock() = *earlier_target.reduced.lock();
+            let now_ms = target.balancer.snapshot().ejections().clock().coarse();
+            target.weight.resume(&earlier_target.weight, now_ms);
         }
     }
 
@@ -177,54 +195,66 @@ impl ResolvedRules {
     /// it.
     #[must_use]
     pub fn split(&self, action: &Action) -> Vec<(usize, f64)> {
-        let written: Vec<(usize, f64)> = action.shares().collect();
-        let stands_in = |other, target| self.rules.may_stand_in(other, target);
-        spill::without_unserved(&written, |target| self.is_served(target), stands_in)
+        let configured: Vec<(usize, f64)> = action.shares().collect();
+        spill::without_unserved(
+            &configured,
+            |target| self.is_served(target),
+            |other, target| self.rules.may_stand_in(other, target),
+        )
     }
 
     /// Returns the position of the target of a call: the chosen one, or one of its failover.
     pub(crate) fn healthy_target(&self, chosen: &Chosen<'_>) -> usize {
-        match self.keeps_all(chosen.target) {
-            true => chosen.target,
-            false => Self::pick(
-                &self.shares(chosen.target, &[]),
-                chosen.hash.unwrap_or_else(|| fastrand::u64(..)),
-            ),
+        if self.keeps_all(chosen.target) {
+            return chosen.target;
         }
+
+        let shares = self.shares(chosen.target, &[]);
+        Self::pick(&shares, chosen.hash.unwrap_or_else(|| fastrand::u64(..)))
     }
 
-    /// Returns the usable targets that may take a call, in the order of preference.
+    /// Returns the usable targets that may take a call, in the order of preference: the chosen one,
+    /// its failover targets, and the other subsets of its split.
     pub(super) fn alternatives(&self, chosen: &Chosen<'_>) -> impl Iterator<Item = usize> {
-        let subsets = chosen.action.shares().map(|(other, _)| other);
-        let subsets = subsets.filter(|other| self.rules.may_stand_in(*other, chosen.target));
+        let subsets = chosen
+            .action
+            .shares()
+            .map(|(other, _share)| other)
+            .filter(|other| self.rules.may_stand_in(*other, chosen.target));
+
         self.with_failover(chosen.target)
             .chain(subsets)
             .filter(|target| self.is_usable(*target))
     }
 
-    /// Returns the share that a target keeps because its calls fail, and the failover target that
-    /// gets the rest.
-    fn judge(&self, target: usize) -> Option<(f32, usize)> {
+    /// Returns where calls are diverted because those to a target fail; none if they are not.
+    fn diversion(&self, target: usize) -> Option<Diversion> {
         let failover = self
             .with_failover(target)
             .skip(1)
-            .filter(|other| self.is_usable(*other));
-        self.targets[target].judged.judge(
-            self.balancer(target),
-            failover.map(|other| (other, self.balancer(other))),
-        )
+            .filter(|other| self.is_usable(*other))
+            .map(|other| (other, self.balancer(other)));
+        self.targets[target]
+            .weight
+            .judge(self.balancer(target), failover)
     }
 
     /// Returns the target among [`Self::shares`] that gets the calls with a hash.
     #[must_use]
     pub fn pick(shares: &[(usize, f64)], hash: u64) -> usize {
-        // Mixed, so that the choice is independent of those of the split and the endpoint.
+        // A point between 0 and 1. The hash is mixed again, so that this choice is independent of
+        // those of the split and the endpoint.
         let mut point = hash::mix(!hash) as f64 / u64::MAX as f64;
-        let found = shares.iter().find(|(_, share)| {
+
+        for (target, share) in shares {
             point -= share;
-            point < 0.0
-        });
-        found.or(shares.last()).map_or(0, |(target, _)| *target)
+            if point < 0.0 {
+                return *target;
+            }
+        }
+
+        // Because of rounding, the shares may add up to a little less than 1.
+        shares.last().map_or(0, |(target, _)| *target)
     }
 
     /// Returns the position of the first target that gets calls of a target: itself, or one of its
@@ -241,47 +271,42 @@ impl ResolvedRules {
     #[must_use]
     pub fn shares(&self, target: usize, cut_off: &[String]) -> Vec<(usize, f64)> {
         let spill = &self.rules.spills[target];
-        let own = &self.targets[target];
-        let capacities = self.with_failover(target).map(|other| {
-            let mut capacity = self.capacity(other, spill);
-            capacity.is_cut_off |= cut_off
-                .iter()
-                .any(|name| **name == *self.rules.targets()[other].service);
-            capacity
-        });
-        let capacities: Vec<Capacity> = capacities.collect();
-        let snapshot = own.balancer.snapshot();
-        let mut reduced = own.reduced.lock();
-        let now = snapshot.ejections().clock().exact();
-        let ceiling = reduced.map_or(1.0, |(share, at)| {
-            spill.ceiling(share, Duration::from_millis(now.saturating_sub(at)))
-        });
-        let mut shares = spill.shares(&capacities, ceiling);
-        // A target that is not known yet has not failed.
-        *reduced = (shares[0] < 1.0 && snapshot.generation() > 0).then_some((shares[0], now));
-        drop(reduced);
-        if let Some((weight, better)) = self.judge(target) {
-            let moved = shares[0] * f64::from(1.0 - weight);
-            shares[0] -= moved;
-            shares[self
-                .with_failover(target)
-                .position(|other| other == better)
-                .unwrap_or(0)] += moved;
+
+        // In both lists, the target itself comes first and its failover targets follow.
+        let mut capacities = Vec::new();
+        for position in self.with_failover(target) {
+            let service = &*self.rules.targets()[position].service;
+            let mut capacity = self.capacity(position, spill);
+            capacity.is_cut_off |= cut_off.iter().any(|name| name == service);
+            capacities.push(capacity);
         }
+        let mut shares = self.targets[target].shares_by_capacity(spill, &capacities);
+
+        // A target may have all its endpoints and still fail its calls.
+        if let Some(diversion) = self.diversion(target) {
+            let diverted = shares[0] * f64::from(1.0 - diversion.kept_share);
+            let receiver = self
+                .with_failover(target)
+                .position(|other| other == diversion.target);
+            shares[0] -= diverted;
+            shares[receiver.unwrap_or(0)] += diverted;
+        }
+
         self.with_failover(target)
             .zip(shares)
             .filter(|(_, share)| *share > 0.0)
             .collect()
     }
 
+    /// Returns a target, followed by its failover targets.
     fn with_failover(&self, target: usize) -> impl Iterator<Item = usize> {
         std::iter::once(target).chain(self.rules.targets()[target].failover.iter().copied())
     }
 
     fn capacity(&self, target: usize, spill: &Spill) -> Capacity {
+        let is_remote = self.rules.targets()[target].datacenter().is_some();
         let mut capacity = self.targets[target].capacity(spill);
-        capacity.is_cut_off = self.rules.targets()[target].datacenter().is_some()
-            && self.targets[target].watch.is_cut_off();
+        capacity.is_cut_off = is_remote && self.targets[target].watch.is_cut_off();
         capacity
     }
 
@@ -296,27 +321,33 @@ impl ResolvedRules {
             .any(|other| self.is_usable(other))
     }
 
+    /// Returns whether a target has a usable endpoint.
     fn is_usable(&self, target: usize) -> bool {
+        // Without a threshold, one usable endpoint is room for all calls.
         self.has_room_for_all(target, &Spill::default())
     }
 
-    /// Recognizes the usual case without allocating.
+    /// Returns whether a target gets all its calls. This is the usual case, and unlike
+    /// [`Self::shares`] it needs no allocation.
     fn keeps_all(&self, target: usize) -> bool {
-        self.rules.targets()[target].failover.is_empty()
-            || (self.has_room_for_all(target, &self.rules.spills[target])
-                && self.targets[target].reduced.lock().is_none()
-                && self.judge(target).is_none())
+        if self.rules.targets()[target].failover.is_empty() {
+            return true;
+        }
+
+        self.has_room_for_all(target, &self.rules.spills[target])
+            && self.targets[target].reduced.lock().is_none()
+            && self.diversion(target).is_none()
     }
 
     /// Visits the positions of the targets that get calls.
     pub(super) fn visit_active(&self, mut visit: impl FnMut(usize)) {
         for target in self.rules.chosen_targets() {
-            match self.keeps_all(target) {
-                true => visit(target),
-                false => self
-                    .shares(target, &[])
-                    .into_iter()
-                    .for_each(|(serving, _)| visit(serving)),
+            if self.keeps_all(target) {
+                visit(target);
+                continue;
+            }
+            for (serving, _share) in self.shares(target, &[]) {
+                visit(serving);
             }
         }
     }
@@ -325,21 +356,16 @@ impl ResolvedRules {
     pub(super) fn views(&self) -> Vec<TargetView> {
         let mut active = Vec::new();
         self.visit_active(|target| active.push(target));
-        let views = self
-            .rules
-            .targets()
-            .iter()
-            .enumerate()
+
+        let targets = self.rules.targets().iter().enumerate();
+        targets
             .map(|(position, target)| TargetView {
                 service: Arc::clone(&target.service),
-                subset: target
-                    .subset
-                    .as_ref()
-                    .map(|subset| subset.name().to_owned()),
+                subset: subset_name(target).map(str::to_owned),
                 balancer: self.balancer(position).clone(),
                 is_active: active.contains(&position),
-            });
-        views.collect()
+            })
+            .collect()
     }
 
     /// Returns the rules.
@@ -356,77 +382,115 @@ impl ResolvedRules {
 }
 
 impl ResolvedTarget {
+    /// Divides calls among this target and its failover targets, by their `capacities`. Calls return
+    /// to a target that has recovered only as fast as `spill` allows.
+    fn shares_by_capacity(&self, spill: &Spill, capacities: &[Capacity]) -> Vec<f64> {
+        let snapshot = self.balancer.snapshot();
+        let mut reduced = self.reduced.lock();
+        let now_ms = snapshot.ejections().clock().exact();
+
+        let ceiling = reduced.map_or(1.0, |last| {
+            let elapsed = Duration::from_millis(now_ms.saturating_sub(last.at_ms));
+            spill.ceiling(last.share, elapsed)
+        });
+        let shares = spill.shares(capacities, ceiling);
+
+        // A target without its first snapshot has not failed, so it need not recover slowly.
+        let is_reduced = shares[0] < 1.0 && snapshot.generation() > 0;
+        *reduced = is_reduced.then_some(ReducedShare {
+            share: shares[0],
+            at_ms: now_ms,
+        });
+        shares
+    }
+
+    /// Returns the weight of the usable endpoints beside that of all endpoints of the target.
     fn capacity(&self, spill: &Spill) -> Capacity {
         let snapshot = self.balancer.snapshot();
+
+        // Ejections begin and end without a new snapshot, so a capacity with them cannot be cached.
         let has_ejected = snapshot.ejections().any_avoided();
-        let (generation, known) = *self.measured.lock();
-        if !has_ejected && generation == snapshot.generation() {
-            return known;
+        let measured = *self.measured.lock();
+        if !has_ejected && measured.generation == snapshot.generation() {
+            return measured.capacity;
         }
+
+        let now_ms = snapshot.ejections().clock().coarse();
         let mut capacity = Capacity::default();
-        let now = snapshot.ejections().clock().coarse();
-        for member in snapshot
-            .members()
-            .iter()
-            .filter(|member| self.counts(member.endpoint()))
-        {
+        for member in snapshot.members().iter() {
             let endpoint = member.endpoint();
+            if !self.contains(endpoint) {
+                continue;
+            }
+
             let is_usable =
-                !member.stats().is_avoided(now) && is_selected(&self.balancer, endpoint);
-            capacity.add(
-                if is_usable {
-                    endpoint.weight_effective()
-                } else {
-                    0
-                },
-                endpoint.weight(),
-            );
+                !member.stats().is_avoided(now_ms) && is_selected(&self.balancer, endpoint);
+            let usable_weight = if is_usable {
+                endpoint.weight_effective()
+            } else {
+                0
+            };
+            capacity.add(usable_weight, endpoint.weight());
+
             // This runs for each call while endpoints are ejected, and without a threshold one
             // usable endpoint decides.
             if has_ejected && !spill.has_threshold() && spill.room(&capacity) > 0.0 {
                 break;
             }
         }
+
         if !has_ejected {
-            *self.measured.lock() = (snapshot.generation(), capacity);
+            *self.measured.lock() = MeasuredCapacity {
+                generation: snapshot.generation(),
+                capacity,
+            };
         }
         capacity
     }
 
-    fn counts(&self, endpoint: &Endpoint) -> bool {
-        self.only
-            .as_ref()
-            .is_none_or(|filter| filter.meets(endpoint))
-            && self
-                .subset
-                .as_ref()
-                .is_none_or(|subset| subset.matches(endpoint))
+    /// Returns whether an endpoint belongs to the target, whatever its health.
+    fn contains(&self, endpoint: &Endpoint) -> bool {
+        let filter = self.filter.as_ref();
+        let subset = self.subset.as_ref();
+        filter.is_none_or(|filter| filter.meets(endpoint))
+            && subset.is_none_or(|subset| subset.matches(endpoint))
     }
 }
 
+fn subset_name(target: &Target) -> Option<&str> {
+    target.subset.as_ref().map(Subset::name)
+}
+
+fn is_same_target(one: &Target, other: &Target) -> bool {
+    one.service == other.service && subset_name(one) == subset_name(other)
+}
+
+/// Returns the application's balancer settings with the policy and the subset of a target.
 fn target_settings(
     target: &Target,
-    ring_size: (u32, u32),
+    (points_min, points_max): (u32, u32),
     settings: &BalancerSettings,
 ) -> BalancerSettings {
     let mut settings = settings.clone();
+
     if let Some(algorithm) = target.algorithm {
         settings.policy = match algorithm {
             Algorithm::Random => Policy::WeightedRandom,
             Algorithm::RoundRobin => Policy::SmoothWeighted,
             Algorithm::LeastRequest => Policy::LEAST_REQUEST,
             Algorithm::RingHash => Policy::EnvoyRing {
-                points_min: ring_size.0,
-                points_max: ring_size.1,
+                points_min,
+                points_max,
             },
             Algorithm::Maglev => Policy::Maglev,
         };
     }
+
     if let Some(subset) = &target.subset {
-        let part = subset.clone();
-        settings = settings.narrowed(EndpointFilter::new(subset.definition(), move |endpoint| {
-            part.holds(endpoint)
-        }));
+        let owned = subset.clone();
+        let filter =
+            EndpointFilter::new(subset.definition(), move |endpoint| owned.holds(endpoint));
+        settings = settings.narrowed(filter);
     }
     settings
 }

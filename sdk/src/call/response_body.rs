@@ -62,26 +62,25 @@ impl<B: RequestBody, C: Connection> CallBody<B, C> {
         upload: Option<Upload<B>>,
         deadline: Option<Deadline>,
     ) -> Self {
-        let has_ended = incoming.is_end_stream() && connection.is_some();
-        let member = Arc::clone(picked.member());
-        let judged = Some(JudgedBody::new(picked, awaited, &incoming));
-        let timer = BodyTimer {
-            deadline,
-            sleep: None,
-        };
-        let mut body = Box::new(Parts {
+        let is_empty = incoming.is_end_stream();
+        let mut parts = Box::new(Parts {
+            member: Arc::clone(picked.member()),
+            judged: Some(JudgedBody::new(picked, awaited, &incoming)),
             incoming: Some(incoming),
             connection,
-            judged,
-            member,
             permit,
             upload,
-            timer,
+            timer: BodyTimer {
+                deadline,
+                sleep: None,
+            },
         });
-        if has_ended {
-            body.finish();
+
+        // An empty body may never be polled, and its connection must not wait for that.
+        if is_empty {
+            parts.finish();
         }
-        Self(body)
+        Self(parts)
     }
 }
 
@@ -156,8 +155,12 @@ impl<B: RequestBody, C: Connection> Parts<B, C> {
                 return frame;
             }
         }
+
+        // The deadline has passed. Dropping the body cancels the request at the endpoint.
         self.incoming = None;
-        self.judged.iter_mut().for_each(JudgedBody::time_out);
+        if let Some(judged) = &mut self.judged {
+            judged.time_out();
+        }
         let late = io::Error::new(
             io::ErrorKind::TimedOut,
             "the deadline of the call passed before the response ended",
@@ -169,12 +172,21 @@ impl<B: RequestBody, C: Connection> Parts<B, C> {
         self.incoming.as_ref().is_some_and(Body::is_end_stream)
     }
 
+    /// Ends the call at the regular end of its body. An upgraded call has no connection here, and
+    /// stays in flight until the body is dropped.
     fn finish(&mut self) {
         if let Some(connection) = self.connection.take() {
             connection.give_back();
             self.judged = None;
             self.permit = None;
         }
+    }
+
+    /// Ends the call after an error. Its connection is closed, not reused.
+    fn abort(&mut self) {
+        self.judged = None;
+        self.connection = None;
+        self.permit = None;
     }
 }
 
@@ -191,21 +203,21 @@ impl<B: RequestBody, C: Connection> Body for CallBody<B, C> {
         let this = &mut *self.get_mut().0;
         let frame = this.poll_in_time(cx);
         let is_end_stream = this.is_end_stream();
+
         if let Some(judged) = &mut this.judged {
-            if matches!(frame, Poll::Ready(Some(Err(_))))
-                && this.upload.as_ref().is_some_and(Upload::has_failed)
-            {
+            // A failed request body also breaks the response, which is not the endpoint's fault.
+            let is_error = matches!(frame, Poll::Ready(Some(Err(_))));
+            if is_error && this.upload.as_ref().is_some_and(Upload::has_failed) {
                 judged.excuse();
             }
             judged.observe(&frame, is_end_stream);
         }
+
         match &frame {
             Poll::Ready(None) => this.finish(),
             // Some readers check `is_end_stream` and never poll past the last frame.
             Poll::Ready(Some(Ok(_))) if is_end_stream => this.finish(),
-            Poll::Ready(Some(Err(_))) => {
-                (this.judged, this.connection, this.permit) = (None, None, None)
-            }
+            Poll::Ready(Some(Err(_))) => this.abort(),
             Poll::Ready(Some(Ok(_))) | Poll::Pending => {}
         }
         frame

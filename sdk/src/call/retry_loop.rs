@@ -1,446 +1,287 @@
-//! The retry loop: one call from its first attempt to its response or error.
+//! The retry loop: one HTTP call from its first attempt to its response or error.
 //!
-//! Another attempt goes to another endpoint, up to a maximum number and within the retry budget. It
-//! is allowed for a request that was not delivered, regardless of its method, and for an idempotent
-//! one when [`crate::call::RetryPolicy`] says so. An endpoint is tried a second time only when all
-//! have been tried, and then after a wait. Until then an attempt that was not delivered counts only
-//! towards the budget and the maximum for all calls. A request that is itself a retry of its caller
-//! is repeated only while it is undelivered. A server that refuses a request because of its
-//! capacity bound does not count as an attempt (`capacity_refusals`). What happens before the first
-//! attempt is in `preparation`, a single attempt in `attempt`.
+//! [`RetryLoop::run`] shows the whole life of a call. `preparation` builds the loop, `attempt`
+//! sends the request to one endpoint, `hedged_attempt` to two, and `attempt_outcome` says what the
+//! result means for the call.
+//!
+//! A retry goes to an endpoint that the call has not tried, within a maximum number of attempts and
+//! the retry budget. An endpoint is tried a second time only when all have been tried, and then
+//! after a pause.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use http::header::EXPECT;
-use http::{HeaderValue, Request, Response, StatusCode};
-use http_body::Body;
+use http::{HeaderValue, Response, StatusCode};
 
-use super::attempt::{AttemptResponse, AttemptSettings, FailedAttempt, Sent};
-use super::attempt_log::{AttemptLog, OpenAttempt};
+use super::attempt::{
+    AttemptObserver, AttemptResponse, AttemptResult, AttemptSettings, Sent, may_have_been_delivered,
+};
+use super::attempt_log::AttemptLog;
+use super::attempt_outcome::{AttemptOutcome, evaluate};
 use super::capacity_refusals::CapacityRefusals;
+use super::classify::ResponseClassifier;
 use super::deadline::Deadline;
 use super::hedge::Hedges;
+use super::hedged_attempt::{self, Hedge};
 use super::limiter::Permit;
 use super::normalize_request::{BoxedRequest, buffer_body, clone_request};
 use super::plan::CallPlan;
 use super::response_body::CallBody;
-use super::telemetry;
-use super::transport::{Connection, Transport};
+use super::transport::Transport;
 use crate::balance::PickGuard;
 use crate::catalog::Member;
-use crate::error::{Attempt, CallError, Reason};
-use crate::load::{self, BOUND_HEADER, LOAD_HEADER, Undelivered};
-use crate::net::{ReplayBody, RequestBody, has_header};
+use crate::error::CallError;
+use crate::load::{self, BOUND_HEADER};
+use crate::net::{RequestBody, has_header};
 use crate::retry::Advice;
 
 /// If a server asks for a longer pause, its response is returned instead of a retry.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) struct RetryLoop<'a, B, T: Transport<B>> {
+/// What all attempts of one call share.
+pub(crate) struct RetryLoop<'a, T> {
     pub(super) plan: &'a CallPlan<'a>,
+    pub(super) transport: &'a T,
+    pub(super) observer: Option<AttemptObserver<'a>>,
+    pub(super) classifier: ResponseClassifier,
     pub(super) hedges: Option<&'a Hedges>,
-    pub(super) settings: AttemptSettings<'a, T>,
+    /// Whether the application set no `Host`, so that it changes with the endpoint.
+    pub(super) sets_host: bool,
     pub(super) log: AttemptLog<'a>,
-    /// None while it is being sent, and after a failure that allows no retry.
-    pub(super) request: Option<BoxedRequest<B>>,
-    /// Whether the last endpoint was skipped because of a limit, so that the next one costs
-    /// nothing.
-    pub(super) passed_over: bool,
     pub(super) refusals: CapacityRefusals<Arc<Member>>,
-    pub(super) advice: Advice,
-    /// A response that allows a retry, in case no better one arrives.
-    pub(super) last_response: Option<AttemptResponse<B, T::Connection>>,
+    /// The permit under the concurrency limit, if there is one. The response's body takes it over.
     pub(super) permit: Option<Permit>,
 }
 
-impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
+impl<T> RetryLoop<'_, T> {
     /// Sends the request until there is a response to return or no further attempt is allowed.
-    pub(crate) async fn run(
+    pub(crate) async fn run<B: RequestBody>(
         &mut self,
-    ) -> Result<Response<CallBody<B, T::Connection>>, Box<CallError>> {
-        let may_repeat = self.settings.repeatable || self.log.target.balancer.has_bounds();
-        // A caller that waits for `100 Continue` sends its body only after the endpoint has seen
-        // the headers.
-        let is_buffered = |request: &mut BoxedRequest<B>| {
-            may_repeat
-                && request.body().try_clone().is_none()
-                && !request.headers().contains_key(EXPECT)
-        };
-        if let Some(request) = self.request.take_if(is_buffered) {
-            let body_max = self.plan.retry.body_max;
-            let deadline = self.settings.deadline;
+        mut request: BoxedRequest<B>,
+    ) -> Result<Response<CallBody<B, T::Connection>>, Box<CallError>>
+    where
+        T: Transport<B>,
+    {
+        if self.needs_buffering(&request) {
             // Boxed, to keep the future of other calls small.
-            match Box::pin(buffer_body(
-                request,
-                body_max,
-                deadline,
-                self.settings.response_timeout,
-            ))
-            .await
-            {
-                Ok(request) => self.request = Some(request),
-                Err((reason, cause)) => return Err(self.log.refuse(reason, cause)),
-            }
+            request = Box::pin(self.buffer(request)).await?;
         }
-        while let Some(picked) = self.next_endpoint().await {
-            if let Some(response) = self.attempt(picked).await {
-                return Ok(self.respond(response));
+
+        // The last response that allowed a retry. The caller gets it if no better one arrives.
+        let mut fallback: Option<AttemptResponse<B, T::Connection>> = None;
+        // What that response said about the time of a retry.
+        let mut advice = Advice::default();
+
+        let mut next_endpoint = self.pick();
+        while let Some(picked) = next_endpoint {
+            let result = self.attempt(picked, request).await;
+
+            // A caller that is told "undelivered" may safely send the request again. That must not
+            // be the last word about a request that an application may have processed since.
+            if may_have_been_delivered(&result) {
+                fallback.take_if(|response| response.sent.undelivered.is_some());
             }
+
+            let permit = self.permit.as_ref();
+            request = match evaluate(result, &mut self.log, &mut self.refusals, permit) {
+                AttemptOutcome::Final(response) => return Ok(self.respond(response)),
+                AttemptOutcome::FinalFailure => break,
+                AttemptOutcome::RetryableFailure(unanswered) => unanswered,
+                AttemptOutcome::RetryableResponse(response, copy) => {
+                    advice = Advice::of(response.sent.response.headers());
+                    fallback = Some(response);
+                    copy
+                }
+                // Passing over a full endpoint is no retry: it needs no pause and costs no budget.
+                AttemptOutcome::NoCapacity(unsent) => {
+                    request = unsent;
+                    next_endpoint = self.pick();
+                    continue;
+                }
+            };
+            next_endpoint = self.pick_for_retry(&advice).await;
         }
-        match self.last_response.take() {
+
+        match fallback {
             Some(response) => Ok(self.respond(response)),
             None => Err(self.log.take_error()),
         }
     }
 
-    /// Picks the endpoint of the next attempt; none when the call is over.
-    async fn next_endpoint(&mut self) -> Option<PickGuard> {
-        let is_retry = self.log.count > 0 && !self.passed_over;
-        if is_retry {
-            if self.request.is_none() || self.advice.never || !self.log.grants_retry() {
-                return None;
-            }
-            if !pause(self.advice.everybody_after, self.settings.deadline).await {
-                return None;
-            }
+    /// Returns whether the body should be read ahead, so that the request can be sent twice.
+    fn needs_buffering<B>(&self, request: &BoxedRequest<B>) -> bool {
+        // Under a bounded policy a server may refuse any request, whatever its method.
+        let may_be_repeated = self.plan.repeatable || self.log.target().balancer.has_bounds();
+        if !may_be_repeated || request.body().try_clone().is_some() {
+            return false;
         }
-        self.passed_over = false;
-        if is_retry && self.log.fail_over() {
+
+        // A caller that waits for `100 Continue` sends its body only after the endpoint has seen
+        // the headers.
+        !request.headers().contains_key(EXPECT)
+    }
+
+    async fn buffer<B: RequestBody>(
+        &mut self,
+        request: BoxedRequest<B>,
+    ) -> Result<BoxedRequest<B>, Box<CallError>> {
+        let buffered = buffer_body(request, self.plan.retry.body_max, &self.plan.limits).await;
+        buffered.map_err(|(reason, cause)| self.log.refuse(reason, cause))
+    }
+
+    /// Picks an endpoint that the call has not tried. After too many capacity refusals, or when no
+    /// other endpoint is left, the least loaded of the refusing endpoints has to take the request.
+    fn pick(&mut self) -> Option<PickGuard> {
+        if self.refusals.allows_another_refusal() {
+            if let Some(picked) = self.log.pick() {
+                return Some(picked);
+            }
+            let least_loaded = self.refusals.take_least_loaded()?;
+            return self.pick_refusing(least_loaded);
+        }
+
+        match self.refusals.take_least_loaded() {
+            Some(least_loaded) => self.pick_refusing(least_loaded),
+            // The least loaded endpoint has had its turn.
+            None => self.log.pick(),
+        }
+    }
+
+    /// Picks an endpoint that has refused the request, unless it is at this client's own limit.
+    fn pick_refusing(&mut self, member: Arc<Member>) -> Option<PickGuard> {
+        let target = self.log.target();
+        let picked = target.balancer.hold(member);
+        if picked.stats().in_flight() <= u64::from(target.breaker.requests_max) {
+            return Some(picked);
+        }
+
+        picked.release();
+        self.log.pick()
+    }
+
+    /// Pays for a retry, pauses as the server advises, and picks the endpoint. Returns none when
+    /// the call is over.
+    async fn pick_for_retry(&mut self, advice: &Advice) -> Option<PickGuard> {
+        if advice.never || !self.log.grant_retry() {
+            return None;
+        }
+        if !try_pause(advice.everybody_after, self.plan.limits.deadline).await {
+            return None;
+        }
+
+        if self.log.fail_over() {
+            // The endpoints that refused belong to the target that the call has left.
             self.refusals = CapacityRefusals::default();
         }
-        let picked = match self.pick_or_take_refusing() {
+
+        let picked = match self.pick() {
             Some(picked) => picked,
-            None if is_retry && !self.log.met_overload() => self.pick_tried().await?,
-            None => return None,
+            // A second round over overloaded endpoints would add to their load.
+            None if self.log.met_overload() => return None,
+            None => self.pick_after_all_were_tried(advice).await?,
         };
-        if is_retry {
-            self.plan.destination.stats.retried();
-        }
+        self.plan.destination.stats.retried();
         Some(picked)
     }
 
-    /// Picks an endpoint after all have been tried: one of another subset, or a failed one after a
-    /// pause.
-    async fn pick_tried(&mut self) -> Option<PickGuard> {
+    /// Picks an endpoint of another subset, or else a failed one after a pause.
+    async fn pick_after_all_were_tried(&mut self, advice: &Advice) -> Option<PickGuard> {
+        // Attempts that sent nothing were free only while untried endpoints were left.
         let retry = self.plan.retry;
-        if self.log.count >= retry.attempts() {
+        if self.log.attempts() >= retry.attempts() {
             return None;
         }
+
         if let Some(picked) = self.log.pick_in_other_subset() {
             return Some(picked);
         }
-        let failures = u32::try_from(self.log.count).unwrap_or(u32::MAX);
-        let wait = retry
-            .backoff
-            .delay(failures, fastrand::u32(..))
-            .max(self.advice.same_after);
-        if !pause(wait, self.settings.deadline).await {
+
+        let failures = u32::try_from(self.log.attempts()).unwrap_or(u32::MAX);
+        let backoff = retry.backoff.delay(failures, fastrand::u32(..));
+        if !try_pause(backoff.max(advice.same_after), self.plan.limits.deadline).await {
             return None;
         }
-        self.log.tried.clear();
-        // From here on every attempt counts.
-        self.log.unsent = 0;
+
+        self.log.start_new_round();
         self.log.pick()
     }
 
-    /// Picks an endpoint that was not tried yet. After enough capacity refusals, or when no other
-    /// endpoint is left, the least loaded of the refusing endpoints has to take the request.
-    fn pick_or_take_refusing(&mut self) -> Option<PickGuard> {
-        if self.refusals.allows_another_refusal()
-            && let Some(picked) = self.log.pick()
-        {
-            return Some(picked);
-        }
-        let Some(member) = self.refusals.take_least_loaded() else {
-            // Either no endpoint was left to pick, or the least loaded one has had its turn.
-            return if self.refusals.allows_another_refusal() {
-                None
-            } else {
-                self.log.pick()
-            };
-        };
-        let picked = self.log.target.balancer.hold(member);
-        if picked.stats().in_flight() <= u64::from(self.log.target.breaker.requests_max) {
-            return Some(picked);
-        }
-        picked.release();
-        self.log.pick()
-    }
-
-    /// Sends the request to an endpoint. Returns none when the loop continues; `request` decides
-    /// whether it can.
-    async fn attempt(&mut self, picked: PickGuard) -> Option<AttemptResponse<B, T::Connection>> {
-        let mut request = self.request.take()?;
-        self.settings.bounded = self.send_bound(&picked, &mut request);
-        self.settings.target = self.log.target;
-        let open = self.log.begin(picked);
-        let hedges = self.hedges.filter(|_| self.settings.repeatable);
-        let hedge = hedges.and_then(|hedges| Some((hedges.wait()?, clone_request(&request)?)));
-        // A hedge takes the attempt that a second send would need.
-        self.settings.may_resend = hedge.is_none() && self.log.allows_another();
-        let mut result = match hedge {
-            None => self.settings.run(open, request).await,
-            // Boxed, to keep the future of other calls small.
-            Some((wait, copy)) => Box::pin(self.attempt_hedged(open, request, wait, copy)).await,
-        };
-        let resent = match &mut result {
-            Ok(response) => response.resent.take(),
-            Err(failed) => failed.resent.take(),
-        };
-        if let Some(attempt) = resent {
-            self.log.record_resent(*attempt);
-            self.forget_refusal();
-        }
-        match result {
-            Ok(response) if response.refused => {
-                self.request = self.refused(response);
-                self.passed_over = true;
-            }
-            Ok(response) if self.allows_retry(&response) => self.keep_response(response),
-            Ok(response) => return Some(response),
-            Err(failed) => self.failed(*failed),
-        }
-        None
-    }
-
-    /// Sends the request to a second endpoint if the first takes longer than `wait`. The first good
-    /// response counts, and the other attempt is cancelled.
-    async fn attempt_hedged(
+    /// Sends the request to the picked endpoint, and to a second one if hedging applies.
+    async fn attempt<B: RequestBody>(
         &mut self,
-        mut open: OpenAttempt,
-        request: BoxedRequest<B>,
-        wait: Duration,
-        mut copy: BoxedRequest<B>,
-    ) -> Result<AttemptResponse<B, T::Connection>, Box<FailedAttempt<B>>> {
-        let settings = self.settings;
-        let first_key = open.picked.key();
-        let is_decided = Arc::new(AtomicBool::new(false));
-        open.picked.race(&is_decided);
-        let mut first = pin!(settings.run(open, request));
-        if let Ok(result) = tokio::time::timeout(wait, &mut first).await {
-            return result;
-        }
-        if !self.log.allows_another() {
-            return first.await;
-        }
-        self.log.tried.push(first_key);
-        let other = self.log.pick();
-        self.log.tried.retain(|key| *key != first_key);
-        let Some(mut other) = other else {
-            return first.await;
+        picked: PickGuard,
+        mut request: BoxedRequest<B>,
+    ) -> AttemptResult<B, T::Connection>
+    where
+        T: Transport<B>,
+    {
+        let is_bounded = self.write_bound(&picked, &mut request);
+        let open = self.log.begin(picked);
+        let hedge = self.plan_hedge(&request);
+
+        let settings = AttemptSettings {
+            plan: self.plan,
+            transport: self.transport,
+            observer: self.observer,
+            target: *self.log.target(),
+            classifier: self.classifier,
+            sets_host: self.sets_host,
+            // A hedge takes the attempt that a second send would need.
+            may_resend: hedge.is_none() && self.log.allows_another(),
+            is_bounded,
         };
-        if !self.log.charge_budget() {
-            other.release();
-            return first.await;
-        }
-        other.race(&is_decided);
-        self.plan.destination.stats.hedged();
-        let other = self.log.begin(other);
-        // The capacity bound was that of the first endpoint.
-        copy.headers_mut().remove(&BOUND_HEADER);
-        let mut second = pin!(
-            AttemptSettings {
-                bounded: false,
-                ..settings
-            }
-            .run(other, copy)
-        );
-        let (result, is_second) = tokio::select! {
-            result = &mut first => (result, false),
-            result = &mut second => (result, true),
+
+        let Some(hedge) = hedge else {
+            return settings.run(open, request).await;
         };
-        if result
-            .as_ref()
-            .is_ok_and(|response| !response.refused && !self.allows_retry(response))
+        let log = &mut self.log;
+        let hedged = hedged_attempt::run(settings, open, request, hedge, log, &mut self.refusals);
+        // Boxed, to keep the future of other calls small.
+        Box::pin(hedged).await
+    }
+
+    /// Returns the hedge of a request; none if hedging is off, too few latencies are known, or the
+    /// request cannot be sent twice.
+    fn plan_hedge<B>(&self, request: &BoxedRequest<B>) -> Option<Hedge<B>> {
+        if !self.plan.repeatable {
+            return None;
+        }
+        Some(Hedge {
+            delay: self.hedges?.wait()?,
+            request: clone_request(request)?,
+        })
+    }
+
+    /// Tells the server its capacity bound, above which it may refuse the request. Returns whether
+    /// the request has a bound.
+    fn write_bound<B>(&self, picked: &PickGuard, request: &mut BoxedRequest<B>) -> bool {
+        // After a refusal the request goes to another server, so its body must be at hand.
+        if let Some(bound) = self.log.target().balancer.bound_of(picked)
+            && self.refusals.allows_another_refusal()
+            && request.body().try_clone().is_some()
         {
-            is_decided.store(true, Relaxed);
-            if is_second {
-                self.plan.destination.stats.hedge_won();
-            }
-            return result;
+            let headers = request.headers_mut();
+            headers.insert(BOUND_HEADER, HeaderValue::from(bound));
+            return true;
         }
-        // The other attempt may still succeed.
-        let other = if is_second { first.await } else { second.await };
-        match (result, other) {
-            (Ok(response), Ok(other)) => {
-                if response.refused {
-                    drop(self.refused(response));
-                } else if response.sent.undelivered.is_some() {
-                    self.log.tried.push(response.picked.key());
-                    self.log.unsent += 1;
-                }
-                Ok(other)
-            }
-            (Err(failed), other) => {
-                self.log.record(failed.key, failed.attempt);
-                other
-            }
-            (Ok(response), Err(failed)) => {
-                self.log.record(failed.key, failed.attempt);
-                Ok(response)
-            }
+
+        // A bound from the caller was meant for this process, not for the next server.
+        if has_header(request.headers(), &BOUND_HEADER) {
+            request.headers_mut().remove(&BOUND_HEADER);
         }
+        false
     }
 
-    /// Tells the server its capacity bound, where it is known and the request can be repeated after
-    /// a refusal. Returns whether it did. A bound from the caller is removed, because it was
-    /// meant for this process.
-    fn send_bound(&self, picked: &PickGuard, request: &mut Request<ReplayBody<B>>) -> bool {
-        let bound = self
-            .log
-            .target
-            .balancer
-            .bound_of(picked)
-            .filter(|_| self.refusals.allows_another_refusal());
-        match bound.filter(|_| request.body().try_clone().is_some()) {
-            Some(bound) => {
-                request
-                    .headers_mut()
-                    .insert(BOUND_HEADER, HeaderValue::from(bound));
-                true
-            }
-            None => {
-                if has_header(request.headers(), &BOUND_HEADER) {
-                    request.headers_mut().remove(&BOUND_HEADER);
-                }
-                false
-            }
-        }
-    }
-
-    /// Returns whether a response allows a retry. For a request that may have been delivered,
-    /// another attempt must be allowed as well.
-    fn allows_retry(&self, response: &AttemptResponse<B, T::Connection>) -> bool {
-        let sent = &response.sent;
-        sent.copy.is_some()
-            && (sent.undelivered.is_some() && self.settings.follows_undelivered
-                || self.log.allows_another()
-                    && self
-                        .plan
-                        .follows_response(sent.response.status(), sent.response.headers()))
-    }
-
-    /// Records a response that allows a retry, and keeps it.
-    #[cold]
-    fn keep_response(&mut self, mut response: AttemptResponse<B, T::Connection>) {
-        let Sent {
-            response: received,
-            undelivered,
-            ..
-        } = &*response.sent;
-        self.advice = Advice::of(received.headers());
-        let reason = match undelivered {
-            Some(Undelivered::Unreachable) => Reason::Connect,
-            // A second round over servers that shed load would add to their load.
-            Some(_)
-                if !self
-                    .plan
-                    .follows_response(received.status(), received.headers()) =>
-            {
-                Reason::Overloaded
-            }
-            _ => Reason::Status,
-        };
-        let cause = undelivered.map_or_else(
-            || format!("status {}", received.status().as_u16()),
-            |why| why.to_string(),
-        );
-        let mut attempt = Attempt::new(response.picked.endpoint(), reason, cause.into());
-        if undelivered.is_some() {
-            self.log.unsent += 1;
-            telemetry::attempt_failed(self.log.target.balancer, &attempt);
-        }
-        attempt.begun = response.begun - self.settings.begun;
-        attempt.took = response.begun.elapsed();
-        self.log.record(response.picked.key(), attempt);
-        self.request = response.sent.copy.take();
-        self.last_response = Some(response);
-    }
-
-    /// Records that a server refused the request because of its capacity bound. Returns the
-    /// request, which no application has seen.
-    #[cold]
-    fn refused(&mut self, refusal: AttemptResponse<B, T::Connection>) -> Option<BoxedRequest<B>> {
-        let AttemptResponse {
-            sent,
-            picked,
-            begun,
-            ..
-        } = refusal;
-        let Sent {
-            response,
-            connection,
-            copy,
-            ..
-        } = *sent;
-        let load = response.headers().get(LOAD_HEADER).and_then(load::read);
-        let bound = response
-            .headers()
-            .get(BOUND_HEADER)
-            .and_then(load::read_bound)
-            .unwrap_or(u32::MAX);
-        if let Some(load) = load {
-            self.log.target.balancer.note_load(&picked, load);
-        }
-        let in_flight = load.map_or(u32::MAX, |load| load.in_flight);
-        let cause =
-            format!("the server has {in_flight} requests in flight and its bound is {bound}");
-        let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
-        attempt.begun = begun - self.settings.begun;
-        attempt.took = begun.elapsed();
-        telemetry::attempt_failed(self.log.target.balancer, &attempt);
-        self.log.record(picked.key(), attempt);
-        self.log.count -= 1;
-        self.refusals.record(
-            Arc::clone(picked.member()),
-            in_flight,
-            picked.endpoint().weight_effective(),
-        );
-        if response.body().is_end_stream() {
-            connection.give_back();
-        }
-        picked.release();
-        copy
-    }
-
-    #[cold]
-    fn failed(&mut self, failed: FailedAttempt<B>) {
-        let reason = failed.attempt.reason;
-        self.passed_over = reason == Reason::Overloaded;
-        self.log.unsent += usize::from(reason == Reason::Connect);
-        if self.passed_over {
-            self.log.count -= 1;
-        } else if matches!(reason, Reason::Timeout | Reason::Deadline)
-            && let Some(permit) = &self.permit
-        {
-            permit.done(true);
-        }
-        if !reason.is_unsent() {
-            self.forget_refusal();
-        }
-        telemetry::attempt_failed(self.log.target.balancer, &failed.attempt);
-        self.log.record(failed.key, failed.attempt);
-        self.request = failed
-            .request
-            .filter(|_| self.passed_over || self.plan.retry.follows(reason));
-    }
-
-    /// Drops a kept response that calls the request undelivered, because a later attempt may have
-    /// delivered it.
-    fn forget_refusal(&mut self) {
-        self.last_response
-            .take_if(|response| response.sent.undelivered.is_some());
-    }
-
-    /// Returns the response to the application. Its body holds the connection, the endpoint and the
-    /// permit.
-    fn respond(
+    /// Ends the call with a response for the application. Its body holds the connection, the
+    /// endpoint and the permit, so the call stays in flight until the body ends.
+    fn respond<B: RequestBody>(
         &mut self,
         received: AttemptResponse<B, T::Connection>,
-    ) -> Response<CallBody<B, T::Connection>> {
+    ) -> Response<CallBody<B, T::Connection>>
+    where
+        T: Transport<B>,
+    {
         let AttemptResponse {
             sent,
             picked,
@@ -454,43 +295,48 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
             upload,
             ..
         } = *sent;
+        let status = response.status();
+
+        // The server's load report is for this hop only, so the application does not see it.
         if let Some(load) = load::end_hop(&mut response) {
-            self.log.target.balancer.note_load(&picked, load);
+            self.log.target().balancer.note_load(&picked, load);
         }
+
+        // The delay of hedges and the concurrency limit both adapt to the latency of responses.
         if let Some(hedges) = self.hedges {
             hedges.record(begun.elapsed(), picked.stats().clock().micros());
         }
         let permit = self.permit.take();
         if let Some(permit) = &permit {
-            let lost = matches!(
-                response.status(),
+            let is_overloaded = matches!(
+                status,
                 StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
             );
-            permit.done(lost);
+            permit.done(is_overloaded);
         }
-        let upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        let connection = (!upgraded).then_some(connection);
-        self.plan
-            .answered(Some((response.status(), response.headers_mut())));
-        let deadline = self.settings.deadline;
-        response.map(|incoming| {
-            CallBody::new(
-                incoming, connection, picked, awaited, permit, upload, deadline,
-            )
-        })
+
+        self.plan.answered(Some((status, response.headers_mut())));
+
+        // After an upgrade the connection speaks another protocol, and cannot return to the pool.
+        let connection = (status != StatusCode::SWITCHING_PROTOCOLS).then_some(connection);
+        let deadline = self.plan.limits.deadline;
+        response
+            .map(|body| CallBody::new(body, connection, picked, awaited, permit, upload, deadline))
     }
 }
 
-/// Waits before an attempt. Returns false without waiting if the deadline or [`PAUSE_MAX`] forbids
-/// it.
-async fn pause(wait: Duration, deadline: Option<Deadline>) -> bool {
+/// Waits before an attempt. Returns false at once if the deadline or [`PAUSE_MAX`] forbids so long
+/// a wait.
+async fn try_pause(wait: Duration, deadline: Option<Deadline>) -> bool {
     if wait.is_zero() {
         return true;
     }
-    let left = deadline.map_or(PAUSE_MAX, |deadline| deadline.left().unwrap_or_default());
-    if wait >= left.min(PAUSE_MAX) {
+
+    let time_left = deadline.map_or(PAUSE_MAX, |deadline| deadline.left().unwrap_or_default());
+    if wait >= time_left.min(PAUSE_MAX) {
         return false;
     }
+
     tokio::time::sleep(wait).await;
     true
 }

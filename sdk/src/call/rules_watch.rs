@@ -4,7 +4,7 @@
 //! every called service are compiled and replaced in one step. A failure keeps the known entries.
 //! Run by the client, read by `plan`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -18,13 +18,13 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::declarations::Declarations;
 use super::own_datacenter;
 use super::resolved_rules::ResolvedRules;
 use crate::balance::BalancerSettings;
 use crate::error::{Cause, Error, chain};
 use crate::registry::{ApiResponse, RegistryHandle};
-use crate::route::{Entries, RuleError, compile};
+use crate::route::{Entries, RuleError, Rules, compile};
+use crate::watch::declarations::{Declarations, PublishedEntries};
 use crate::watch::last_good_file::{LastGood, Store, Writer};
 use crate::watch::{
     BlockingQuery, BlockingQuerySettings, Listing, QueryLoop, Update, Watch, from_json,
@@ -42,7 +42,7 @@ const KINDS: [EntryKind; 4] = [
 /// client.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 /// How long new rules wait for the snapshots of services that were not watched before.
-const SNAPSHOTS_MAX: Duration = Duration::from_secs(2);
+const SNAPSHOTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a silent registry is waited for before the cached rules apply.
 const CACHE_AFTER: Duration = Duration::from_millis(500);
 
@@ -67,7 +67,8 @@ pub(crate) struct ServiceRules {
     listing: Listing,
     resolved: ArcSwapOption<ResolvedRules>,
     state: watch::Sender<RulesState>,
-    watch: Weak<RulesWatch>,
+    rules_watch: Weak<RulesWatch>,
+    /// Whether the first calls have waited for the rules, so that later ones need not.
     settled: AtomicBool,
 }
 
@@ -97,11 +98,13 @@ impl ServiceRules {
     /// Waits for the rules, once the endpoints are known. Afterwards calls go to the service itself
     /// until they arrive.
     pub(super) async fn settle(&self) {
-        if let Some(watch) = self.watch.upgrade() {
-            watch.ask_again(self);
+        if let Some(rules_watch) = self.rules_watch.upgrade() {
+            rules_watch.restart_failed_queries(self);
+
             let mut state = self.state();
             let known = state.wait_for(|state| !matches!(state, RulesState::Unknown));
-            let _ = tokio::time::timeout(watch.patience, known).await;
+            // After the timeout, calls go on without the rules.
+            _ = tokio::time::timeout(rules_watch.first_response_timeout, known).await;
         }
         self.settled.store(true, Relaxed);
     }
@@ -119,64 +122,70 @@ impl ServiceRules {
 /// Watches endpoints of a service.
 type WatchListing = dyn Fn(&str, Listing) -> Result<Watch, Error> + Send + Sync;
 
+/// Follows the config entries for a client, and compiles them into the rules of its services.
 pub(crate) struct RulesWatch {
     registry: RegistryHandle,
     watch: Arc<WatchListing>,
-    /// Empty while it is unknown.
+    /// The client's own datacenter; empty while it is unknown.
     datacenter: watch::Sender<String>,
     datacenter_needed: Notify,
-    patience: Duration,
-    known: Mutex<Known>,
-    published: watch::Sender<(Arc<Entries>, u64)>,
+    /// How long the first calls wait for the rules.
+    first_response_timeout: Duration,
+    inputs: Mutex<Inputs>,
+    /// Signals a change of the inputs or the datacenter, after which the rules are compiled again.
     changed: Notify,
+    published: watch::Sender<PublishedEntries>,
     /// Restarts the query of each kind.
-    again: [Notify; KINDS.len()],
+    restart_query: [Notify; KINDS.len()],
 }
 
 type EntriesByKind = [Vec<ConfigEntry>; KINDS.len()];
 
-/// How much is known of the entries of a kind.
+/// How much is known of the entries of a kind, from least to most.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
+    /// The first query has no result yet.
     #[default]
     Waiting,
     /// The registry is away, and there is no cache file.
     Failed,
+    /// The registry has responded, or the cache file stands in for it.
     Known,
 }
 
+/// What the rules are compiled from, and the services for which they are.
 #[derive(Default)]
-struct Known {
+struct Inputs {
     entries: EntriesByKind,
     progress: [Progress; KINDS.len()],
     services: Vec<Weak<ServiceRules>>,
 }
 
 impl RulesWatch {
-    /// `patience`: how long the first calls wait for the rules.
+    /// `first_response_timeout` is how long the first calls wait for the rules.
     pub(crate) fn new(
         registry: RegistryHandle,
         watch: Arc<WatchListing>,
         datacenter: String,
-        patience: Duration,
+        first_response_timeout: Duration,
     ) -> Arc<Self> {
         Arc::new(Self {
             registry,
             watch,
             datacenter: watch::Sender::new(datacenter),
             datacenter_needed: Notify::new(),
-            patience,
-            known: Mutex::default(),
-            published: watch::Sender::default(),
+            first_response_timeout,
+            inputs: Mutex::default(),
             changed: Notify::new(),
-            again: Default::default(),
+            published: watch::Sender::default(),
+            restart_query: Default::default(),
         })
     }
 
     pub(crate) fn declarations(&self) -> Declarations {
         Declarations {
-            entries: self.published.subscribe(),
-            patience: self.patience,
+            published: self.published.subscribe(),
+            first_response_timeout: self.first_response_timeout,
         }
     }
 
@@ -193,24 +202,26 @@ impl RulesWatch {
             listing,
             resolved: ArcSwapOption::empty(),
             state: watch::Sender::new(RulesState::Unknown),
-            watch: Arc::downgrade(self),
+            rules_watch: Arc::downgrade(self),
             settled: AtomicBool::new(false),
         });
-        self.known.lock().services.push(Arc::downgrade(&rules));
+
+        self.inputs.lock().services.push(Arc::downgrade(&rules));
         self.changed.notify_one();
         rules
     }
 
-    /// Repeats the queries that found the registry away. It may be back, and have sent the
-    /// endpoints before the rules.
-    fn ask_again(&self, waiting: &ServiceRules) {
-        for (progress, again) in self.known.lock().progress.iter_mut().zip(&self.again) {
+    /// Repeats the queries that found the registry away, and lets `service` wait for them. The
+    /// registry may be back, and have sent the endpoints while these queries still pause.
+    fn restart_failed_queries(&self, service: &ServiceRules) {
+        let mut inputs = self.inputs.lock();
+        for (progress, restart) in inputs.progress.iter_mut().zip(&self.restart_query) {
             if *progress == Progress::Failed {
                 *progress = Progress::Waiting;
-                again.notify_one();
+                restart.notify_one();
             }
             if *progress == Progress::Waiting {
-                waiting.state.send_replace(RulesState::Unknown);
+                service.state.send_replace(RulesState::Unknown);
             }
         }
     }
@@ -218,201 +229,209 @@ impl RulesWatch {
     /// Runs until the token is cancelled. The entries are kept in `cache_dir`, for a start without
     /// the registry.
     pub(crate) async fn run(self: Arc<Self>, cache_dir: Option<PathBuf>, end: CancellationToken) {
-        let [store, datacenter_store] = ["config/rules", "config/datacenter"].map(|name| {
-            cache_dir
-                .as_ref()
-                .map(|folder| Store::new(folder, &self.datacenter.borrow(), name))
-        });
-        let all = async {
-            let cached = load(store.clone()).await;
-            let is_cached = cached.is_some();
-            self.known.lock().entries = cached.unwrap_or_default();
-            let use_cache = async {
-                if is_cached {
-                    tokio::time::sleep(CACHE_AFTER.min(self.patience / 2)).await;
-                    (0..KINDS.len())
-                        .for_each(|kind_index| self.apply(kind_index, None, Progress::Known));
-                }
-            };
-            let failed = if is_cached {
-                Progress::Known
-            } else {
-                Progress::Failed
-            };
-            let [a, b, c, d] = [0, 1, 2, 3].map(|kind_index| self.follow_kind(kind_index, failed));
-            let writer = store.map(|store| store.start(self.registry.tasks()));
-            tokio::join!(
-                a,
-                b,
-                c,
-                d,
-                use_cache,
-                self.find_datacenter(datacenter_store),
-                self.follow_changes(writer)
-            );
-        };
-        end.run_until_cancelled(Box::pin(all)).await;
+        let following = self.follow_registry(cache_dir.as_deref());
+        end.run_until_cancelled(Box::pin(following)).await;
     }
 
+    /// Loads the cache file, and then runs the queries and the compiler side by side, for ever.
+    async fn follow_registry(&self, cache_dir: Option<&Path>) {
+        let rules_store = self.store(cache_dir, "config/rules");
+        let datacenter_store = self.store(cache_dir, "config/datacenter");
+
+        // Cached entries are only loaded here. They apply once each kind has made progress.
+        let cached = load(rules_store.clone()).await;
+        let is_cached = cached.is_some();
+        self.inputs.lock().entries = cached.unwrap_or_default();
+
+        let while_away = if is_cached {
+            Progress::Known
+        } else {
+            Progress::Failed
+        };
+        let [resolvers, splitters, routers, defaults] =
+            std::array::from_fn(|kind_index| self.follow_kind(kind_index, while_away));
+        let writer = rules_store.map(|store| store.start(self.registry.tasks()));
+
+        tokio::join!(
+            resolvers,
+            splitters,
+            routers,
+            defaults,
+            self.fall_back_to_cache(is_cached),
+            self.find_datacenter(datacenter_store),
+            self.follow_changes(writer)
+        );
+    }
+
+    fn store(&self, cache_dir: Option<&Path>, name: &str) -> Option<Store> {
+        Some(Store::new(cache_dir?, &self.datacenter.borrow(), name))
+    }
+
+    /// Lets the cached entries apply if the registry stays silent, while the first calls still wait.
+    async fn fall_back_to_cache(&self, is_cached: bool) {
+        if !is_cached {
+            return;
+        }
+
+        tokio::time::sleep(CACHE_AFTER.min(self.first_response_timeout / 2)).await;
+        for kind_index in 0..KINDS.len() {
+            self.apply(kind_index, None, Progress::Known);
+        }
+    }
+
+    /// Looks up the client's datacenter, once a rule depends on it.
     async fn find_datacenter(&self, store: Option<Store>) {
         self.datacenter_needed.notified().await;
-        let found = |name| {
+
+        own_datacenter::find(&self.registry, store, |name| {
             self.datacenter.send_replace(name);
             self.changed.notify_one();
-        };
-        own_datacenter::find(&self.registry, store, found).await;
+        })
+        .await;
     }
 
     /// Waits briefly for the client's datacenter, if it is unknown and a rule depends on it.
     async fn settle_datacenter(&self) {
-        let depends = |entry: &ConfigEntry| matches!(entry, ConfigEntry::Resolver(it) if spill::names_datacenter(it));
-        let is_unknown = self.datacenter.borrow().is_empty();
-        if is_unknown && self.known.lock().entries.iter().flatten().any(depends) {
-            self.datacenter_needed.notify_one();
-            // After a timeout, the rules are compiled again when the name arrives.
-            let _ = tokio::time::timeout(
-                CACHE_AFTER,
-                self.datacenter
-                    .subscribe()
-                    .wait_for(|name| !name.is_empty()),
-            )
-            .await;
+        let is_known = !self.datacenter.borrow().is_empty();
+        if is_known
+            || !self
+                .inputs
+                .lock()
+                .entries
+                .iter()
+                .flatten()
+                .any(names_datacenter)
+        {
+            return;
         }
+        self.datacenter_needed.notify_one();
+
+        let mut datacenter = self.datacenter.subscribe();
+        let found = datacenter.wait_for(|name| !name.is_empty());
+        // After a timeout, the rules are compiled again when the name arrives.
+        _ = tokio::time::timeout(CACHE_AFTER, found).await;
     }
 
-    /// `failed`: the progress while the registry is away.
-    async fn follow_kind(&self, kind_index: usize, failed: Progress) {
-        let kind = KINDS[kind_index];
-        let read = |response: &ApiResponse| {
-            let shown: Vec<ConfigShown> = from_json(response)?;
-            let entries: Vec<ConfigEntry> = shown.into_iter().map(|shown| shown.entry).collect();
-            Ok((!entries.is_empty()).then_some(entries))
-        };
-        let start = || {
-            let settings = BlockingQuerySettings {
-                refused_pause: REFUSED_PAUSE,
-                ..query_settings(&self.registry)
-            };
-            QueryLoop::new(
-                &self.registry,
-                format!("/v1/config/{kind}"),
-                BlockingQuery::new(settings),
-                read,
-            )
-        };
-        let mut query = start();
+    /// Follows the entries of one kind, for ever. `while_away` is the progress of that kind while
+    /// the registry cannot be reached.
+    async fn follow_kind(&self, kind_index: usize, while_away: Progress) {
+        let mut query = self.start_query(KINDS[kind_index]);
+
         loop {
-            tokio::select! {
-                update = query.next() => match update {
-                    Update::Changed(entries) => self.apply(kind_index, Some(entries.unwrap_or_default()), Progress::Known),
-                    Update::Unchanged => {}
-                    // The last entries stay.
-                    Update::Failed(error) if error.is_retryable() => self.apply(kind_index, None, failed),
-                    Update::Failed(_) => self.apply(kind_index, None, Progress::Known),
-                },
-                () = self.again[kind_index].notified() => query = start(),
+            let update = tokio::select! {
+                update = query.next() => update,
+                () = self.restart_query[kind_index].notified() => {
+                    query = self.start_query(KINDS[kind_index]);
+                    continue;
+                }
+            };
+
+            match update {
+                Update::Changed(entries) => {
+                    self.apply(
+                        kind_index,
+                        Some(entries.unwrap_or_default()),
+                        Progress::Known,
+                    );
+                }
+                Update::Unchanged => {}
+                Update::Failed(error) if error.is_retryable() => {
+                    self.apply(kind_index, None, while_away);
+                }
+                // The registry does not show these entries, so waiting for them is of no use.
+                Update::Failed(_) => self.apply(kind_index, None, Progress::Known),
             }
         }
     }
 
-    /// Applies the entries of a kind; none: the query failed.
+    fn start_query(&self, kind: EntryKind) -> QueryLoop<Vec<ConfigEntry>> {
+        let settings = BlockingQuerySettings {
+            refused_pause: REFUSED_PAUSE,
+            ..query_settings(&self.registry)
+        };
+        QueryLoop::new(
+            &self.registry,
+            format!("/v1/config/{kind}"),
+            BlockingQuery::new(settings),
+            read_entries,
+        )
+    }
+
+    /// Records the result of a query. Without `entries`, the last ones of the kind stay.
     fn apply(&self, kind_index: usize, entries: Option<Vec<ConfigEntry>>, progress: Progress) {
-        let mut known = self.known.lock();
-        let has_advanced = progress > known.progress[kind_index];
-        known.progress[kind_index] = progress.max(known.progress[kind_index]);
-        let changed = entries.filter(|entries| *entries != known.entries[kind_index]);
+        let mut inputs = self.inputs.lock();
+
+        // A failure must not make known entries unknown again.
+        let has_advanced = progress > inputs.progress[kind_index];
+        if has_advanced {
+            inputs.progress[kind_index] = progress;
+        }
+
+        let changed = entries.filter(|entries| *entries != inputs.entries[kind_index]);
         if has_advanced || changed.is_some() {
             self.changed.notify_one();
         }
         if let Some(entries) = changed {
-            known.entries[kind_index] = entries;
+            inputs.entries[kind_index] = entries;
         }
     }
 
     /// Compiles the rules after each change, one service after the other, so that the latest rules
-    /// win.
+    /// win. Also keeps the cache file current.
     async fn follow_changes(&self, writer: Option<Writer>) {
-        let mut saved = None;
+        let mut saved: Option<EntriesByKind> = None;
+
         loop {
             self.changed.notified().await;
-            let (entries, services) = {
-                let mut known = self.known.lock();
-                known.services.retain(|rules| rules.strong_count() > 0);
-                if known.progress.contains(&Progress::Waiting) {
+
+            let entries: Arc<Entries>;
+            let services: Vec<Arc<ServiceRules>>;
+            {
+                let mut inputs = self.inputs.lock();
+                inputs.services.retain(|rules| rules.strong_count() > 0);
+
+                // Entries refer to those of other kinds, so a part of them would give wrong rules.
+                if inputs.progress.contains(&Progress::Waiting) {
                     continue;
                 }
+
+                // A file without the entries of a kind would pass for complete at the next start.
                 if let Some(writer) = &writer
-                    && !known.progress.contains(&Progress::Failed)
-                    && saved.as_ref() != Some(&known.entries)
+                    && !inputs.progress.contains(&Progress::Failed)
+                    && saved.as_ref() != Some(&inputs.entries)
                 {
-                    save(writer, saved.insert(known.entries.clone()));
+                    save(writer, &inputs.entries);
+                    saved = Some(inputs.entries.clone());
                 }
-                let entries =
-                    Arc::new(known.entries.iter().flatten().cloned().collect::<Entries>());
-                (
-                    entries,
-                    known
-                        .services
-                        .iter()
-                        .filter_map(Weak::upgrade)
-                        .collect::<Vec<_>>(),
-                )
-            };
-            self.published
-                .send_modify(|published| *published = (Arc::clone(&entries), published.1 + 1));
+
+                entries = Arc::new(inputs.entries.iter().flatten().cloned().collect());
+                services = inputs.services.iter().filter_map(Weak::upgrade).collect();
+            }
+
+            self.published.send_modify(|published| {
+                published.entries = Arc::clone(&entries);
+                published.version += 1;
+            });
+
             self.settle_datacenter().await;
-            for rules in services {
-                self.compile(&entries, &rules).await;
+            for service in services {
+                self.compile(&entries, &service).await;
             }
         }
     }
 
-    /// Compiles the rules of a service and replaces the previous ones.
-    async fn compile(&self, entries: &Entries, rules: &ServiceRules) {
-        let ServiceRules {
-            service,
-            settings,
-            resolved,
-            state,
-            ..
-        } = rules;
-        let watch = Arc::clone(&self.watch);
-        let listing = rules.listing;
-        // The rules of a service apply to each of its ports, and lead to the port of that name.
-        let (service, port) = ports::split(service);
-        let port = port.map(str::to_owned);
-        let watch = move |target: &str| match &port {
-            Some(port) => watch(&ports::at_port(target, port), listing),
-            None => watch(target, listing),
-        };
+    /// Compiles the rules of a service and replaces the previous ones. Invalid rules leave the
+    /// previous ones in force.
+    async fn compile(&self, entries: &Entries, called: &ServiceRules) {
+        // The rules of a service apply to each of its ports.
+        let (service, _port) = ports::split(&called.service);
         let datacenter = self.datacenter.borrow().clone();
+
         match compile(entries, service, &datacenter) {
+            Ok(Some(rules)) => self.put_in_force(rules, called).await,
             Ok(None) => {
-                resolved.store(None);
-                state.send_replace(RulesState::None);
-            }
-            Ok(Some(rules)) => {
-                let skipped: Arc<[String]> = rules.skipped().into();
-                match ResolvedRules::build(rules, settings, &watch) {
-                    Ok(new) => {
-                        // Otherwise calls to a service that was not watched before would find no
-                        // endpoint.
-                        new.ready(SNAPSHOTS_MAX).await;
-                        if let Some(earlier) = resolved.load_full() {
-                            new.resume(&earlier);
-                        }
-                        resolved.store(Some(Arc::new(new)));
-                        state.send_replace(RulesState::Followed(skipped));
-                    }
-                    // Too many services are watched, or the client was shut down.
-                    Err(error) => {
-                        warn!(
-                            service,
-                            error = chain(&error),
-                            "could not apply rules; keeping the previous ones"
-                        );
-                    }
-                }
+                called.resolved.store(None);
+                called.state.send_replace(RulesState::None);
             }
             Err(error) => {
                 warn!(
@@ -420,32 +439,91 @@ impl RulesWatch {
                     error = chain(&error),
                     "invalid rules; keeping the previous ones"
                 );
-                state.send_replace(RulesState::Refused(Arc::new(error)));
+                called
+                    .state
+                    .send_replace(RulesState::Refused(Arc::new(error)));
             }
         }
     }
+
+    /// Watches the targets of new rules, and then lets calls follow them.
+    async fn put_in_force(&self, rules: Rules, called: &ServiceRules) {
+        let (service, port) = ports::split(&called.service);
+        let skipped: Arc<[String]> = rules.skipped().into();
+
+        let watch_target = self.target_watcher(port, called.listing);
+        let resolved = match ResolvedRules::build(rules, &called.settings, &watch_target) {
+            Ok(resolved) => resolved,
+            // Too many services are watched, or the client was shut down.
+            Err(error) => {
+                warn!(
+                    service,
+                    error = chain(&error),
+                    "could not apply rules; keeping the previous ones"
+                );
+                return;
+            }
+        };
+
+        // Otherwise calls to a service that was not watched before would find no endpoint.
+        resolved.ready(SNAPSHOTS_TIMEOUT).await;
+        if let Some(earlier) = called.resolved.load_full() {
+            resolved.resume(&earlier);
+        }
+
+        called.resolved.store(Some(Arc::new(resolved)));
+        called.state.send_replace(RulesState::Followed(skipped));
+    }
+
+    /// Returns a function that watches the service of a target. Calls to a named port go to the
+    /// port of that name in every target.
+    fn target_watcher(
+        &self,
+        port: Option<&str>,
+        listing: Listing,
+    ) -> impl Fn(&str) -> Result<Watch, Error> + Send + Sync + use<> {
+        let watch = Arc::clone(&self.watch);
+        let port = port.map(str::to_owned);
+        move |service| match &port {
+            Some(port) => watch(&ports::at_port(service, port), listing),
+            None => watch(service, listing),
+        }
+    }
+}
+
+fn names_datacenter(entry: &ConfigEntry) -> bool {
+    matches!(entry, ConfigEntry::Resolver(resolver) if spill::names_datacenter(resolver))
+}
+
+/// Decodes the list of entries of a kind; none if it is empty.
+fn read_entries(response: &ApiResponse) -> Result<Option<Vec<ConfigEntry>>, Error> {
+    let listed: Vec<ConfigShown> = from_json(response)?;
+    let entries: Vec<ConfigEntry> = listed.into_iter().map(|listed| listed.entry).collect();
+    Ok((!entries.is_empty()).then_some(entries))
 }
 
 /// Reads the cache file; none if there is no usable one.
 async fn load(store: Option<Store>) -> Option<EntriesByKind> {
     let store = store?;
-    let read = move || {
-        Ok::<_, Cause>(
-            store
-                .load()?
-                .map(|file| serde_json::from_slice(&file.body))
-                .transpose()?,
-        )
-    };
-    let loaded = tokio::task::spawn_blocking(read).await.ok()?;
-    loaded
-        .inspect_err(|error| {
+    // The task fails only if it panics, which is reported, or if the runtime shuts down.
+    let loaded = tokio::task::spawn_blocking(move || read_cache_file(&store));
+    match loaded.await.ok()? {
+        Ok(entries) => entries,
+        Err(error) => {
             warn!(
-                error = chain(&**error),
+                error = chain(&*error),
                 "ignoring the cache file of the rules"
-            )
-        })
-        .ok()?
+            );
+            None
+        }
+    }
+}
+
+fn read_cache_file(store: &Store) -> Result<Option<EntriesByKind>, Cause> {
+    let Some(file) = store.load()? else {
+        return Ok(None);
+    };
+    Ok(Some(serde_json::from_slice(&file.body)?))
 }
 
 fn save(writer: &Writer, entries: &EntriesByKind) {

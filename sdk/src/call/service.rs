@@ -160,16 +160,10 @@ impl<B: RequestBody> HttpService<B> {
     /// Visits the balancers of the active [`Self::targets`]. Allocates only during a failover.
     #[doc(hidden)]
     pub fn visit_active(&self, mut visit: impl FnMut(&Balancer)) {
-        let Some(resolved) = self
-            .shared
-            .destination
-            .rules
-            .as_ref()
-            .and_then(|rules| rules.resolved())
-        else {
-            return visit(self.balancer());
-        };
-        resolved.visit_active(|target| visit(resolved.balancer(target)));
+        match self.shared.destination.resolved_rules() {
+            Some(resolved) => resolved.visit_active(|target| visit(resolved.balancer(target))),
+            None => visit(self.balancer()),
+        }
     }
 
     /// Returns a connector for other protocols with the same rules, settings, retry budget and
@@ -187,16 +181,17 @@ impl<B: RequestBody> HttpService<B> {
     #[doc(hidden)]
     pub fn close_stale_connections(&self) {
         close_removed(&self.shared.upstream, self.balancer());
+
         let targets = self.targets();
-        self.shared
-            .other_upstreams
-            .write()
-            .retain(|service, upstream| {
-                let target = targets.iter().find(|target| target.service == *service);
-                target
-                    .inspect(|target| close_removed(upstream, &target.balancer))
-                    .is_some()
-            });
+        let mut other_upstreams = self.shared.other_upstreams.write();
+        other_upstreams.retain(|service, upstream| {
+            // Dropping an upstream closes its pool.
+            let Some(target) = targets.iter().find(|target| target.service == *service) else {
+                return false;
+            };
+            close_removed(upstream, &target.balancer);
+            true
+        });
     }
 
     /// Returns the connection pool, to count or close connections.
@@ -229,17 +224,17 @@ impl<B: RequestBody> HttpService<B> {
         &self,
         request: Request<B>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let by_header = || {
-            Some(HashKey::of(
-                request.headers().get(self.hash_header.as_ref()?)?,
-            ))
-        };
-        let hash = request
-            .extensions()
-            .get::<HashKey>()
-            .copied()
-            .or_else(by_header);
-        self.send_hashed(request, hash.map(|key| key.0)).await
+        let hash = self.hash_key(&request).map(|key| key.0);
+        self.send_hashed(request, hash).await
+    }
+
+    /// Returns the key in the extensions of a request, or else that of its hash header.
+    fn hash_key(&self, request: &Request<B>) -> Option<HashKey> {
+        if let Some(key) = request.extensions().get::<HashKey>() {
+            return Some(*key);
+        }
+        let header = self.hash_header.as_ref()?;
+        request.headers().get(header).map(HashKey::of)
     }
 
     /// Sends a GET request for a path with its query, such as `/users?page=2`.
@@ -258,14 +253,13 @@ impl<B: RequestBody> HttpService<B> {
         self.send(request).await
     }
 
+    /// Fails a request that cannot be built. It counts as a call, so that metrics show it.
     #[cold]
     fn invalid(&self, cause: String) -> Box<CallError> {
-        let Shared {
-            destination,
-            settings,
-            ..
-        } = &*self.shared;
+        let destination = &self.shared.destination;
+        let settings = &self.shared.settings;
         destination.stats.begin();
+
         let limits = TimeLimits::new(settings, None);
         let plan = CallPlan::new(
             destination,
@@ -275,10 +269,11 @@ impl<B: RequestBody> HttpService<B> {
             Subject::Opaque(None),
             PickRequest::any(),
         );
-        AttemptLog::new(&plan).map_or_else(
-            |late| late,
-            |mut log| log.refuse(Reason::Request, cause.into()),
-        )
+
+        match AttemptLog::new(&plan) {
+            Ok(mut log) => log.refuse(Reason::Request, cause.into()),
+            Err(deadline_passed) => deadline_passed,
+        }
     }
 
     /// Sends a request as [`Self::send`] to the endpoint of a key, for hash policies.
@@ -318,48 +313,57 @@ impl<B: RequestBody> HttpService<B> {
         self.send_boxed(Box::new(request.into_parts()), hash, Some(observer))
     }
 
-    /// The request is in a box, because every call copies its future.
+    /// Makes a call: every way to send ends here. The head and the body of the request are in a
+    /// box, because every call copies its future.
     async fn send_boxed(
         &self,
         mut request: Box<(Parts, B)>,
         hash: Option<u64>,
         observer: Option<AttemptObserver<'_>>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let Shared {
-            destination,
-            upstream,
-            settings,
-            ..
-        } = &*self.shared;
-        let limits = TimeLimits::new(settings, Some(&request.0));
-        let rules = destination.begin(&limits).await;
-        let ask = hash.map_or_else(PickRequest::any, PickRequest::hash);
+        let shared = &*self.shared;
+
+        // The limits come first, because they also bound the wait for the registry.
+        let limits = TimeLimits::new(&shared.settings, Some(&request.0));
+        let rules = shared.destination.begin(&limits).await;
         let plan = CallPlan::new(
-            destination,
+            &shared.destination,
             rules.as_deref(),
-            settings,
+            &shared.settings,
             limits,
             Subject::Request(&mut request.0),
-            ask,
+            hash.map_or_else(PickRequest::any, PickRequest::hash),
         );
-        let other = plan
-            .target
-            .other_service
-            .map(|service| self.shared.other_upstream(service));
-        let upstream = other.as_deref().unwrap_or(upstream);
-        // Connections with HTTP/1.1 end by their idle timeout.
-        if settings.pool.protocol == Protocol::Http2 {
+
+        // Rules may lead to another service, which has connections and limits of its own.
+        let other_service = plan.target.other_service;
+        let other_upstream = other_service.map(|service| shared.other_upstream(service));
+        let upstream = other_upstream.as_deref().unwrap_or(&shared.upstream);
+
+        // HTTP/1.1 connections to removed endpoints end by their idle timeout.
+        if shared.settings.pool.protocol == Protocol::Http2 {
             close_removed(upstream, plan.target.balancer);
         }
-        let body = if request.1.is_end_stream() {
-            ReplayBody::empty()
-        } else {
-            ReplayBody::new(request.1)
-        };
-        let request = Box::new(Request::from_parts(request.0, body));
-        let mut attempts = upstream.prepare(&plan, &*self.shared, request, observer)?;
-        Ok(attempts.run().await?.map(ResponseBody))
+
+        let mut request = replayable(request);
+        let mut retry_loop = upstream.prepare(&plan, shared, &mut request, observer)?;
+        Ok(retry_loop.run(request).await?.map(ResponseBody))
     }
+}
+
+/// Joins the head and the body of a request in the form that attempts can send again.
+#[expect(
+    clippy::boxed_local,
+    reason = "unboxing in the caller would enlarge its future"
+)]
+fn replayable<B: RequestBody>(request: Box<(Parts, B)>) -> BoxedRequest<B> {
+    let (head, body) = *request;
+    let body = if body.is_end_stream() {
+        ReplayBody::empty()
+    } else {
+        ReplayBody::new(body)
+    };
+    Box::new(Request::from_parts(head, body))
 }
 
 /// Closes the connections of removed endpoints. Calls in flight on them finish.
@@ -377,16 +381,18 @@ impl<B: RequestBody> Shared<B> {
         if let Some(upstream) = self.other_upstreams.read().get(service) {
             return Arc::clone(upstream);
         }
+
+        // Another call may have built it between the two locks.
         let mut upstreams = self.other_upstreams.write();
-        let other = || {
-            let pool = &self.settings.pool;
+        let upstream = upstreams.entry(Arc::clone(service)).or_insert_with(|| {
+            // With TLS, the dialer must expect the certificate of that service.
             let pool = Pool::new(PoolSettings {
-                dialer: pool.dialer.for_service(service),
-                ..pool.clone()
+                dialer: self.settings.pool.dialer.for_service(service),
+                ..self.settings.pool.clone()
             });
             Arc::new(Upstream::new(&self.settings, pool))
-        };
-        Arc::clone(upstreams.entry(Arc::clone(service)).or_insert_with(other))
+        });
+        Arc::clone(upstream)
     }
 }
 
@@ -404,10 +410,10 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         bounds: Bounds,
         fresh: bool,
     ) -> Result<Self::Connection, ConnectError> {
-        let key = member.stats().key();
+        let other_upstream = other_service.map(|service| self.other_upstream(service));
+        let pool = &other_upstream.as_deref().unwrap_or(&self.upstream).pool;
+
         let endpoint = member.endpoint();
-        let other = other_service.map(|service| self.other_upstream(service));
-        let pool = &other.as_deref().unwrap_or(&self.upstream).pool;
         let mesh = CallerIdentity::dialer_for(self.destination.identity.as_deref(), endpoint).await;
         let peer = Peer {
             authority: endpoint.authority(),
@@ -415,12 +421,11 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
             bounds,
             mesh,
         };
-        pool.lease_to(
-            if peer.mesh.is_some() { key.twin() } else { key },
-            &peer,
-            fresh,
-        )
-        .await
+
+        // Connections with mutual TLS are pooled apart from the endpoint's plain ones.
+        let key = member.stats().key();
+        let key = if mesh.is_some() { key.twin() } else { key };
+        pool.lease_to(key, &peer, fresh).await
     }
 
     async fn send(
@@ -431,6 +436,7 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
     ) -> Result<Response<Incoming>, SendFailure<B>> {
         connection.send(*request).await.map_err(|error| {
             let fault = Fault::of(&error.cause, upload);
+            // Other requests that share the connection would fail in the same way.
             if matches!(fault, Fault::Refused | Fault::Connection) {
                 connection.retire();
             }

@@ -50,7 +50,8 @@ impl HttpSettings {
 }
 
 impl HttpSettings {
-    /// Returns the settings of a front that leaves the wait for a response to its caller.
+    /// Returns the settings of a connector or an adapter, whose caller decides how long to wait for
+    /// a response.
     pub(crate) fn without_timeout(attempts_max: usize) -> Self {
         Self {
             response_timeout: None,

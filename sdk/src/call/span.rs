@@ -21,13 +21,7 @@ pub(crate) struct CallSpan(pub(crate) Span);
 impl CallSpan {
     /// Begins the span of a call. Only a call over HTTP has a `head`.
     pub(super) fn new(balancer: &Balancer, head: Option<&Parts>) -> Self {
-        let grpc = || {
-            head.filter(|head| is_grpc(&head.headers))?
-                .uri
-                .path()
-                .strip_prefix('/')?
-                .split_once('/')
-        };
+        // The macro evaluates the fields only if the span is enabled, so none is computed before.
         Self(info_span!(
             "call",
             otel.name = format!(
@@ -39,9 +33,9 @@ impl CallSpan {
             peer.service = &**balancer.snapshot().service(),
             http.request.method = head.map(|head| head.method.as_str()),
             url.path = head.map(|head| head.uri.path()),
-            rpc.system = grpc().map(|_| "grpc"),
-            rpc.service = grpc().map(|(service, _)| service),
-            rpc.method = grpc().map(|(_, method)| method),
+            rpc.system = head.and_then(grpc_method).map(|_| "grpc"),
+            rpc.service = head.and_then(grpc_method).map(|(service, _)| service),
+            rpc.method = head.and_then(grpc_method).map(|(_, method)| method),
             http.response.status_code = Empty,
             "error.type" = Empty,
         ))
@@ -109,4 +103,12 @@ impl CallSpan {
             .record("error.type", kind)
             .record("otel.status_code", "ERROR");
     }
+}
+
+/// Returns the service and the method of a gRPC request, whose path is `/SERVICE/METHOD`.
+fn grpc_method(head: &Parts) -> Option<(&str, &str)> {
+    if !is_grpc(&head.headers) {
+        return None;
+    }
+    head.uri.path().strip_prefix('/')?.split_once('/')
 }

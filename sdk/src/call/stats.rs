@@ -134,14 +134,17 @@ impl CallStats {
 
     pub(super) fn answered(&self, begun: Instant, status: Option<StatusCode>) {
         self.answered.fetch_add(1, Relaxed);
+
         if let Some(status) = status {
             // Higher statuses count as server errors (RFC 9110, section 15).
-            self.responses[usize::from(status.as_u16() / 100).min(5) - 1].fetch_add(1, Relaxed);
+            let first_digit = usize::from(status.as_u16() / 100).min(5);
+            self.responses[first_digit - 1].fetch_add(1, Relaxed);
         }
+
         if let Some(durations) = &self.durations {
             let micros = begun.elapsed().as_micros();
-            durations[BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros)]
-                .fetch_add(1, Relaxed);
+            let bucket = BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros);
+            durations[bucket].fetch_add(1, Relaxed);
         }
     }
 
@@ -180,7 +183,9 @@ mod tests {
         let stats = CallStats::default();
         for (times, reason) in Reason::ALL.into_iter().enumerate() {
             assert_eq!(reason as usize, times, "the reasons are listed in order");
-            (0..times).for_each(|_| stats.failed(reason));
+            for _ in 0..times {
+                stats.failed(reason);
+            }
         }
         let counts = stats.counts();
         assert_eq!(counts.failed(Reason::Deadline), 5);

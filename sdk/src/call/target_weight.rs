@@ -1,8 +1,9 @@
-//! Judges a target beside its failover target, by the test and the weight that endpoints have
-//! beside their peers.
+//! Diverts calls from a target whose endpoints are listed as healthy but fail their calls.
 //!
-//! A failover target usually gets no calls, so it is presumed to be fairly well. If it then fails
-//! too, the calls return at once. Used by `resolved_rules`.
+//! An endpoint is compared with the other endpoints of its service, and loses weight if it does
+//! worse. That finds nothing when all of them fail, so the same test compares the endpoints of a
+//! target with its failover target. A failover target usually gets no calls, so it is presumed to be
+//! fairly well. If it then fails too, the calls return at once. Used by `resolved_rules`.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -11,72 +12,115 @@ use crate::catalog::Snapshot;
 use crate::endpoint::{Class, EndpointStats, Evidence, Weight};
 
 /// The number of endpoints by which a target is judged.
-const SAMPLE: usize = 16;
-/// The evidence that all endpoints of a target need together, and each at least: about six bad
-/// calls, and one.
-const EVIDENCE: (f32, f32) = (9.0, 1.5);
+const SAMPLE_SIZE: usize = 16;
+/// The evidence that all endpoints of a target need together: about six bad calls.
+const EVIDENCE_OF_TARGET: f32 = 9.0;
+/// The evidence that each endpoint needs at least: about one bad call.
+const EVIDENCE_OF_ENDPOINT: f32 = 1.5;
+/// The fault that the evidence is for: an endpoint that loses this share of its calls.
+const SUSPECTED_LOSS: f32 = 0.5;
 /// The rate of bad calls that is presumed of a failover target. Above it, that target fails too.
 const RATE_PRESUMED: f32 = 0.1;
-/// How long the calls to an endpoint count after the last one, in microseconds.
-const RECENT: u64 = 30_000_000;
+/// How long the calls to an endpoint count after the last one.
+const RECENT_US: u64 = 30_000_000;
 
 /// The share of its calls that a target keeps.
 #[derive(Default)]
 pub(super) struct TargetWeight {
-    pub(super) weight: Weight,
-    /// The bad calls of its service when it was last looked at.
-    bad_calls: AtomicU64,
-    /// The ended calls of its endpoints whose last call was bad. It rises with each bad call of
-    /// this target.
-    failed: AtomicU64,
+    weight: Weight,
+    /// The number of bad calls to the whole service, when the target was last judged.
+    service_bad_calls: AtomicU64,
+    /// The last result of [`failure_mark`].
+    failure_mark: AtomicU64,
+}
+
+/// Calls that go to a failover target because those to their own target fail.
+pub(super) struct Diversion {
+    /// The share of the calls that stays.
+    pub(super) kept_share: f32,
+    /// The position of the failover target that gets the rest.
+    pub(super) target: usize,
 }
 
 impl TargetWeight {
-    /// Returns the weight of a target and the failover target that gets the rest; none if it keeps
-    /// all calls.
+    /// Takes over the weight that the same target had under earlier rules.
+    pub(super) fn resume(&self, earlier: &Self, now_ms: u64) {
+        self.weight.lower(earlier.weight.at(now_ms), now_ms);
+    }
+
+    /// Updates the weight of a target, and returns where its calls are diverted; none if it keeps
+    /// all of them. `failover` has the position and the balancer of each usable failover target.
     pub(super) fn judge<'a>(
         &self,
-        own: &Balancer,
+        balancer: &Balancer,
         failover: impl Iterator<Item = (usize, &'a Balancer)>,
-    ) -> Option<(f32, usize)> {
-        let snapshot = own.snapshot();
-        let state = snapshot.ejections();
-        let now = snapshot.ejections().clock().coarse();
-        let has_news = self.bad_calls.swap(state.bad_calls(), Relaxed) != state.bad_calls();
-        if !state.rule().compares() || !has_news && !self.weight.is_lowered(now) {
+    ) -> Option<Diversion> {
+        let snapshot = balancer.snapshot();
+        let ejections = snapshot.ejections();
+        let now_ms = ejections.clock().coarse();
+
+        // This runs for every call, so a healthy target has to be recognized cheaply.
+        let bad_calls_before = self.service_bad_calls.swap(ejections.bad_calls(), Relaxed);
+        let has_new_bad_calls = bad_calls_before != ejections.bad_calls();
+        let is_suspect = has_new_bad_calls || self.weight.is_lowered(now_ms);
+        if !ejections.rule().compares() || !is_suspect {
             return None;
         }
-        let rates =
-            failover.map(|(target, balancer)| (target, bad_rate(balancer).max(RATE_PRESUMED)));
-        let (better, rate) = rates.min_by(|a, b| a.1.total_cmp(&b.1))?;
-        if has_news || rate > RATE_PRESUMED {
-            let needed = (EVIDENCE.0 / sample(own, &snapshot).count() as f32).max(EVIDENCE.1);
-            let evidence = sample(own, &snapshot)
-                .map(|stats| Evidence::of(bad_calls(stats), 1, 0.5, |_| rate));
-            let weights = evidence.map(|found| {
-                if found.strength >= needed {
-                    found.weight()
-                } else {
-                    1.0
-                }
-            });
-            let weight = weights.reduce(f32::max).unwrap_or(1.0);
-            // The news may be of another subset or a harmless status, and old evidence must not
-            // keep a target low.
-            let failed = sample(own, &snapshot).filter(|stats| bad_calls(stats) & 1 == 1);
-            let failed = failed
-                .map(|stats| stats.calls().saturating_sub(stats.in_flight()))
-                .sum();
-            if weight >= 1.0 && rate > RATE_PRESUMED {
+
+        let (best_failover, failover_rate) = failover
+            .map(|(position, balancer)| (position, bad_rate(balancer).max(RATE_PRESUMED)))
+            .min_by(|(_, one), (_, other)| one.total_cmp(other))?;
+        let failover_fails_too = failover_rate > RATE_PRESUMED;
+
+        if has_new_bad_calls || failover_fails_too {
+            let weight = deserved_weight(balancer, &snapshot, failover_rate);
+            let mark = failure_mark(balancer, &snapshot);
+
+            if weight >= 1.0 && failover_fails_too {
                 self.weight.restore();
-            } else if self.failed.swap(failed, Relaxed) < failed {
-                self.weight.lower(weight, now);
+            } else {
+                // The new bad calls may be those of another subset or have a harmless status, and
+                // old evidence must not keep a target low.
+                let mark_before = self.failure_mark.swap(mark, Relaxed);
+                if mark > mark_before {
+                    self.weight.lower(weight, now_ms);
+                }
             }
         }
-        self.weight
-            .is_lowered(now)
-            .then(|| (self.weight.at(now), better))
+
+        self.weight.is_lowered(now_ms).then(|| Diversion {
+            kept_share: self.weight.at(now_ms),
+            target: best_failover,
+        })
     }
+}
+
+/// Returns the weight that a target deserves beside a failover target with this rate of bad calls.
+/// It is that of its best endpoint, because the balancer avoids the worse ones by itself.
+fn deserved_weight(balancer: &Balancer, snapshot: &Snapshot, failover_rate: f32) -> f32 {
+    let endpoints = sample(balancer, snapshot).count();
+    let evidence_needed = (EVIDENCE_OF_TARGET / endpoints as f32).max(EVIDENCE_OF_ENDPOINT);
+
+    let weights = sample(balancer, snapshot).map(|stats| {
+        let evidence = Evidence::of(bad_call_bits(stats), 1, SUSPECTED_LOSS, |_| failover_rate);
+        if evidence.strength >= evidence_needed {
+            evidence.weight()
+        } else {
+            1.0
+        }
+    });
+    weights.reduce(f32::max).unwrap_or(1.0)
+}
+
+/// Returns a number that rises with each bad call to a target: the ended calls of those endpoints
+/// whose last call was bad.
+fn failure_mark(balancer: &Balancer, snapshot: &Snapshot) -> u64 {
+    const NEWEST_CALL: u64 = 1;
+
+    sample(balancer, snapshot)
+        .filter(|stats| bad_call_bits(stats) & NEWEST_CALL != 0)
+        .map(|stats| stats.calls().saturating_sub(stats.in_flight()))
+        .sum()
 }
 
 /// Returns the endpoints that get the calls of a target.
@@ -84,53 +128,60 @@ pub(super) fn usable<'a>(
     balancer: &'a Balancer,
     snapshot: &'a Snapshot,
 ) -> impl Iterator<Item = &'a EndpointStats> {
-    let only = balancer.settings().only.as_ref();
-    let now = snapshot.ejections().clock().coarse();
-    let selected = snapshot
+    let filter = balancer.settings().only.as_ref();
+    let now_ms = snapshot.ejections().clock().coarse();
+
+    snapshot
         .eligible()
-        .filter(move |(_, member)| only.is_none_or(|only| only.meets(member.endpoint())));
-    selected
+        .filter(move |(_, member)| filter.is_none_or(|filter| filter.meets(member.endpoint())))
         .map(|(_, member)| &**member.stats())
-        .filter(move |stats| !stats.is_avoided(now))
+        .filter(move |stats| !stats.is_avoided(now_ms))
 }
 
+/// Returns the endpoints by which a target is judged: some of the usable ones with recent calls.
 fn sample<'a>(
     balancer: &'a Balancer,
     snapshot: &'a Snapshot,
 ) -> impl Iterator<Item = &'a EndpointStats> {
-    let now = snapshot.ejections().clock().micros();
-    let is_recent = move |stats: &&EndpointStats| {
-        stats.calls() > 0 && stats.response_times().idle(now) < RECENT
-    };
-    usable(balancer, snapshot).filter(is_recent).take(SAMPLE)
+    let now_us = snapshot.ejections().clock().micros();
+
+    usable(balancer, snapshot)
+        .filter(move |stats| stats.calls() > 0 && stats.response_times().idle(now_us) < RECENT_US)
+        .take(SAMPLE_SIZE)
 }
 
-/// Returns the bad ones among the last calls. A status below 500 does not count, because targets
-/// may differ in it.
-fn bad_calls(stats: &EndpointStats) -> u64 {
+/// Returns a bit for each bad one among the last calls, the newest call in the lowest bit. A status
+/// below 500 does not count, because targets may differ in it.
+fn bad_call_bits(stats: &EndpointStats) -> u64 {
     let history = stats.history();
-    history.of(Class::Failed)
-        | stats
-            .response_times()
-            .mean()
-            .map_or(0, |_| history.of(Class::Silent))
+    let failed = history.of(Class::Failed);
+
+    // Silence is a fault only of an endpoint that has responded before.
+    if stats.response_times().mean().is_some() {
+        failed | history.of(Class::Silent)
+    } else {
+        failed
+    }
 }
 
 /// Returns the share of bad calls among the fresh ones of a failover target. Those of an earlier
 /// incident must not keep calls away from it.
 fn bad_rate(balancer: &Balancer) -> f32 {
     let snapshot = balancer.snapshot();
-    let mut bad = 0;
+
+    let mut bad_calls = 0;
     let mut calls = 0;
     for stats in sample(balancer, &snapshot) {
         let history = *stats.history();
-        let fresh = history.fresh(stats.clock().coarse());
-        bad += ((history.of(Class::Failed) | history.of(Class::Silent)) & fresh).count_ones();
-        calls += fresh.count_ones();
+        let fresh_bits = history.fresh(stats.clock().coarse());
+        let bad_bits = history.of(Class::Failed) | history.of(Class::Silent);
+        bad_calls += (bad_bits & fresh_bits).count_ones();
+        calls += fresh_bits.count_ones();
     }
+
     // One bad call proves nothing.
-    if bad > 1 {
-        bad as f32 / calls as f32
+    if bad_calls > 1 {
+        bad_calls as f32 / calls as f32
     } else {
         0.0
     }

@@ -27,8 +27,8 @@ use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::catalog::Member;
 use crate::endpoint::{Endpoint, Outcome};
-use crate::error::CallError;
-use crate::net::{Dialer, Stream, open};
+use crate::error::{CallError, Cause};
+use crate::net::{ConnectError, Dialer, Stream, open};
 use crate::retry::RetryBudget;
 
 /// Settings of a [`Connector`].
@@ -138,10 +138,14 @@ impl Connector {
     ///
     /// # Errors
     /// [`CallError`] when no connection could be opened; nothing was sent then.
-    pub async fn connect(&self, ask: &PickRequest<'_>) -> Result<ServiceStream, Box<CallError>> {
+    pub async fn connect(
+        &self,
+        request: &PickRequest<'_>,
+    ) -> Result<ServiceStream, Box<CallError>> {
         let (stream, picked) = self
-            .connect_with(ask, None, |stream, _| std::future::ready(Ok(stream)))
+            .connect_with(request, None, |stream, _| std::future::ready(Ok(stream)))
             .await?;
+
         let removal = RemovalSignal::start(
             self.destination.clone(),
             Arc::clone(picked.member()),
@@ -156,64 +160,83 @@ impl Connector {
         })
     }
 
-    /// Opens a connection for the client at `source`, and passes it to `opening`. If that fails,
-    /// another endpoint is tried, so it must send nothing of the client's. The caller records
-    /// the outcome with the guard. `opening` also gets the deadline by which it must end.
+    /// Opens a connection for the client at `source`, and runs `handshake` on it, which gets the
+    /// deadline of the call. If the handshake fails, another endpoint is tried, so it must send
+    /// none of the client's bytes. The caller records the outcome with the guard.
     #[doc(hidden)]
     pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
         &self,
-        ask: &PickRequest<'_>,
+        request: &PickRequest<'_>,
         source: Option<IpAddr>,
-        opening: impl Fn(Stream, Option<Deadline>) -> F,
+        handshake: impl Fn(Stream, Option<Deadline>) -> F,
     ) -> Result<(T, PickGuard), Box<CallError>> {
-        let Self {
-            destination,
-            settings,
-            ..
-        } = self;
-        let limits = TimeLimits::new(settings, None);
-        let rules = destination.begin(&limits).await;
+        // The limits come first, because they also bound the wait for the registry.
+        let limits = TimeLimits::new(&self.settings, None);
+        let rules = self.destination.begin(&limits).await;
         let plan = CallPlan::new(
-            destination,
+            &self.destination,
             rules.as_deref(),
-            settings,
+            &self.settings,
             limits,
             Subject::Opaque(source),
-            *ask,
+            *request,
         );
-        let opening = &opening;
-        let deadline = plan.limits.deadline;
-        let dial = |target: CallTarget<'_>, member: Arc<Member>| {
-            let other = target
-                .other_service
-                .map(|service| settings.pool.dialer.for_service(service));
-            let timeout = target.connect_timeout;
-            async move {
-                let mesh =
-                    CallerIdentity::dialer_for(destination.identity.as_deref(), member.endpoint())
-                        .await;
-                let other = mesh
-                    .map(|(dialer, service)| dialer.for_service(service))
-                    .or(other);
-                let dialer = other.as_ref().unwrap_or(&settings.pool.dialer);
-                let stream = open(
-                    dialer,
-                    member.endpoint().authority(),
-                    member.endpoint().socket(),
-                    timeout,
-                )
-                .await;
-                let stream = stream.map_err(|error| (Outcome::ConnectFailed, error.into()))?;
-                opening(stream, deadline)
-                    .await
-                    .map_err(|error| (Outcome::Failed, error.into()))
-            }
-        };
+
         let mut log = AttemptLog::new(&plan)?.for_connection();
-        let first = log.pick();
-        let (opened, attempt) = log.connect(first, dial).await?;
+        let first_endpoint = log.pick();
+        let deadline = plan.limits.deadline;
+        let (opened, attempt) = log
+            .connect(first_endpoint, |target, member| {
+                self.attempt(target, member, &handshake, deadline)
+            })
+            .await?;
+
         plan.answered(None);
         Ok((opened, attempt.picked))
+    }
+
+    /// Connects to one endpoint and runs the handshake. An error has the outcome for the endpoint.
+    async fn attempt<T, F: Future<Output = io::Result<T>>>(
+        &self,
+        target: CallTarget<'_>,
+        member: Arc<Member>,
+        handshake: &impl Fn(Stream, Option<Deadline>) -> F,
+        deadline: Option<Deadline>,
+    ) -> Result<T, (Outcome, Cause)> {
+        let stream = self
+            .dial(target, member.endpoint())
+            .await
+            .map_err(|error| (Outcome::ConnectFailed, error.into()))?;
+
+        handshake(stream, deadline)
+            .await
+            .map_err(|error| (Outcome::Failed, error.into()))
+    }
+
+    async fn dial(
+        &self,
+        target: CallTarget<'_>,
+        endpoint: &Endpoint,
+    ) -> Result<Stream, ConnectError> {
+        let configured = &self.settings.pool.dialer;
+        let identity = self.destination.identity.as_deref();
+
+        // With TLS, the dialer must expect the certificate of the service that gets the call.
+        let adapted = match CallerIdentity::dialer_for(identity, endpoint).await {
+            Some((mesh_dialer, service)) => Some(mesh_dialer.for_service(service)),
+            None => target
+                .other_service
+                .map(|service| configured.for_service(service)),
+        };
+        let dialer = adapted.as_ref().unwrap_or(configured);
+
+        open(
+            dialer,
+            endpoint.authority(),
+            endpoint.socket(),
+            target.connect_timeout,
+        )
+        .await
     }
 }
 
@@ -224,6 +247,7 @@ pub struct ServiceStream {
     stream: Stream,
     picked: PickGuard,
     removal: RemovalSignal,
+    /// Whether the application has written to the stream.
     written: bool,
     recorded: Recorded,
 }
@@ -253,22 +277,34 @@ impl ServiceStream {
         self.picked.record(outcome);
     }
 
-    fn received(&mut self) {
+    /// The first byte from the endpoint is the success of a connection.
+    fn record_data(&mut self) {
         if self.recorded == Recorded::Nothing {
             self.record(Outcome::Success);
         }
     }
 
-    #[cold]
-    fn broke(&mut self) {
-        if std::mem::replace(&mut self.recorded, Recorded::Failure) != Recorded::Failure {
+    /// Records that the endpoint closed the connection, which is a failure if it never sent a byte.
+    fn record_end(&mut self) {
+        if self.recorded != Recorded::Nothing {
+            return;
+        }
+
+        self.recorded = Recorded::Failure;
+        if self.written {
             self.picked.record_broken();
+        } else {
+            // Only in some protocols would the endpoint have spoken first.
+            self.picked.record_silence();
         }
     }
 
-    fn check<T>(&mut self, result: io::Result<T>) -> Poll<io::Result<T>> {
-        if result.is_err() {
-            self.broke();
+    /// Passes on the result of a read or write. The first error is a failure of the endpoint, also
+    /// after a success.
+    fn record_error<T>(&mut self, result: io::Result<T>) -> Poll<io::Result<T>> {
+        if result.is_err() && self.recorded != Recorded::Failure {
+            self.recorded = Recorded::Failure;
+            self.picked.record_broken();
         }
         Poll::Ready(result)
     }
@@ -291,22 +327,18 @@ impl AsyncRead for ServiceStream {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.removal.check(Half::Read, cx)?;
-        let before = buf.filled().len();
-        let room = buf.remaining();
+
+        let filled_before = buf.filled().len();
+        let has_room = buf.remaining() > 0;
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, buf));
-        if buf.filled().len() > before {
-            this.received();
-        } else if read.is_ok() && room > 0 && this.recorded == Recorded::Nothing {
-            // The endpoint closed the connection without a byte. In some protocols it would have
-            // spoken first.
-            this.recorded = Recorded::Failure;
-            if this.written {
-                this.picked.record_broken()
-            } else {
-                this.picked.record_silence()
-            }
+
+        // A read without bytes is the end of the stream, unless the buffer was full.
+        if buf.filled().len() > filled_before {
+            this.record_data();
+        } else if read.is_ok() && has_room {
+            this.record_end();
         }
-        this.check(read)
+        this.record_error(read)
     }
 }
 
@@ -320,7 +352,7 @@ impl AsyncWrite for ServiceStream {
         this.removal.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write(cx, bytes));
-        this.check(written)
+        this.record_error(written)
     }
 
     fn poll_write_vectored(
@@ -332,7 +364,7 @@ impl AsyncWrite for ServiceStream {
         this.removal.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, slices));
-        this.check(written)
+        this.record_error(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -343,7 +375,7 @@ impl AsyncWrite for ServiceStream {
         let this = self.get_mut();
         this.removal.check(Half::Write, cx)?;
         let flushed = ready!(Pin::new(&mut this.stream).poll_flush(cx));
-        this.check(flushed)
+        this.record_error(flushed)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

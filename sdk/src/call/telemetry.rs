@@ -29,8 +29,11 @@ pub const CALL_DURATION: &str = "callboard_client_call_duration_seconds";
 )]
 pub(super) fn call_ended(balancer: &Balancer, begun: Instant) {
     #[cfg(feature = "metrics")]
-    histogram!(CALL_DURATION, "service" => balancer.snapshot().service().clone(), "policy" => balancer.policy().name())
-        .record(begun.elapsed());
+    {
+        let service = balancer.snapshot().service().clone();
+        let policy = balancer.policy().name();
+        histogram!(CALL_DURATION, "service" => service, "policy" => policy).record(begun.elapsed());
+    }
 }
 
 /// Reports a failed attempt.
@@ -40,16 +43,12 @@ pub(super) fn attempt_failed(balancer: &Balancer, attempt: &Attempt) {
     let policy = balancer.policy().name();
     let service = snapshot.service();
     let reason = attempt.reason.as_str();
-    let Attempt {
-        instance,
-        authority,
-        ..
-    } = attempt;
+
     tracing::debug!(
         service = &**service,
         policy,
-        instance,
-        authority,
+        instance = attempt.instance,
+        authority = attempt.authority,
         reason,
         "attempt failed"
     );
@@ -63,6 +62,7 @@ pub(super) fn attempt_failed(balancer: &Balancer, attempt: &Attempt) {
 pub(super) fn retry(balancer: &Balancer, granted: bool) {
     let snapshot = balancer.snapshot();
     let policy = balancer.policy().name();
+
     if !granted {
         tracing::warn!(
             service = &**snapshot.service(),

@@ -27,34 +27,37 @@ impl TimeLimits {
     /// Returns the limits of a call before the rules are applied. Only a call over HTTP has a
     /// `head`.
     pub(crate) fn new(settings: &HttpSettings, head: Option<&Parts>) -> Self {
-        let after_upload = head.and_then(|head| timeout_after_upload(&head.method, &head.headers));
-        let of_headers = head
-            .filter(|_| after_upload.is_none())
-            .and_then(|head| Deadline::of(&head.headers));
-        let own = earlier(
-            head.and_then(|head| head.extensions.get().copied()),
-            of_headers,
-        );
+        // For an upload, Envoy's header is a response timeout and not a deadline.
+        let envoy_timeout = head.and_then(|head| timeout_after_upload(&head.method, &head.headers));
+        let header_deadline = match head {
+            Some(head) if envoy_timeout.is_none() => Deadline::of(&head.headers),
+            _ => None,
+        };
+        let extension_deadline = head.and_then(|head| head.extensions.get::<Deadline>().copied());
+        let request_deadline = earlier(extension_deadline, header_deadline);
+
+        let inherited_deadline = Deadline::current();
+        let settings_deadline = settings.call_timeout.map(Deadline::after);
         let deadline = earlier(
-            own,
-            earlier(
-                Deadline::current(),
-                settings.call_timeout.map(Deadline::after),
-            ),
+            request_deadline,
+            earlier(inherited_deadline, settings_deadline),
         );
-        let is_default = settings.response_timeout == Some(RESPONSE_TIMEOUT)
-            || head.is_some_and(|head| head.extensions.get::<DefaultResponseTimeout>().is_some());
-        // A gRPC stream may send its headers only with its first message, however late that is.
-        let is_replaced = own.is_some()
-            || is_default
-                && (deadline.is_some() || head.is_some_and(|head| is_grpc(&head.headers)));
+
+        let response_timeout = if envoy_timeout.is_some() {
+            envoy_timeout
+        } else if request_deadline.is_some() {
+            None
+        } else {
+            general_response_timeout(settings, head, deadline)
+        };
+
         Self {
             deadline,
-            response_timeout: after_upload.or(settings.response_timeout.filter(|_| !is_replaced)),
+            response_timeout,
         }
     }
 
-    /// Adds the timeout of a route or a resolver.
+    /// Adds the timeout of a route or a resolver, which replaces the response timeout.
     pub(super) fn with_timeout(self, timeout: Duration) -> Self {
         Self {
             deadline: earlier(self.deadline, Some(Deadline::after(timeout))),
@@ -66,6 +69,26 @@ impl TimeLimits {
     pub(super) fn earliest(&self) -> Option<Instant> {
         earlier(self.deadline, self.response_timeout.map(Deadline::after)).map(Deadline::at)
     }
+}
+
+/// Returns the response timeout of a request that has no time limit of its own. A timeout that the
+/// user chose always applies. The default is only a safety net, and gives way to better knowledge.
+fn general_response_timeout(
+    settings: &HttpSettings,
+    head: Option<&Parts>,
+    deadline: Option<Deadline>,
+) -> Option<Duration> {
+    let is_default = settings.response_timeout == Some(RESPONSE_TIMEOUT)
+        || head.is_some_and(|head| head.extensions.get::<DefaultResponseTimeout>().is_some());
+    if !is_default {
+        return settings.response_timeout;
+    }
+
+    // A gRPC stream may send its headers only with its first message, however late that is.
+    if deadline.is_some() || head.is_some_and(|head| is_grpc(&head.headers)) {
+        return None;
+    }
+    settings.response_timeout
 }
 
 fn earlier(one: Option<Deadline>, other: Option<Deadline>) -> Option<Deadline> {

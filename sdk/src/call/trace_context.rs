@@ -24,19 +24,21 @@ impl TraceParent {
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
         let mut fields = str::from_utf8(value).ok()?.trim_ascii().split('-');
-        let mut next = |digits: usize| {
-            let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-            let field = fields
-                .next()
-                .filter(|field| field.len() == digits && field.bytes().all(is_digit))?;
-            u128::from_str_radix(field, 16).ok()
-        };
-        let version = next(2)?;
-        let trace_id = next(32)?;
-        let parent_id = next(16)?.try_into().ok()?;
-        let flags = next(2)?.try_into().ok()?;
-        let has_valid_form = version != 0xff && (version > 0 || fields.next().is_none());
-        (has_valid_form && trace_id != 0 && parent_id != 0).then_some(Self {
+        let version = parse_hex(fields.next()?, 2)?;
+        let trace_id = parse_hex(fields.next()?, 32)?;
+        let parent_id = parse_hex(fields.next()?, 16)?.try_into().ok()?;
+        let flags = parse_hex(fields.next()?, 2)?.try_into().ok()?;
+
+        // The specification forbids version ff, further fields in version 0, and IDs of zero.
+        let has_further_fields = fields.next().is_some();
+        if version == 0xff || (version == 0 && has_further_fields) {
+            return None;
+        }
+        if trace_id == 0 || parent_id == 0 {
+            return None;
+        }
+
+        Some(Self {
             trace_id,
             parent_id,
             flags,
@@ -47,7 +49,11 @@ impl TraceParent {
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Option<Self> {
         let mut values = headers.get_all(&PARENT).iter();
-        Self::parse(values.next()?.as_bytes()).filter(|_| values.next().is_none())
+        let first = values.next()?;
+        if values.next().is_some() {
+            return None;
+        }
+        Self::parse(first.as_bytes())
     }
 
     /// Returns whether the caller records the trace.
@@ -55,6 +61,17 @@ impl TraceParent {
     pub fn is_sampled(self) -> bool {
         self.flags & 1 == 1
     }
+}
+
+/// Parses a field of exactly this many lowercase hexadecimal digits.
+fn parse_hex(field: &str, digits: usize) -> Option<u128> {
+    let is_lowercase_hex = field
+        .bytes()
+        .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    if field.len() != digits || !is_lowercase_hex {
+        return None;
+    }
+    u128::from_str_radix(field, 16).ok()
 }
 
 impl fmt::Display for TraceParent {
@@ -105,9 +122,13 @@ impl TraceContext {
 
     /// Writes the context into a request that has none of its own.
     pub(super) fn write(self, headers: &mut HeaderMap) {
-        let Some(parent) = self.parent.filter(|_| !headers.contains_key(&PARENT)) else {
+        let Some(parent) = self.parent else {
             return;
         };
+        if headers.contains_key(&PARENT) {
+            return;
+        }
+
         headers.insert(&PARENT, parent);
         for state in self.state {
             headers.append(&STATE, state);

@@ -14,7 +14,8 @@ use super::settings::HttpSettings;
 use crate::balance::Balancer;
 use crate::endpoint::EndpointKey;
 
-/// Belongs to one service, because an endpoint's key is unique only within its service.
+/// The shared state of the calls to one service. Services cannot share it, because an endpoint's
+/// key is unique only within its service.
 pub(crate) struct Upstream<P> {
     pub(crate) pool: P,
     pub(super) hedges: Option<Hedges>,
@@ -38,12 +39,12 @@ impl<P> Upstream<P> {
     /// Returns the listed endpoints once for each snapshot, so that the pool can forget the others.
     pub(super) fn changed_endpoints(&self, balancer: &Balancer) -> Option<HashSet<EndpointKey>> {
         let snapshot = balancer.snapshot();
-        (self.generation.swap(snapshot.generation(), Relaxed) != snapshot.generation()).then(|| {
-            snapshot
-                .members()
-                .iter()
-                .map(|member| member.stats().key())
-                .collect()
-        })
+        let last_generation = self.generation.swap(snapshot.generation(), Relaxed);
+        if last_generation == snapshot.generation() {
+            return None;
+        }
+
+        let members = snapshot.members().iter();
+        Some(members.map(|member| member.stats().key()).collect())
     }
 }

@@ -9,8 +9,8 @@ use http::{Method, Request};
 use tokio::net::TcpStream;
 
 use super::prepare::CLIENT_CERT;
-use crate::call::Declarations;
 use crate::net::remove_header;
+use crate::watch::declarations::Declarations;
 
 /// The first byte of a TLS connection (RFC 8446 section 5.1).
 const HANDSHAKE_RECORD: u8 = 22;

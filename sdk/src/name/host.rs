@@ -3,6 +3,10 @@
 
 use callboard_proto::name::ServiceName;
 
+/// Turns the name or id of a prepared query into a name that can be watched and called like that of
+/// a service.
+pub const QUERY_SUFFIX: &str = ".query.consul";
+
 /// Why an authority names no service.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
@@ -132,7 +136,7 @@ pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
 /// Returns the meaning of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have
 /// several labels.
 fn query_host(query: &[&str], datacenter: Option<&str>) -> Option<Host> {
-    let service = ServiceName::parse(&(query.join(".") + crate::watch::QUERY_SUFFIX)).ok()?;
+    let service = ServiceName::parse(&(query.join(".") + QUERY_SUFFIX)).ok()?;
     (!query.is_empty()).then(|| Host {
         service,
         tag: None,

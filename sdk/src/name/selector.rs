@@ -2,10 +2,9 @@
 
 use callboard_proto::{ports, spill};
 
-use super::host::{Host, parse_host};
+use super::host::{Host, QUERY_SUFFIX, parse_host};
 use crate::balance::{BalancerSettings, EndpointFilter};
 use crate::error::Error;
-use crate::watch::QUERY_SUFFIX;
 
 /// The domain of names in the SDK, whatever the domain of the registry's DNS.
 pub const DOMAIN: &str = "consul";

@@ -234,12 +234,13 @@ impl Balance {
             proxies,
             omits_host,
         };
-        let request = Box::new(http::Request::from_parts(head, body));
+        let mut request = Box::new(http::Request::from_parts(head, body));
         let failed = |error| into_error(error, timeout);
-        let mut attempts = upstream
-            .prepare(&plan, &sender, request, None)
+        let mut retry_loop = upstream
+            .prepare(&plan, &sender, &mut request, None)
             .map_err(failed)?;
-        Ok(attempts.run().await.map_err(failed)?.map(Body::wrap).into())
+        let response = retry_loop.run(request).await.map_err(failed)?;
+        Ok(response.map(Body::wrap).into())
     }
 
     fn upstream(&self, balancer: &Balancer) -> Arc<Upstream<()>> {

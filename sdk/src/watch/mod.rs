@@ -10,6 +10,7 @@
 mod blocking_query;
 mod cache_bound;
 mod change_stream;
+pub(crate) mod declarations;
 mod decoded_value;
 mod events;
 mod fallback;
@@ -40,7 +41,6 @@ pub use handle::Watch;
 pub(crate) use handle::{Probing, WatchHandle};
 pub use mass_removal::MassRemovalSettings;
 pub(crate) use mesh_endpoints::Listing;
-pub use prepared_query::QUERY_SUFFIX;
 pub(crate) use query_loop::{QueryLoop, Update, from_json, leader_only, query_settings};
 pub(crate) use service_loop::ServiceLoop;
 pub(crate) use service_state::ServiceState;
@@ -58,3 +58,4 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use crate::deprecated::watch::*;
+pub use crate::name::host::QUERY_SUFFIX;

@@ -9,9 +9,7 @@ use bytes::Bytes;
 use callboard_proto::ServiceName;
 use serde::Deserialize;
 
-/// Turns the name or id of a prepared query into a name that can be watched and called like that of
-/// a service.
-pub const QUERY_SUFFIX: &str = ".query.consul";
+use crate::name::host::QUERY_SUFFIX;
 
 /// Returns the prepared query that a name stands for, if any.
 pub(super) fn query_of(service: &ServiceName) -> Option<&str> {
