@@ -4,23 +4,51 @@
 //! the request. It also registers the application and deregisters it before it stops. Discovery,
 //! balancing, pooling and retries are those of the SDK (`callboard`).
 //!
-//! The modules in the order of a request: `ports` (where clients connect), `clients` (their
-//! connections, each served by one of the `workers`), `routing` (which service the request names),
-//! `upstreams` (the open services), `forward` (to the instance and back) and `telemetry` (counts
-//! and logs the outcome). `admin` serves readiness, metrics and user events. `server` starts all of
-//! it from a [`Config`], and drains it without losing requests.
+//! # Layers
+//!
+//! Each module imports only those before it.
+//!
+//! 1. `error`: why the process did not start, or stopped early.
+//! 2. `config`: the settings, from flags, the environment and a file.
+//! 3. `outcome`: how a call ends, and the status for each kind of failure.
+//! 4. `ports`: listening sockets, which are bound, inherited, or handed to a new process.
+//! 5. `clients`: the connection of one client: its bytes, its state and its request bodies.
+//! 6. `telemetry`: counters, the access log and traces.
+//! 7. `upstreams`: the open services, each with its instances and its balancer.
+//! 8. `worker`: the state that the connections of one thread share.
+//! 9. `forward`: carries a request or a raw connection to an instance of a given upstream.
+//! 10. `routing`: finds the upstream for a request, and admits callers at the inbound port.
+//! 11. `listeners`: the worker threads, which accept connections and serve them.
+//! 12. `registration`: keeps the local application in the catalog.
+//! 13. `admin`: readiness, metrics, status pages and user events.
+//! 14. `server`: starts all of this from a [`Config`], reloads it, and drains it.
+//!
+//! # The way of a request
+//!
+//! A request stays on one worker thread, and goes down the layers:
+//!
+//! 1. `listeners::accept` accepts the connection. `listeners::connection` detects its protocol.
+//! 2. `listeners::request` asks the port's `routing::listener_target` for the upstream.
+//! 3. `forward::http` removes the hop-by-hop headers, and calls an instance through the SDK.
+//! 4. `forward::response_body` streams the response to the client.
+//! 5. `forward::report` counts and logs the outcome in `telemetry`.
+//!
+//! A connection that is not HTTP goes from step 1 to `forward::tcp`, which copies its bytes.
 
 mod admin;
 mod clients;
 mod config;
 mod error;
 mod forward;
+mod listeners;
+mod outcome;
 mod ports;
+mod registration;
 mod routing;
 mod server;
 mod telemetry;
 mod upstreams;
-mod workers;
+mod worker;
 
 pub use config::{
     CallConfig, Config, ControlConfig, EjectionConfig, Flags, Hash, HashBy, InboundConfig,

@@ -22,12 +22,12 @@ use super::drain::DrainHooks;
 use super::events::Events;
 use super::response::{Body, json, text};
 use super::state;
-use crate::forward::request_body::RequestBody;
+use crate::clients::request_body::RequestBody;
 use crate::ports::socket::Listener;
-use crate::server::registration::RegistrationState;
+use crate::registration::RegistrationState;
 use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
 use crate::upstreams::directory::Directory;
-use crate::workers::worker::{ShutdownPhase, Worker};
+use crate::worker::{ShutdownPhase, Worker};
 
 /// Connections served at once; further ones wait.
 const CONNECTIONS_MAX: usize = 64;

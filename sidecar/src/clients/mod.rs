@@ -1,8 +1,13 @@
-//! The connections of clients: accepting them, detecting their protocol, and closing idle ones.
+//! The connection of one client, whatever its destination is.
+//!
+//! `client_io` reads and writes its bytes, with `proxy_protocol`, `interim` and `half_close` for
+//! what hyper cannot do. `connection` has its state and its time limits. `request_body` streams
+//! what the client uploads, and `expectation` delays that for `Expect: 100-continue`.
 
-pub(crate) mod accept;
 pub(crate) mod client_io;
 pub(crate) mod connection;
+pub(crate) mod expectation;
 mod half_close;
 pub(crate) mod interim;
 pub(crate) mod proxy_protocol;
+pub(crate) mod request_body;

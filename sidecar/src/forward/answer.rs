@@ -10,9 +10,8 @@ use callboard::call::is_grpc;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Response};
 
-use super::failure::Failure;
 use super::response_body::ResponseBody;
-use crate::telemetry::report::{ERROR_HEADER, GRPC_MESSAGE, GRPC_STATUS};
+use crate::outcome::{ERROR_HEADER, Failure, GRPC_MESSAGE, GRPC_STATUS};
 
 /// How a client reads a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,8 +14,8 @@ use std::time::Duration;
 use callboard::balance::PickGuard;
 use callboard::endpoint::Outcome;
 
-use super::failure::Failure;
 use crate::clients::connection::{ConnectionState, ShutdownSignal};
+use crate::outcome::Failure;
 use crate::telemetry::metrics::Counters;
 
 /// A connection that lasts this long is a success of its instance, even if it stays open for days,

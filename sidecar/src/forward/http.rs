@@ -19,20 +19,19 @@ use http_body::Body as _;
 use hyper::upgrade::OnUpgrade;
 
 use super::answer::AnswerForm;
-use super::expectation::{Asked, expectation};
-use super::failure::Failure;
 use super::flow::Flow;
 use super::link::Link;
-use super::request_body::RequestBody;
+use super::report::Report;
 use super::response_body::ResponseBody;
-use super::trace::{PARENT, Parent};
 use super::{headers, target, tunnel};
 use crate::clients::connection::ConnectionKind;
+use crate::clients::expectation::{Asked, expectation};
+use crate::clients::request_body::RequestBody;
 use crate::config::Timeouts;
-use crate::telemetry::record::CallOutcome;
-use crate::telemetry::report::Report;
+use crate::outcome::{CallOutcome, Failure};
+use crate::telemetry::trace::{PARENT, Parent};
 use crate::upstreams::upstream::{UpstreamBody, WorkerUpstream};
-use crate::workers::worker::Client;
+use crate::worker::Client;
 
 /// The parts of a request that are needed to build its response.
 struct Exchange<'a> {

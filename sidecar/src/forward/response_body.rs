@@ -13,13 +13,12 @@ use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tokio::time::Instant;
 
-use super::expectation::Asked;
-use super::failure::Failure;
 use super::pause::Pause;
-use super::request_body::BodyError;
+use super::report::Report;
 use crate::clients::connection::RequestGuard;
-use crate::telemetry::record::CallOutcome;
-use crate::telemetry::report::Report;
+use crate::clients::expectation::Asked;
+use crate::clients::request_body::BodyError;
+use crate::outcome::{CallOutcome, Failure};
 use crate::upstreams::upstream::UpstreamBody;
 
 /// A response body.

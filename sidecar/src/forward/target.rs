@@ -8,7 +8,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, Uri, Version};
 use http_body::Body as _;
 
-use super::request_body::RequestBody;
+use crate::clients::request_body::RequestBody;
 
 /// Converts the target, the version and the framing.
 ///

@@ -19,15 +19,15 @@ use futures_util::TryFutureExt;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Mutex;
 
-use super::failure::Failure;
 use super::flow::{ESTABLISHED_AFTER, Flow, Side};
 use super::link::Link;
 use super::tunnel;
 use crate::clients::connection::ConnectionKind;
 use crate::clients::proxy_protocol::{self, Ends};
-use crate::telemetry::record::{CallOutcome, Ending, Record, Subject};
+use crate::outcome::{CallOutcome, Failure};
+use crate::telemetry::record::{Ending, Record, Subject};
 use crate::upstreams::upstream::WorkerUpstream;
-use crate::workers::worker::Worker;
+use crate::worker::Worker;
 
 /// Returns the kind of a failure to connect, for the response and the counters.
 pub(crate) fn failure_of(error: &CallError) -> Failure {

@@ -23,7 +23,7 @@ use super::link::{Link, Transport};
 use crate::ports::socket::Socket;
 use crate::upstreams::tunnels::{Cut, Tunnel};
 use crate::upstreams::upstream::WorkerUpstream;
-use crate::workers::worker::Worker;
+use crate::worker::Worker;
 
 /// The size of a thread's buffer: large enough that the kernel limits bulk transfers.
 const BUFFER: usize = 64 * 1024;

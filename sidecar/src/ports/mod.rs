@@ -4,4 +4,3 @@ pub(crate) mod bind;
 pub(crate) mod handover;
 pub(crate) mod inherited;
 pub(crate) mod socket;
-pub(crate) mod upstream_ports;

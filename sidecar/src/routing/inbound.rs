@@ -20,18 +20,18 @@ use http::header::RETRY_AFTER;
 use http::{HeaderValue, Request, Response, StatusCode};
 
 use crate::clients::client_io::ClientStream;
+use crate::clients::request_body::RequestBody;
 use crate::config::ServiceConfig;
 use crate::forward::answer::AnswerForm;
-use crate::forward::failure::Failure;
 use crate::forward::http as forward_http;
-use crate::forward::request_body::RequestBody;
+use crate::forward::report::Report;
 use crate::forward::response_body::ResponseBody;
+use crate::outcome::Failure;
 use crate::ports::socket::Socket;
-pub(crate) use crate::telemetry::record::INBOUND_PREFIX as PREFIX;
-use crate::telemetry::report::Report;
+use crate::telemetry::record::INBOUND_PREFIX;
 use crate::upstreams::directory::Directory;
 use crate::upstreams::upstream::WorkerUpstream;
-use crate::workers::worker::{Client, Worker};
+use crate::worker::{Client, Worker};
 
 /// One worker's part of the inbound port.
 pub(crate) struct Inbound {
@@ -139,7 +139,7 @@ impl Inbound {
     fn deny(&self, caller: &Caller, refusal: Refusal, form: AnswerForm) -> Response<ResponseBody> {
         let label = &self.application.upstream.label;
         let caller = caller.service();
-        let service = label.strip_prefix(PREFIX).unwrap_or(label);
+        let service = label.strip_prefix(INBOUND_PREFIX).unwrap_or(label);
         let failure = if refusal == Refusal::Malformed {
             Failure::BadRequest
         } else {

@@ -15,17 +15,17 @@ use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 
 use crate::clients::connection::ConnectionKind;
+use crate::clients::request_body::RequestBody;
 use crate::forward::answer::AnswerForm;
-use crate::forward::failure::Failure;
 use crate::forward::flow::Flow;
 use crate::forward::link::Link;
-use crate::forward::request_body::RequestBody;
+use crate::forward::report::Report;
 use crate::forward::response_body::ResponseBody;
 use crate::forward::{http as forward_http, target, tcp, tunnel};
-use crate::telemetry::report::Report;
+use crate::outcome::Failure;
 use crate::upstreams::directory::{Directory, OpenError};
 use crate::upstreams::upstream::WorkerUpstream;
-use crate::workers::worker::Client;
+use crate::worker::Client;
 
 /// Cached names per worker. A full cache is cleared, which only costs parsing time.
 const NAMES_MAX: usize = 4_096;

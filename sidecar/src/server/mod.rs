@@ -1,5 +1,5 @@
-//! Starts the sidecar, registers the application, and stops without losing requests.
+//! Starts the sidecar, applies new settings, and stops it without losing requests.
 
-pub(crate) mod registration;
 pub(crate) mod start;
 pub(crate) mod stop;
+mod upstream_ports;

@@ -22,26 +22,26 @@ use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::registration::{Continued, InboundPorts, Registration};
 use super::stop::Stop;
+use super::upstream_ports::Ports;
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
-use crate::clients::accept::{ListenerTarget, OpenListener};
 use crate::config::{Config, ListenAddress, Protocol, Timeouts, check};
 use crate::error::Error;
+use crate::listeners::accept::{ListenerTarget, OpenListener};
+use crate::listeners::threads::{RunningWorkers, start_worker};
 use crate::ports::bind::bind;
 use crate::ports::handover::{Predecessor, Successor};
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
-use crate::ports::upstream_ports::Ports;
+use crate::registration::{Continued, InboundPorts, Registration};
 use crate::routing::inbound::{Inbound, rate_limiter};
 use crate::routing::outbound::Outbound;
 use crate::telemetry::access_log::AccessLog;
-use crate::telemetry::ejection_log;
 use crate::upstreams::directory::{Directory, Source};
+use crate::upstreams::ejection_log;
 use crate::upstreams::upstream::Settings;
-use crate::workers::threads::{RunningWorkers, start_worker};
-use crate::workers::worker::{ShutdownPhase, Worker};
+use crate::worker::{ShutdownPhase, Worker};
 
 /// The addresses of a sidecar, with every port filled in.
 #[derive(Debug, Clone, Serialize)]

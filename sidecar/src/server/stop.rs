@@ -18,12 +18,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::registration::Registration;
 use crate::clients::connection::ShutdownSignal;
+use crate::listeners::threads::RunningWorkers;
 use crate::ports::handover::Successor;
+use crate::registration::Registration;
 use crate::upstreams::directory::Directory;
-use crate::workers::threads::RunningWorkers;
-use crate::workers::worker::{ShutdownPhase, Worker};
+use crate::worker::{ShutdownPhase, Worker};
 
 /// How long a worker may take to end after its connections were aborted.
 const ABORT_MAX: Duration = Duration::from_secs(5);

@@ -16,10 +16,11 @@ use http::uri::PathAndQuery;
 use serde_json::json;
 
 use super::collector::Collector;
-use super::record::{CallOutcome, Ending, Record};
+use super::record::{Ending, Record};
 use super::spans::Spans;
 use crate::config::{LogConfig, LogFormat, LoggedRequests};
 use crate::error::Error;
+use crate::outcome::CallOutcome;
 
 /// The maximum number of queued lines.
 const WAITING_MAX: usize = 4_096;

@@ -12,8 +12,7 @@ use callboard::call::CallCounts;
 use callboard_proto::api::traffic::{BOUNDS_US, Durations};
 use serde::Serialize;
 
-use super::record::CallOutcome;
-use crate::forward::failure::Failure;
+use crate::outcome::{CallOutcome, Failure};
 
 /// Status classes. The last one counts requests without a response from an instance.
 pub(super) const CLASSES: [&str; 6] = ["1xx", "2xx", "3xx", "4xx", "5xx", "error"];

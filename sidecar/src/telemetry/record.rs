@@ -4,50 +4,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use callboard::endpoint::Outcome;
 use http::uri::PathAndQuery;
 use http::{Method, StatusCode};
 
-use crate::forward::trace::{Parent, Span};
+use super::trace::{Parent, Span};
+use crate::outcome::CallOutcome;
 
 /// Distinguishes the local application from the service of its name in metrics, logs and spans.
 pub(crate) const INBOUND_PREFIX: &str = "inbound:";
-
-/// How a request or a raw connection ended, in the order of the counters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CallOutcome {
-    Success,
-    /// A failure by the SDK's classifier, a broken connection, or a refusal by the sidecar.
-    Failure,
-    /// It timed out, or the client cancelled it.
-    Unanswered,
-}
-
-impl CallOutcome {
-    pub(crate) const ALL: [CallOutcome; 3] = [
-        CallOutcome::Success,
-        CallOutcome::Failure,
-        CallOutcome::Unanswered,
-    ];
-
-    /// The name in metrics, log lines and spans.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            CallOutcome::Success => "success",
-            CallOutcome::Failure => "failure",
-            CallOutcome::Unanswered => "unanswered",
-        }
-    }
-}
-
-impl From<Outcome> for CallOutcome {
-    fn from(outcome: Outcome) -> CallOutcome {
-        match outcome {
-            Outcome::Success => CallOutcome::Success,
-            Outcome::Failed | Outcome::ConnectFailed => CallOutcome::Failure,
-        }
-    }
-}
 
 /// The kind of call.
 pub(crate) enum Subject {

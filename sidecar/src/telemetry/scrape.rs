@@ -21,8 +21,7 @@ use prometheus_client::registry::Registry;
 use super::metrics::{
     CLASSES, Counters, InstanceView, UpstreamView, WorkerCounters, durations, failures,
 };
-use super::record::CallOutcome;
-use crate::forward::failure::Failure;
+use crate::outcome::{CallOutcome, Failure};
 
 /// The content type of [`Scrape::into_text`].
 pub(crate) const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";

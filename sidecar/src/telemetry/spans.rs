@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::collector::{Collector, Lost, SEND_MAX, deliver};
 use super::record::{Ending, INBOUND_PREFIX, Record};
-use crate::forward::trace::Span;
+use super::trace::Span;
 
 /// The maximum number of queued spans.
 const WAITING_MAX: usize = 4_096;
@@ -214,8 +214,9 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::super::record::{CallOutcome, Subject};
     use super::*;
+    use crate::outcome::CallOutcome;
+    use crate::telemetry::record::Subject;
 
     #[test]
     fn a_span_has_the_attributes_that_opentelemetry_requires() {

@@ -23,7 +23,7 @@ use crate::config::{
     CallConfig, InboundConfig, ListenAddress, Policy, Selection, ServiceConfig, Timeouts,
     UpstreamConfig,
 };
-use crate::routing::inbound;
+use crate::telemetry::record::INBOUND_PREFIX;
 
 /// The source of the catalog.
 #[derive(Clone)]
@@ -219,7 +219,7 @@ impl Directory {
             outliers: None,
             ..Ejection::default()
         };
-        let label = format!("{}{}", inbound::PREFIX, service.name);
+        let label = format!("{INBOUND_PREFIX}{}", service.name);
         let endpoint = match &inbound.application {
             None => Endpoint::new(&service.name, "127.0.0.1", service.port),
             Some(ListenAddress::Tcp(address)) => {

@@ -23,8 +23,8 @@ use http::Request;
 use parking_lot::{Mutex, RwLock};
 
 use super::targets::Targets;
+use crate::clients::request_body::RequestBody;
 use crate::config::{CallConfig, Hash, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
-use crate::forward::request_body::RequestBody;
 use crate::telemetry::metrics::{self, Counters, UpstreamView};
 
 /// The body of an instance's response.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use callboard::endpoint::EndpointKey;
 
-use crate::upstreams::directory::Directory;
+use super::directory::Directory;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 

@@ -11,22 +11,15 @@ use callboard::call::{ResponseClassifier, is_grpc};
 use callboard::catalog::Member;
 use callboard::http::find_header;
 use callboard::load::Serving;
-use http::{HeaderMap, HeaderName, Response, StatusCode};
+use http::{HeaderMap, Response, StatusCode};
 use parking_lot::Mutex;
 
-use super::access_log::AccessLog;
-use super::record::{CallOutcome, Ending, Record, Subject};
-use crate::forward::failure::Failure;
-use crate::forward::trace::{Parent, Span};
+use crate::outcome::{CallOutcome, ERROR_HEADER, Failure, GRPC_MESSAGE, GRPC_STATUS};
+use crate::telemetry::access_log::AccessLog;
+use crate::telemetry::record::{Ending, Record, Subject};
+use crate::telemetry::trace::{Parent, Span};
 use crate::upstreams::upstream::WorkerUpstream;
-use crate::workers::worker::Client;
-
-/// The header with the kind of failure. Only responses of a sidecar itself have it.
-pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("x-callboard-error");
-/// The header or trailer with the status of a gRPC call.
-pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
-/// The header with the text of a failure for gRPC clients.
-pub(crate) const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+use crate::worker::Client;
 
 /// One request. It is counted and logged when this is dropped.
 pub(crate) struct Report {

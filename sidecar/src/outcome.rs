@@ -1,9 +1,53 @@
-//! The kinds of failure that the sidecar itself reports, and the status of each. The only place
-//! that chooses a status.
+//! How a call ends: its outcome, and the kinds of failure that the sidecar itself reports.
+//!
+//! Responses, metrics and logs share these names. This is the only place that chooses the status
+//! for a failure.
 
-use http::StatusCode;
+use callboard::endpoint::Outcome;
+use http::{HeaderName, StatusCode};
 
-use crate::telemetry::record::CallOutcome;
+/// The header with the kind of failure. Only responses of a sidecar itself have it.
+pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("x-callboard-error");
+/// The header or trailer with the status of a gRPC call.
+pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+/// The header with the text of a failure for gRPC clients.
+pub(crate) const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+
+/// How a request or a raw connection ended, in the order of the counters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CallOutcome {
+    Success,
+    /// A failure by the SDK's classifier, a broken connection, or a refusal by the sidecar.
+    Failure,
+    /// It timed out, or the client cancelled it.
+    Unanswered,
+}
+
+impl CallOutcome {
+    pub(crate) const ALL: [CallOutcome; 3] = [
+        CallOutcome::Success,
+        CallOutcome::Failure,
+        CallOutcome::Unanswered,
+    ];
+
+    /// The name in metrics, log lines and spans.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            CallOutcome::Success => "success",
+            CallOutcome::Failure => "failure",
+            CallOutcome::Unanswered => "unanswered",
+        }
+    }
+}
+
+impl From<Outcome> for CallOutcome {
+    fn from(outcome: Outcome) -> CallOutcome {
+        match outcome {
+            Outcome::Success => CallOutcome::Success,
+            Outcome::Failed | Outcome::ConnectFailed => CallOutcome::Failure,
+        }
+    }
+}
 
 /// The kinds of failure, in the order of their counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,7 +164,7 @@ impl Failure {
 
     /// The status for a gRPC client: gRPC's mapping of the HTTP status, except that timeouts,
     /// cancellations and rate limits have their own codes.
-    pub(super) fn grpc_status(self) -> u16 {
+    pub(crate) fn grpc_status(self) -> u16 {
         match self {
             Failure::BadRequest => 13,
             Failure::NoRoute | Failure::Unsupported => 12,

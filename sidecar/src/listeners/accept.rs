@@ -28,21 +28,23 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::client_io::{ClientIo, ClientProtocol, ClientStream};
-use super::connection::{ConnectionKind, ConnectionState, RequestGuard, SWEEP, ShutdownSignal};
-use super::proxy_protocol;
+use crate::clients::client_io::{ClientIo, ClientProtocol, ClientStream};
+use crate::clients::connection::{
+    ConnectionKind, ConnectionState, RequestGuard, SWEEP, ShutdownSignal,
+};
+use crate::clients::proxy_protocol;
+use crate::clients::request_body::RequestBody;
 use crate::forward::answer::AnswerForm;
 use crate::forward::link::Link;
-use crate::forward::request_body::RequestBody;
+use crate::forward::report::Report;
 use crate::forward::response_body::ResponseBody;
 use crate::forward::{http as forward_http, tcp};
 use crate::ports::socket::{BoundSocket, Listener, Socket};
 use crate::routing::inbound::Inbound;
 use crate::routing::outbound::{self, FindError, Outbound};
 use crate::telemetry::record::Subject;
-use crate::telemetry::report::Report;
 use crate::upstreams::upstream::WorkerUpstream;
-use crate::workers::worker::{Client, ShutdownPhase, Worker};
+use crate::worker::{Client, ShutdownPhase, Worker};
 
 /// Sweeps between two searches for connections to removed instances.
 const STALE_SWEEPS: u64 = 15;

@@ -25,13 +25,13 @@ const OVER: u8 = 2;
 pub(crate) struct NotWanted;
 
 /// Delays the request body until the instance asks for it.
-pub(super) struct Expectation {
+pub(crate) struct Expectation {
     shared: Arc<Shared>,
     patience: Option<Pin<Box<Sleep>>>,
 }
 
 /// Reports the instance's `100 Continue` to the request body. Dropping it ends the body's wait.
-pub(super) struct Asked(Arc<Shared>);
+pub(crate) struct Asked(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -40,7 +40,7 @@ struct Shared {
 }
 
 /// Creates the two connected halves.
-pub(super) fn expectation() -> (Expectation, Asked) {
+pub(crate) fn expectation() -> (Expectation, Asked) {
     let shared = Arc::<Shared>::default();
     (
         Expectation {
@@ -53,7 +53,7 @@ pub(super) fn expectation() -> (Expectation, Asked) {
 
 impl Expectation {
     /// Waits until the instance asks for the body, or until `PATIENCE` has passed.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), NotWanted>> {
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), NotWanted>> {
         self.shared.waker.register(cx.waker());
         match self.shared.state.load(Relaxed) {
             ASKED => Poll::Ready(Ok(())),
@@ -73,13 +73,13 @@ impl Expectation {
 
 impl Asked {
     /// Returns a function that reports the instance's `100 Continue`.
-    pub(super) fn report(&self) -> impl Fn() + Clone + Send + Sync + use<> {
+    pub(crate) fn report(&self) -> impl Fn() + Clone + Send + Sync + use<> {
         let shared = Arc::clone(&self.0);
         move || shared.change(ASKED)
     }
 
     /// Returns whether the client was asked for the body.
-    pub(super) fn is_asked(&self) -> bool {
+    pub(crate) fn is_asked(&self) -> bool {
         self.0.state.load(Relaxed) == ASKED
     }
 }

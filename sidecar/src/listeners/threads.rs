@@ -8,9 +8,9 @@ use std::thread;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::worker::{ShutdownPhase, Worker};
-use crate::clients::accept::OpenListener;
+use super::accept::OpenListener;
 use crate::error::Error;
+use crate::worker::{ShutdownPhase, Worker};
 
 /// Resolves when the thread of a worker has ended.
 type WorkerExit = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;

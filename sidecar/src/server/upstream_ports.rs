@@ -10,12 +10,12 @@ use parking_lot::RwLock;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
-use super::bind::bind;
-use super::inherited::Inherited;
-use super::socket::BoundSocket;
-use crate::clients::accept::{ListenerTarget, OpenListener};
 use crate::config::{ListenAddress, Timeouts, UpstreamConfig};
 use crate::error::Error;
+use crate::listeners::accept::{ListenerTarget, OpenListener};
+use crate::ports::bind::bind;
+use crate::ports::inherited::Inherited;
+use crate::ports::socket::BoundSocket;
 use crate::upstreams::directory::Directory;
 use crate::upstreams::upstream::WorkerUpstream;
 

@@ -16,8 +16,8 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use tokio::runtime::Handle;
 
+use super::connection::{ConnectionState, RequestGuard, UploadGuard};
 use super::expectation::Expectation;
-use crate::clients::connection::{ConnectionState, RequestGuard, UploadGuard};
 
 /// The cause of a failed body.
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -75,7 +75,7 @@ impl RequestBody {
     }
 
     /// Delays the body until the instance asks for it.
-    pub(super) fn wait_for(&mut self, expectation: Expectation) {
+    pub(crate) fn wait_for(&mut self, expectation: Expectation) {
         self.expectation = Some(expectation);
     }
 }

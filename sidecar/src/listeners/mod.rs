@@ -1,0 +1,7 @@
+//! The worker threads, which accept client connections and serve them.
+//!
+//! From the outside in: `threads` starts a worker, `accept` runs its listeners, `connection` serves
+//! one client, and `request` handles one HTTP request.
+
+pub(crate) mod accept;
+pub(crate) mod threads;
