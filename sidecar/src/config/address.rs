@@ -50,8 +50,33 @@ impl From<SocketAddr> for ListenAddress {
 impl FromStr for ListenAddress {
     type Err = String;
 
+    /// Parses `ADDRESS:PORT`, a port alone on the loopback address, or `unix:/PATH`.
     fn from_str(text: &str) -> Result<ListenAddress, String> {
-        listen_address(text)
+        if let Some(path) = text.strip_prefix("unix:") {
+            // Both `unix:/run/x` and `unix:///run/x` are in use.
+            let path = path.strip_prefix("//").unwrap_or(path);
+            if !path.starts_with('/') {
+                return Err(format!(
+                    "{text:?} is not a Unix socket with an absolute path, such as \
+                     unix:/run/payments.sock"
+                ));
+            }
+            return Ok(ListenAddress::Unix(path.into()));
+        }
+
+        if let Ok(port) = text.parse::<u16>() {
+            return Ok(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port).into());
+        }
+
+        // `localhost` is the only name that is accepted; none is resolved.
+        let text = match text.strip_prefix("localhost:") {
+            Some(port) => format!("127.0.0.1:{port}"),
+            None => text.to_owned(),
+        };
+        // The cause says only that the syntax is invalid.
+        text.parse()
+            .map(ListenAddress::Tcp)
+            .map_err(|_| format!("{text:?} is not an address to listen on, such as 127.0.0.1:9101"))
     }
 }
 
@@ -59,27 +84,4 @@ impl Serialize for ListenAddress {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
-}
-
-/// Parses `ADDRESS:PORT`, a port alone on the loopback address, or `unix:/PATH`.
-pub(super) fn listen_address(text: &str) -> Result<ListenAddress, String> {
-    if let Some(path) = text.strip_prefix("unix:") {
-        // Both `unix:/run/x` and `unix:///run/x` are in use.
-        let path = path.strip_prefix("//").unwrap_or(path);
-        if !path.starts_with('/') {
-            return Err(format!(
-                "{text:?} is not a Unix socket with an absolute path, such as \
-                 unix:/run/payments.sock"
-            ));
-        }
-        return Ok(ListenAddress::Unix(path.into()));
-    }
-    if let Ok(port) = text.parse::<u16>() {
-        return Ok(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port).into());
-    }
-    let text = text
-        .strip_prefix("localhost:")
-        .map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
-    let address = text.parse::<SocketAddr>().map(ListenAddress::Tcp);
-    address.map_err(|_| format!("{text:?} is not an address to listen on, such as 127.0.0.1:9101"))
 }

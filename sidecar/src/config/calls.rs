@@ -212,12 +212,8 @@ impl CallsLayer {
         }
     }
 
-    /// Fills in the defaults and checks the values; `place` is the key of this table.
-    pub(super) fn finish(self, place: &str) -> Result<CallConfig, Error> {
-        let defaults = CallConfig::default();
-        let wrong = |key: &str, accepted: &str| {
-            Err(Error::usage(format!("{place}.{key} must be {accepted}")))
-        };
+    /// Checks that each value is in its range; `table` is the key of this table, for messages.
+    fn check(&self, table: &str) -> Result<(), Error> {
         for (key, time) in [
             ("connect_timeout", self.connect_timeout),
             ("response_timeout", self.response_timeout),
@@ -225,49 +221,61 @@ impl CallsLayer {
             ("slow_start", self.slow_start),
         ] {
             if time.is_some_and(|Time(time)| time.is_zero()) {
-                return wrong(key, "greater than zero");
+                return Err(must_be(table, key, "greater than zero"));
             }
         }
-        if self
-            .attempts
-            .is_some_and(|attempts| !(1..=8).contains(&attempts))
+
+        if let Some(attempts) = self.attempts
+            && !(1..=8).contains(&attempts)
         {
-            return wrong("attempts", "between 1 and 8");
+            return Err(must_be(table, "attempts", "between 1 and 8"));
         }
-        if self.retry_share.is_some_and(|share| share > 100) {
-            return wrong("retry_share", "a percentage: at most 100");
+
+        for (key, percent) in [
+            ("retry_share", self.retry_share),
+            ("panic_threshold", self.panic_threshold),
+        ] {
+            if percent.is_some_and(|percent| percent > 100) {
+                return Err(must_be(table, key, "a percentage: at most 100"));
+            }
         }
-        if self.panic_threshold.is_some_and(|share| share > 100) {
-            return wrong("panic_threshold", "a percentage: at most 100");
+        if self.load_max.is_some_and(|percent| percent < 100) {
+            return Err(must_be(table, "load_max", "at least 100, the fair share"));
         }
-        if self.load_max.is_some_and(|share| share < 100) {
-            return wrong("load_max", "at least 100, the fair share");
-        }
-        for (key, value) in [
+
+        for (key, count) in [
             ("requests_max", self.requests_max),
             ("connections_max", self.connections_max),
             ("pending_max", self.pending_max),
             ("subset", self.subset),
         ] {
-            if value == Some(0) {
-                return wrong(key, "at least 1");
+            if count == Some(0) {
+                return Err(must_be(table, key, "at least 1"));
             }
         }
-        let statuses = self.retry_statuses.unwrap_or_default();
-        if let Some(status) = statuses.iter().find(|status| !(400..600).contains(*status)) {
-            return wrong(
-                "retry_statuses",
-                &format!("statuses between 400 and 599, not {status}"),
-            );
+
+        for status in self.retry_statuses.iter().flatten() {
+            if !(400..600).contains(status) {
+                let accepted = format!("statuses between 400 and 599, not {status}");
+                return Err(must_be(table, "retry_statuses", &accepted));
+            }
         }
-        let time = |set: Option<Time>| set.map(|Time(time)| time);
+        Ok(())
+    }
+
+    /// Checks the values and fills in the defaults; `table` is the key of this table, for messages.
+    pub(super) fn finish(self, table: &str) -> Result<CallConfig, Error> {
+        self.check(table)?;
+
+        // Time limits stay unset here: each upstream takes the missing ones from `timeouts`.
+        let defaults = CallConfig::default();
         Ok(CallConfig {
             mesh: self.mesh,
-            connect_timeout: time(self.connect_timeout),
-            response_timeout: time(self.response_timeout),
-            try_timeout: time(self.try_timeout),
+            connect_timeout: self.connect_timeout.map(Time::duration),
+            response_timeout: self.response_timeout.map(Time::duration),
+            try_timeout: self.try_timeout.map(Time::duration),
             attempts: self.attempts.unwrap_or(defaults.attempts),
-            retry_statuses: statuses,
+            retry_statuses: self.retry_statuses.unwrap_or_default(),
             retry_any_method: self.retry_any_method.unwrap_or(defaults.retry_any_method),
             retry_share: self.retry_share.unwrap_or(defaults.retry_share),
             retries_per_second: self
@@ -282,13 +290,18 @@ impl CallsLayer {
             subset: self.subset,
             zone: self.zone.filter(|zone| !zone.is_empty()),
             load_max: self.load_max,
-            slow_start: time(self.slow_start),
-            idle_timeout: time(self.idle_timeout),
-            keepalive: time(self.keepalive),
-            removed_grace: time(self.removed_grace),
+            slow_start: self.slow_start.map(Time::duration),
+            idle_timeout: self.idle_timeout.map(Time::duration),
+            keepalive: self.keepalive.map(Time::duration),
+            removed_grace: self.removed_grace.map(Time::duration),
             send_proxy_protocol: self.send_proxy_protocol,
         })
     }
+}
+
+/// Returns the error for a value that is out of its range.
+fn must_be(table: &str, key: &str, accepted: &str) -> Error {
+    Error::usage(format!("{table}.{key} must be {accepted}"))
 }
 
 /// When an instance is ejected: not called for a while after failures.
@@ -340,15 +353,17 @@ pub(crate) struct EjectionLayer {
 }
 
 impl EjectionLayer {
+    /// Fills in the defaults and checks the values.
     pub(super) fn finish(self) -> Result<EjectionConfig, Error> {
         let defaults = EjectionConfig::default();
         let ejection = EjectionConfig {
             failures_max: self.failures_max.unwrap_or(defaults.failures_max),
-            pause: self.pause.map_or(defaults.pause, |Time(time)| time),
-            pause_max: self.pause_max.map_or(defaults.pause_max, |Time(time)| time),
+            pause: self.pause.map_or(defaults.pause, Time::duration),
+            pause_max: self.pause_max.map_or(defaults.pause_max, Time::duration),
             share_max: self.share_max.unwrap_or(defaults.share_max),
             outliers: self.outliers.unwrap_or(defaults.outliers),
         };
+
         if ejection.failures_max == 0 {
             return Err(Error::usage("ejection.failures_max must be at least 1"));
         }

@@ -2,16 +2,50 @@
 
 use std::time::Duration;
 
-use callboard_proto::name::ServiceName;
+use callboard_proto::name::{NameError, ServiceName};
 
 use super::address::ListenAddress;
-use super::settings::Config;
+use super::selection::InvalidFilter;
+use super::settings::{Config, Timeouts};
 use super::upstream::{Protocol, UpstreamConfig};
-use super::value::ProxyProtocol;
 use crate::error::Error;
 
-/// Checks complete settings.
+/// What is wrong with the settings of one upstream.
+#[derive(Debug, thiserror::Error)]
+enum InvalidUpstream {
+    #[error("{0} must not be empty")]
+    Empty(&'static str),
+    #[error("{0}")]
+    PortName(String),
+    #[error("port cannot be combined with mesh, because a proxy leads to one port")]
+    PortInMesh,
+    #[error(transparent)]
+    ServiceName(#[from] NameError),
+    #[error("filter: {0}")]
+    Filter(#[from] InvalidFilter),
+    #[error(transparent)]
+    Keepalive(#[from] InvalidKeepalive),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("keepalive must be between 1s and 9h, or 0s for no probes")]
+struct InvalidKeepalive;
+
+/// Checks complete settings, and returns the first defect as a usage error.
 pub(crate) fn check(config: &Config) -> Result<(), Error> {
+    check_ranges(config)?;
+    check_roles(config)?;
+    check_proxy_protocol(config)?;
+    check_timeouts(&config.timeouts)?;
+    if let Some(outbound) = &config.outbound {
+        check_keepalive(outbound.calls.keepalive)
+            .map_err(|error| Error::usage(format!("calls.{error}")))?;
+    }
+    check_upstreams(&config.upstreams)?;
+    check_addresses(config)
+}
+
+fn check_ranges(config: &Config) -> Result<(), Error> {
     if config.threads == 0 || config.threads > 256 {
         return Err(Error::usage(format!(
             "threads must be between 1 and 256, not {}",
@@ -26,6 +60,11 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
     if config.connections_max == 0 {
         return Err(Error::usage("connections_max must be at least 1"));
     }
+    Ok(())
+}
+
+/// Checks that the sidecar has something to do, and an identity if it needs one.
+fn check_roles(config: &Config) -> Result<(), Error> {
     if config.service.is_none() && config.upstreams.is_empty() && config.outbound.is_none() {
         return Err(Error::Usage {
             message: "nothing to do: set a service, an upstream or an outbound port".to_owned(),
@@ -36,39 +75,47 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
             ),
         });
     }
+
     if config.uses_mesh() && config.service.is_none() {
         return Err(Error::usage(
             "mesh needs an identity: set service.name and service.port",
         ));
     }
-    let sends_header = |protocol: Protocol, header: Option<ProxyProtocol>| {
-        header.is_some() && protocol != Protocol::Tcp
-    };
-    let upstream = config
-        .upstreams
-        .iter()
-        .find(|it| sends_header(it.protocol, it.calls.send_proxy_protocol));
-    let inbound = config
-        .inbound
-        .as_ref()
-        .filter(|it| sends_header(it.protocol, it.send_proxy_protocol));
-    if let Some(place) = upstream
-        .map(|it| it.service.as_str())
-        .or(inbound.map(|_| "inbound"))
-    {
-        return Err(Error::usage(format!(
-            "{place}: send_proxy_protocol needs protocol = \"tcp\""
-        )));
+    Ok(())
+}
+
+/// Allows the PROXY protocol only with raw TCP. Its header names one client, but HTTP clients share
+/// the connections to an instance.
+fn check_proxy_protocol(config: &Config) -> Result<(), Error> {
+    for upstream in &config.upstreams {
+        if upstream.calls.send_proxy_protocol.is_some() && upstream.protocol != Protocol::Tcp {
+            return Err(needs_tcp(&upstream.service));
+        }
     }
-    let timeouts = &config.timeouts;
+
+    if let Some(inbound) = &config.inbound
+        && inbound.send_proxy_protocol.is_some()
+        && inbound.protocol != Protocol::Tcp
+    {
+        return Err(needs_tcp("inbound"));
+    }
+    Ok(())
+}
+
+fn needs_tcp(place: &str) -> Error {
+    Error::usage(format!(
+        "{place}: send_proxy_protocol needs protocol = \"tcp\""
+    ))
+}
+
+/// Checks the time limits for which zero has no meaning, and the range of `keepalive`.
+fn check_timeouts(timeouts: &Timeouts) -> Result<(), Error> {
+    let per_try = timeouts.per_try.unwrap_or(timeouts.response_header);
     for (name, value) in [
         ("connect", timeouts.connect),
         ("request_header", timeouts.request_header),
         ("response_header", timeouts.response_header),
-        (
-            "per_try",
-            timeouts.per_try.unwrap_or(timeouts.response_header),
-        ),
+        ("per_try", per_try),
         ("idle", timeouts.idle),
         ("stream_idle", timeouts.stream_idle),
         ("discover", timeouts.discover),
@@ -79,67 +126,66 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
             )));
         }
     }
+
     check_keepalive(Some(timeouts.keepalive))
-        .map_err(|reason| Error::usage(format!("timeouts.{reason}")))?;
-    let shared = config
-        .outbound
-        .as_ref()
-        .and_then(|outbound| outbound.calls.keepalive);
-    check_keepalive(shared).map_err(|reason| Error::usage(format!("calls.{reason}")))?;
-    for (index, upstream) in config.upstreams.iter().enumerate() {
+        .map_err(|error| Error::usage(format!("timeouts.{error}")))
+}
+
+/// Checks each upstream, and that no two have the same name.
+fn check_upstreams(upstreams: &[UpstreamConfig]) -> Result<(), Error> {
+    for (index, upstream) in upstreams.iter().enumerate() {
         let label = upstream.label();
         check_upstream(upstream)
-            .map_err(|reason| Error::usage(format!("upstream {label:?}: {reason}")))?;
-        if config.upstreams[..index]
+            .map_err(|error| Error::usage(format!("upstream {label:?}: {error}")))?;
+
+        let is_repeated = upstreams[..index]
             .iter()
-            .any(|other| other.label() == label)
-        {
+            .any(|other| other.label() == label);
+        if is_repeated {
             return Err(Error::Usage {
                 message: format!("upstream {label:?} is given twice"),
                 hint: Some("give one of them another `name`".to_owned()),
             });
         }
     }
-    check_addresses(config)
+    Ok(())
 }
 
-fn check_upstream(upstream: &UpstreamConfig) -> Result<(), String> {
-    let UpstreamConfig {
-        service,
-        name,
-        selection,
-        ..
-    } = upstream;
+/// Checks the names and the selection of one upstream.
+fn check_upstream(upstream: &UpstreamConfig) -> Result<(), InvalidUpstream> {
+    let selection = &upstream.selection;
     for (key, value) in [
-        ("name", name),
+        ("name", &upstream.name),
         ("tag", &selection.tag),
         ("filter", &selection.filter),
         ("query", &selection.query),
     ] {
         if value.as_ref().is_some_and(|value| value.trim().is_empty()) {
-            return Err(format!("{key} must not be empty"));
+            return Err(InvalidUpstream::Empty(key));
         }
     }
+
     if let Some(port) = &selection.port {
-        callboard_proto::ports::check_name(port)?;
+        callboard_proto::ports::check_name(port).map_err(InvalidUpstream::PortName)?;
         if upstream.calls.mesh == Some(true) {
-            return Err(
-                "port cannot be combined with mesh, because a proxy leads to one port".to_owned(),
-            );
+            return Err(InvalidUpstream::PortInMesh);
         }
     }
-    ServiceName::parse(&selection.source(service)).map_err(|error| error.to_string())?;
-    selection
-        .condition(service)
-        .map_err(|reason| format!("filter: {reason}"))?;
-    check_keepalive(upstream.calls.keepalive)
+
+    // The results are not kept: opening the upstream computes them again.
+    ServiceName::parse(&selection.source(&upstream.service))?;
+    selection.condition(&upstream.service)?;
+    check_keepalive(upstream.calls.keepalive)?;
+    Ok(())
 }
 
-/// Linux accepts 1 to 32,767 seconds.
-fn check_keepalive(time: Option<Duration>) -> Result<(), String> {
-    match time.is_none_or(|time| time.is_zero() || (1..=9 * 3_600).contains(&time.as_secs())) {
-        true => Ok(()),
-        false => Err("keepalive must be between 1s and 9h, or 0s for no probes".to_owned()),
+/// Linux accepts 1 to 32,767 seconds, which is a little more than nine hours.
+fn check_keepalive(time: Option<Duration>) -> Result<(), InvalidKeepalive> {
+    let Some(time) = time else { return Ok(()) };
+    if time.is_zero() || (1..=9 * 3_600).contains(&time.as_secs()) {
+        Ok(())
+    } else {
+        Err(InvalidKeepalive)
     }
 }
 
@@ -147,29 +193,24 @@ fn check_keepalive(time: Option<Duration>) -> Result<(), String> {
 /// among them.
 fn check_addresses(config: &Config) -> Result<(), Error> {
     let mut ports: Vec<(String, ListenAddress)> = Vec::new();
-    ports.extend(
-        config
-            .outbound
-            .iter()
-            .map(|outbound| ("outbound".to_owned(), outbound.listen.clone())),
-    );
-    ports.extend(
-        config
-            .inbound
-            .iter()
-            .map(|inbound| ("inbound".to_owned(), inbound.listen.into())),
-    );
-    ports.extend(
-        config
-            .upstreams
-            .iter()
-            .map(|it| (format!("upstream {}", it.label()), it.listen.clone())),
-    );
-    for (index, (name, address)) in ports
-        .iter()
-        .enumerate()
-        .filter(|(_, (_, address))| !address.is_any_port())
-    {
+    if let Some(outbound) = &config.outbound {
+        ports.push(("outbound".to_owned(), outbound.listen.clone()));
+    }
+    if let Some(inbound) = &config.inbound {
+        ports.push(("inbound".to_owned(), inbound.listen.into()));
+    }
+    for upstream in &config.upstreams {
+        ports.push((
+            format!("upstream {}", upstream.label()),
+            upstream.listen.clone(),
+        ));
+    }
+
+    for (index, (name, address)) in ports.iter().enumerate() {
+        // For port 0, the kernel chooses another port each time.
+        if address.is_any_port() {
+            continue;
+        }
         if let Some((other, _)) = ports[..index].iter().find(|(_, other)| other == address) {
             return Err(Error::usage(format!(
                 "{other} and {name} both listen on {address}"

@@ -25,6 +25,7 @@ pub(super) fn read(path: &Path) -> Result<Layer, Error> {
         Some(extension) if extension.eq_ignore_ascii_case("json") => Format::Json,
         _ => Format::Toml,
     };
+
     parse(&text, format).map_err(|error| match error {
         Error::Usage { message, hint } => Error::Usage {
             message: format!("{}: {message}", path.display()),
@@ -36,29 +37,34 @@ pub(super) fn read(path: &Path) -> Result<Layer, Error> {
 
 /// Parses the text of a settings file.
 pub(super) fn parse(text: &str, format: Format) -> Result<Layer, Error> {
-    let read = match format {
-        Format::Toml => match toml::Deserializer::parse(text) {
-            Ok(reader) => with_key(serde_path_to_error::deserialize(reader)),
-            Err(error) => Err(error.to_string()),
-        },
-        Format::Json => with_key(serde_path_to_error::deserialize(
-            &mut serde_json::Deserializer::from_str(text),
-        )),
-    };
-    read.map_err(|message| Error::Usage {
-        hint: nearest(&message),
-        message,
-    })
+    match format {
+        Format::Toml => {
+            let reader =
+                toml::Deserializer::parse(text).map_err(|error| with_hint(error.to_string()))?;
+            serde_path_to_error::deserialize(reader).map_err(|error| with_key(&error))
+        }
+        Format::Json => {
+            let mut reader = serde_json::Deserializer::from_str(text);
+            serde_path_to_error::deserialize(&mut reader).map_err(|error| with_key(&error))
+        }
+    }
 }
 
-/// Adds the key to the message of an error.
-fn with_key<E: std::fmt::Display>(
-    read: Result<Layer, serde_path_to_error::Error<E>>,
-) -> Result<Layer, String> {
-    read.map_err(|error| match error.path().to_string().as_str() {
+/// Returns the usage error for a value that cannot be read, with the key of that value.
+fn with_key<E: std::fmt::Display>(error: &serde_path_to_error::Error<E>) -> Error {
+    with_hint(match error.path().to_string().as_str() {
+        // The path of the top level.
         "." => error.inner().to_string(),
         key => format!("{key}: {}", error.inner()),
     })
+}
+
+/// Returns a usage error, with a suggestion if the message is about an unknown key.
+fn with_hint(message: String) -> Error {
+    Error::Usage {
+        hint: nearest(&message),
+        message,
+    }
 }
 
 /// Parses serde's message "unknown field `x`, expected one of `a`, `b`" and suggests the name
@@ -66,11 +72,13 @@ fn with_key<E: std::fmt::Display>(
 fn nearest(message: &str) -> Option<String> {
     let (_, rest) = message.split_once("unknown field `")?;
     let (unknown, rest) = rest.split_once('`')?;
-    let known = rest.split('`').skip(1).step_by(2);
-    let (distance, name) = known
+    let expected = rest.split('`').skip(1).step_by(2);
+    let (distance, name) = expected
         .map(|name| (strsim::osa_distance(unknown, name), name))
         .min_by_key(|(distance, _)| *distance)?;
-    (distance <= 1 + unknown.len() / 3).then(|| format!("did you mean `{name}`?"))
+
+    let is_typo = distance <= 1 + unknown.len() / 3;
+    is_typo.then(|| format!("did you mean `{name}`?"))
 }
 
 #[cfg(test)]

@@ -291,31 +291,56 @@ pub struct Flags {
 #[derive(Debug, Clone, Copy)]
 struct ApplicationPort(Option<u16>);
 
-impl std::str::FromStr for ApplicationPort {
-    type Err = String;
+#[derive(Debug, thiserror::Error)]
+#[error("expected a number up to 65535")]
+struct InvalidPort(#[from] std::num::ParseIntError);
 
-    fn from_str(text: &str) -> Result<ApplicationPort, String> {
+impl std::str::FromStr for ApplicationPort {
+    type Err = InvalidPort;
+
+    fn from_str(text: &str) -> Result<ApplicationPort, InvalidPort> {
         if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) {
             return Ok(ApplicationPort(None));
         }
-        text.parse()
-            .map(|port| ApplicationPort(Some(port)))
-            .map_err(|_| "expected a number up to 65535".to_owned())
+        Ok(ApplicationPort(Some(text.parse()?)))
     }
 }
 
 impl Flags {
-    /// Converts the flags to the uppermost layer.
+    /// Converts the flags to the uppermost layer. Settings without a flag stay unset, so that the
+    /// file can supply them.
     pub(super) fn into_layer(self) -> Result<Layer, Error> {
         // A pod on a node without a zone gets an empty variable.
         let zone = self.zone.filter(|zone| !zone.is_empty());
-        let mut meta = BTreeMap::new();
-        for pair in self.meta {
-            let Some((key, value)) = pair.split_once('=') else {
-                return Err(Error::usage(format!("--meta {pair:?}: expected KEY=VALUE")));
-            };
-            meta.insert(key.to_owned(), value.to_owned());
-        }
+        let service = ServiceLayer {
+            name: self.service,
+            port: self.port.and_then(|ApplicationPort(port)| port),
+            id: self.id,
+            address: self.address,
+            tags: self.tags,
+            meta: parse_meta(&self.meta)?,
+            zone: zone.clone(),
+            check_http: self.check_http,
+            // An absent flag must not override `true` in the file.
+            check_tcp: self.check_tcp.then_some(true),
+            check_interval: self.check_interval,
+            check_timeout: None,
+            ttl: self.ttl,
+            node: self.node,
+            node_address: self.node_address,
+        };
+
+        let timeouts = TimeoutsLayer {
+            connect: self.connect_timeout,
+            response_header: self.response_timeout,
+            per_try: self.try_timeout,
+            idle: self.idle_timeout,
+            handover: self.handover,
+            settle: self.settle,
+            drain: self.drain,
+            ..TimeoutsLayer::default()
+        };
+
         Ok(Layer {
             control: self.control,
             token: None,
@@ -325,22 +350,7 @@ impl Flags {
             drain_hooks: self.drain_hooks,
             datacenter: self.datacenter,
             cache_dir: self.cache_dir,
-            service: ServiceLayer {
-                name: self.service,
-                port: self.port.and_then(|ApplicationPort(port)| port),
-                id: self.id,
-                address: self.address,
-                tags: self.tags,
-                meta,
-                zone: zone.clone(),
-                check_http: self.check_http,
-                check_tcp: self.check_tcp.then_some(true),
-                check_interval: self.check_interval,
-                check_timeout: None,
-                ttl: self.ttl,
-                node: self.node,
-                node_address: self.node_address,
-            },
+            service,
             inbound: InboundLayer::at(self.inbound, self.mesh),
             upstreams: self
                 .upstreams
@@ -358,24 +368,21 @@ impl Flags {
             admin: self.admin,
             threads: self.threads,
             connections_max: None,
-            timeouts: TimeoutsLayer {
-                connect: self.connect_timeout,
-                request_header: None,
-                response_header: self.response_timeout,
-                per_try: self.try_timeout,
-                idle: self.idle_timeout,
-                stream_idle: None,
-                grpc_idle: None,
-                tunnel_idle: None,
-                keepalive: None,
-                removed_grace: None,
-                handover: self.handover,
-                discover: None,
-                settle: self.settle,
-                drain: self.drain,
-            },
+            timeouts,
         })
     }
+}
+
+/// Parses the values of `--meta`.
+fn parse_meta(pairs: &[String]) -> Result<BTreeMap<String, String>, Error> {
+    let mut meta = BTreeMap::new();
+    for pair in pairs {
+        let Some((key, value)) = pair.split_once('=') else {
+            return Err(Error::usage(format!("--meta {pair:?}: expected KEY=VALUE")));
+        };
+        meta.insert(key.to_owned(), value.to_owned());
+    }
+    Ok(meta)
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ impl InboundLayer {
         }
     }
 
+    /// Merges two layers. This one can only have what [`InboundLayer::at`] sets.
     pub(super) fn or(self, lower: Self) -> Self {
         Self {
             listen: self.listen.or(lower.listen),
@@ -64,12 +65,13 @@ impl InboundLayer {
         }
     }
 
+    /// Checks the values and fills in the defaults. Returns none if there is no inbound port.
     pub(super) fn finish(self, has_service: bool) -> Result<Option<InboundConfig>, Error> {
+        // These settings would silently have no effect without the port.
+        let has_port_settings =
+            self.protocol.is_some() || self.requests_max.is_some() || !self.expose.is_empty();
         let listen = match self.listen {
-            None if self.protocol.is_some()
-                || self.requests_max.is_some()
-                || !self.expose.is_empty() =>
-            {
+            None if has_port_settings => {
                 return Err(Error::usage(
                     "inbound needs the address for callers: inbound.listen",
                 ));
@@ -82,6 +84,7 @@ impl InboundLayer {
                 )));
             }
         };
+
         if !has_service {
             return Err(Error::usage(
                 "inbound.listen is given, but no service: service.name",
@@ -94,25 +97,12 @@ impl InboundLayer {
             .protocol
             .map(|Parsed(protocol)| protocol)
             .unwrap_or_default();
-        if let Some(path) = self
-            .expose
-            .iter()
-            .find(|path| !path.starts_with('/') || path.contains(['?', '*']))
-        {
-            return Err(Error::usage(format!(
-                "inbound.expose takes exact paths such as /metrics, not {path:?}"
-            )));
-        }
-        if protocol == Protocol::Tcp && !self.expose.is_empty() {
-            return Err(Error::usage(
-                "inbound.expose needs an HTTP protocol, because TCP has no paths",
-            ));
-        }
-        let requests_max = self.requests_max.unwrap_or(u32::MAX);
+        check_exposed_paths(&self.expose, protocol)?;
+
         Ok(Some(InboundConfig {
             listen,
             protocol,
-            requests_max,
+            requests_max: self.requests_max.unwrap_or(u32::MAX),
             mesh: self.mesh,
             expose: self.expose,
             application: self.application.map(|Listen(address)| address),
@@ -120,4 +110,22 @@ impl InboundLayer {
             send_proxy_protocol: self.send_proxy_protocol,
         }))
     }
+}
+
+fn check_exposed_paths(paths: &[String], protocol: Protocol) -> Result<(), Error> {
+    for path in paths {
+        let is_exact = path.starts_with('/') && !path.contains(['?', '*']);
+        if !is_exact {
+            return Err(Error::usage(format!(
+                "inbound.expose takes exact paths such as /metrics, not {path:?}"
+            )));
+        }
+    }
+
+    if protocol == Protocol::Tcp && !paths.is_empty() {
+        return Err(Error::usage(
+            "inbound.expose needs an HTTP protocol, because TCP has no paths",
+        ));
+    }
+    Ok(())
 }

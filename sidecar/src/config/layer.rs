@@ -25,6 +25,12 @@ use super::upstream::{Policy, Protocol, UpstreamConfig};
 use super::value::{Listen, Parsed, Time};
 use crate::error::Error;
 
+const DEFAULT_DOMAIN: &str = "consul";
+const DEFAULT_OUTBOUND_SERVICES: usize = 1_024;
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
+const DEFAULT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const DEFAULT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The settings of a sidecar. Flags and environment variables take precedence.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -286,13 +292,17 @@ impl Layer {
             .split(',')
             .map(str::trim)
             .filter(|text| !text.is_empty());
+
+        // A regular file is followed for a new token. Otherwise the token that was read stays.
         let (token, file) =
             token_source_from_env().map_err(|error| Error::usage(error.to_string()))?;
-        let (token, token_file) =
-            match file.filter(|file| file.token().is_some() && file.path().is_file()) {
-                Some(file) => (None, Some(file.path().to_owned())),
-                None => (token, None),
-            };
+        let (token, token_file) = match file {
+            Some(file) if file.token().is_some() && file.path().is_file() => {
+                (None, Some(file.path().to_owned()))
+            }
+            _ => (token, None),
+        };
+
         Ok(Layer {
             control: servers.map(str::to_owned).collect(),
             token,
@@ -308,6 +318,7 @@ impl Layer {
             (None, None) => (lower.token, lower.token_file),
             _ => (self.token, self.token_file),
         };
+
         Layer {
             control: either(self.control, lower.control),
             token,
@@ -321,6 +332,7 @@ impl Layer {
             inbound: self.inbound.or(lower.inbound),
             upstreams: either(self.upstreams, lower.upstreams),
             calls: self.calls.or(lower.calls),
+            // Only the file, which is the lowest layer, has these three.
             ejection: lower.ejection,
             access_log: lower.access_log,
             trace_sample: lower.trace_sample,
@@ -338,31 +350,27 @@ impl Layer {
     /// Fills in the defaults and checks the complete settings.
     pub(crate) fn finish(self) -> Result<Config, Error> {
         let defaults = Config::default();
+
         let (token, token_file) = match self.token_file {
-            Some(path) => match std::fs::read_to_string(&path) {
-                Ok(_) if path.is_file() => (None, Some(path)),
-                // A pipe can be read only once.
-                Ok(text) => (Some(text.trim().to_owned()), None),
-                Err(source) => return Err(Error::ReadFile { path, source }),
-            },
+            Some(path) => read_token_file(path)?,
             None => (self.token, None),
         };
-        let login = match (self.auth_method, self.bearer_token_file) {
-            (None, Some(_)) => {
-                return Err(Error::usage(
-                    "bearer_token_file is given, but no auth_method",
-                ));
-            }
-            (method, file) => {
-                method.map(|method| (method, file.unwrap_or_else(|| SERVICE_ACCOUNT_TOKEN.into())))
-            }
+        let control = ControlConfig {
+            servers: either(self.control, defaults.control.servers),
+            token,
+            token_file,
+            login: login(self.auth_method, self.bearer_token_file)?,
+            datacenter: self.datacenter,
+            cache_dir: self.cache_dir,
         };
-        let servers = either(self.control, defaults.control.servers);
-        let domain = self.domain.unwrap_or_else(|| "consul".to_owned());
+
+        let domain = self.domain.as_deref().unwrap_or(DEFAULT_DOMAIN);
         let domain = domain.trim_matches('.').to_ascii_lowercase();
         if domain.is_empty() {
             return Err(Error::usage("domain must not be empty"));
         }
+
+        // These settings of calls apply to the shared port, and are the base of each upstream.
         let calls = self.calls.clone().finish("calls")?;
         let outbound = self.outbound.map(|Listen(listen)| OutboundConfig {
             listen,
@@ -372,17 +380,13 @@ impl Layer {
                 .outbound_policy
                 .map(|Parsed(policy)| policy)
                 .unwrap_or_default(),
-            services_max: self.outbound_services_max.unwrap_or(1_024),
+            services_max: self
+                .outbound_services_max
+                .unwrap_or(DEFAULT_OUTBOUND_SERVICES),
         });
+
         let config = Config {
-            control: ControlConfig {
-                servers,
-                token,
-                token_file,
-                login,
-                datacenter: self.datacenter,
-                cache_dir: self.cache_dir,
-            },
+            control,
             inbound: self.inbound.finish(self.service.name.is_some())?,
             service: self.service.finish()?,
             upstreams: self
@@ -413,6 +417,32 @@ impl Layer {
     }
 }
 
+/// Checks that a token file can be read. Returns either its token, or its path if it can be
+/// followed for a new token.
+fn read_token_file(path: PathBuf) -> Result<(Option<String>, Option<PathBuf>), Error> {
+    match std::fs::read_to_string(&path) {
+        Ok(_) if path.is_file() => Ok((None, Some(path))),
+        // A pipe can be read only once.
+        Ok(text) => Ok((Some(text.trim().to_owned()), None)),
+        Err(source) => Err(Error::ReadFile { path, source }),
+    }
+}
+
+/// Returns the auth method and the file with the bearer token; none without a login.
+fn login(
+    auth_method: Option<String>,
+    bearer_token_file: Option<PathBuf>,
+) -> Result<Option<(String, PathBuf)>, Error> {
+    match (auth_method, bearer_token_file) {
+        (Some(method), Some(file)) => Ok(Some((method, file))),
+        (Some(method), None) => Ok(Some((method, SERVICE_ACCOUNT_TOKEN.into()))),
+        (None, Some(_)) => Err(Error::usage(
+            "bearer_token_file is given, but no auth_method",
+        )),
+        (None, None) => Ok(None),
+    }
+}
+
 impl ServiceLayer {
     fn or(self, lower: ServiceLayer) -> ServiceLayer {
         ServiceLayer {
@@ -437,6 +467,7 @@ impl ServiceLayer {
         }
     }
 
+    /// Checks the values and fills in the defaults. Returns none if no application is registered.
     fn finish(self) -> Result<Option<ServiceConfig>, Error> {
         let Some(name) = self.name else {
             if self.port.is_some() || self.check_http.is_some() || self.check_tcp.is_some() {
@@ -452,6 +483,7 @@ impl ServiceLayer {
                 hint: Some("add --port 8080".to_owned()),
             });
         };
+
         if let Some(path) = &self.check_http
             && !path.starts_with('/')
         {
@@ -459,33 +491,32 @@ impl ServiceLayer {
                 "check_http must be a path such as /health, not {path:?}"
             )));
         }
-        let ttl = self.ttl.map_or(Duration::from_secs(10), |Time(ttl)| ttl);
+        let ttl = duration_or(self.ttl, DEFAULT_TTL);
         if ttl < Duration::from_secs(1) {
             return Err(Error::usage("ttl must be at least 1s"));
         }
-        let interval = self
-            .check_interval
-            .map_or(Duration::from_secs(2), |Time(interval)| interval);
-        if interval.is_zero() {
+        let check_interval = duration_or(self.check_interval, DEFAULT_CHECK_INTERVAL);
+        if check_interval.is_zero() {
             return Err(Error::usage("check_interval must be greater than zero"));
         }
+
+        // Callers read the zone of an instance from its metadata.
+        let mut meta = self.meta;
+        if let Some(zone) = self.zone {
+            meta.insert("zone".to_owned(), zone);
+        }
+
         Ok(Some(ServiceConfig {
             name,
             port,
             id: self.id,
             address: self.address,
             tags: self.tags,
-            meta: self
-                .meta
-                .into_iter()
-                .chain(self.zone.map(|zone| ("zone".to_owned(), zone)))
-                .collect(),
+            meta,
             check_http: self.check_http,
             check_tcp: self.check_tcp.unwrap_or(false),
-            check_interval: interval,
-            check_timeout: self
-                .check_timeout
-                .map_or(Duration::from_secs(1), |Time(timeout)| timeout),
+            check_interval,
+            check_timeout: duration_or(self.check_timeout, DEFAULT_CHECK_TIMEOUT),
             ttl,
             node: self.node,
             node_address: self.node_address,
@@ -494,55 +525,67 @@ impl ServiceLayer {
 }
 
 impl UpstreamLayer {
-    /// `general` are the settings for all calls, `calls` the same with defaults.
+    /// Completes an upstream with the settings for all calls. `general` has them as they were
+    /// written, and `calls` has them with defaults.
     fn finish(self, general: &CallsLayer, calls: &CallConfig) -> Result<UpstreamConfig, Error> {
-        Ok(match self {
+        match self {
             UpstreamLayer::Short(Parsed(upstream)) => {
+                // The short form can set only these three.
                 let calls = CallConfig {
                     idle_timeout: upstream.calls.idle_timeout.or(calls.idle_timeout),
                     keepalive: upstream.calls.keepalive.or(calls.keepalive),
                     removed_grace: upstream.calls.removed_grace.or(calls.removed_grace),
                     ..calls.clone()
                 };
-                UpstreamConfig { calls, ..upstream }
+                Ok(UpstreamConfig { calls, ..upstream })
             }
-            UpstreamLayer::Long(long) => {
-                let Some(service) = long.service.clone().or_else(|| long.query.clone()) else {
-                    return Err(Error::usage(format!(
-                        "the upstream at {} needs a service or a query",
-                        long.listen.0
-                    )));
-                };
-                let calls = long
-                    .calls
-                    .or(general.clone())
-                    .finish(&format!("upstreams ({service}): calls"))?;
-                if calls.mesh == Some(true) && long.service.is_none() {
-                    return Err(Error::usage(format!(
-                        "upstream {service}: mesh needs the service that the query returns"
-                    )));
-                }
-                UpstreamConfig {
-                    calls,
-                    service,
-                    name: long.name,
-                    selection: Selection {
-                        tag: long.tag,
-                        filter: long.filter,
-                        query: long.query,
-                        port: long.port,
-                    },
-                    listen: long.listen.0,
-                    protocol: long
-                        .protocol
-                        .map(|Parsed(protocol)| protocol)
-                        .unwrap_or_default(),
-                    policy: long.policy.map(|Parsed(policy)| policy).unwrap_or_default(),
-                    start_empty: long.start_empty,
-                }
-            }
+            UpstreamLayer::Long(long) => long.finish(general),
+        }
+    }
+}
+
+impl UpstreamLong {
+    /// Checks the values and fills in the defaults. `general` has the settings for all calls.
+    fn finish(self, general: &CallsLayer) -> Result<UpstreamConfig, Error> {
+        let Listen(listen) = self.listen;
+        let Some(service) = self.service.clone().or_else(|| self.query.clone()) else {
+            return Err(Error::usage(format!(
+                "the upstream at {listen} needs a service or a query"
+            )));
+        };
+
+        let table = format!("upstreams ({service}): calls");
+        let calls = self.calls.or(general.clone()).finish(&table)?;
+        // Certificates are verified against the name of the service, which a query does not give.
+        if calls.mesh == Some(true) && self.service.is_none() {
+            return Err(Error::usage(format!(
+                "upstream {service}: mesh needs the service that the query returns"
+            )));
+        }
+
+        Ok(UpstreamConfig {
+            calls,
+            service,
+            name: self.name,
+            selection: Selection {
+                tag: self.tag,
+                filter: self.filter,
+                query: self.query,
+                port: self.port,
+            },
+            listen,
+            protocol: self
+                .protocol
+                .map(|Parsed(protocol)| protocol)
+                .unwrap_or_default(),
+            policy: self.policy.map(|Parsed(policy)| policy).unwrap_or_default(),
+            start_empty: self.start_empty,
         })
     }
+}
+
+fn duration_or(time: Option<Time>, default: Duration) -> Duration {
+    time.map_or(default, Time::duration)
 }
 
 impl TimeoutsLayer {
@@ -566,29 +609,27 @@ impl TimeoutsLayer {
     }
 
     fn finish(self) -> Timeouts {
+        // A specific idle time that is not set follows the more general one, if that is set.
+        let stream_idle = self.stream_idle.or(self.idle);
+        let grpc_idle = self.grpc_idle.or(stream_idle);
+        let tunnel_idle = self.tunnel_idle.or(self.idle);
+
         let defaults = Timeouts::default();
-        let or = |set: Option<Time>, default| set.map_or(default, |Time(duration)| duration);
         Timeouts {
-            connect: or(self.connect, defaults.connect),
-            request_header: or(self.request_header, defaults.request_header),
-            response_header: or(self.response_header, defaults.response_header),
-            per_try: self
-                .per_try
-                .map(|Time(duration)| duration)
-                .or(defaults.per_try),
-            idle: or(self.idle, defaults.idle),
-            stream_idle: or(self.stream_idle.or(self.idle), defaults.stream_idle),
-            grpc_idle: or(
-                self.grpc_idle.or(self.stream_idle).or(self.idle),
-                defaults.grpc_idle,
-            ),
-            tunnel_idle: or(self.tunnel_idle.or(self.idle), defaults.tunnel_idle),
-            keepalive: or(self.keepalive, defaults.keepalive),
-            removed_grace: or(self.removed_grace, defaults.removed_grace),
-            handover: or(self.handover, defaults.handover),
-            discover: or(self.discover, defaults.discover),
-            settle: or(self.settle, defaults.settle),
-            drain: or(self.drain, defaults.drain),
+            connect: duration_or(self.connect, defaults.connect),
+            request_header: duration_or(self.request_header, defaults.request_header),
+            response_header: duration_or(self.response_header, defaults.response_header),
+            per_try: self.per_try.map(Time::duration).or(defaults.per_try),
+            idle: duration_or(self.idle, defaults.idle),
+            stream_idle: duration_or(stream_idle, defaults.stream_idle),
+            grpc_idle: duration_or(grpc_idle, defaults.grpc_idle),
+            tunnel_idle: duration_or(tunnel_idle, defaults.tunnel_idle),
+            keepalive: duration_or(self.keepalive, defaults.keepalive),
+            removed_grace: duration_or(self.removed_grace, defaults.removed_grace),
+            handover: duration_or(self.handover, defaults.handover),
+            discover: duration_or(self.discover, defaults.discover),
+            settle: duration_or(self.settle, defaults.settle),
+            drain: duration_or(self.drain, defaults.drain),
         }
     }
 }

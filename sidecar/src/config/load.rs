@@ -19,12 +19,13 @@ impl Config {
             Some(path) => file::read(path)?,
             None => Layer::default(),
         };
-        let consul = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let finished = flags
-            .into_layer()?
-            .or(Layer::from_consul_environment(consul)?)
-            .or(file)
-            .finish();
+        let flags = flags.into_layer()?;
+        let consul = Layer::from_consul_environment(|name| {
+            std::env::var(name).ok().filter(|value| !value.is_empty())
+        })?;
+
+        // After the merge, the layer that an invalid value came from is not known.
+        let finished = flags.or(consul).or(file).finish();
         finished.map_err(|error| match (error, path) {
             (Error::Usage { message, hint }, Some(path)) => Error::Usage {
                 message: format!(

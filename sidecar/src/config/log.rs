@@ -67,26 +67,25 @@ pub(crate) struct LogLayer {
 
 impl LogLayer {
     pub(super) fn finish(self) -> Result<LogConfig, Error> {
-        let is_http =
-            |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
-        let otlp = match self.otlp {
-            None => None,
-            Some(text) => match text.parse::<Uri>() {
-                Ok(uri) if is_http(&uri) => Some(uri),
-                _ => {
-                    let accepted = "an address such as http://127.0.0.1:4318";
-                    return Err(Error::usage(format!(
-                        "access_log.otlp must be {accepted}, not {text:?}"
-                    )));
-                }
-            },
-        };
         Ok(LogConfig {
-            otlp,
+            otlp: self.otlp.as_deref().map(collector_uri).transpose()?,
             requests: self.requests.unwrap_or_default(),
             format: self.format.unwrap_or_default(),
             file: self.file,
             sample: self.sample.filter(|share| *share < 100),
         })
     }
+}
+
+/// Parses the value of `otlp`: an HTTP or HTTPS URI with a host.
+fn collector_uri(text: &str) -> Result<Uri, Error> {
+    if let Ok(uri) = text.parse::<Uri>()
+        && matches!(uri.scheme_str(), Some("http" | "https"))
+        && uri.host().is_some()
+    {
+        return Ok(uri);
+    }
+    Err(Error::usage(format!(
+        "access_log.otlp must be an address such as http://127.0.0.1:4318, not {text:?}"
+    )))
 }

@@ -2,7 +2,7 @@
 //!
 //! Flags override the environment, which overrides the file, which overrides the defaults: `layer`
 //! merges them, `flags` and `file` read them, `settings`, `upstream` and `calls` hold the result.
-//! Below `server` only the small structs of `settings` are passed on, never the whole [`Config`].
+//! The whole [`Config`] is only used to start things; the path of a request gets the small structs.
 
 mod address;
 mod calls;
@@ -15,7 +15,7 @@ mod load;
 mod log;
 mod selection;
 mod settings;
-mod shown;
+mod to_json;
 mod upstream;
 mod value;
 

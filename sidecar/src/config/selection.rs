@@ -19,6 +19,13 @@ pub struct Selection {
     pub port: Option<String>,
 }
 
+/// What is wrong with a filter expression.
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
+pub(crate) struct InvalidFilter {
+    reason: String,
+}
+
 impl Selection {
     /// Returns the name under which the SDK finds the instances.
     pub(crate) fn source(&self, service: &str) -> String {
@@ -26,46 +33,45 @@ impl Selection {
             Some(query) => format!("{query}{}", callboard::watch::QUERY_SUFFIX),
             None => service.to_owned(),
         };
-        self.port
-            .as_ref()
-            .map(|port| callboard::watch::at_port(&source, port))
-            .unwrap_or(source)
+        match &self.port {
+            Some(port) => callboard::watch::at_port(&source, port),
+            None => source,
+        }
     }
 
     /// Compiles the tag and the filter; none if neither is set.
-    ///
-    /// # Errors
-    /// What is wrong with the filter.
-    pub(crate) fn condition(&self, service: &str) -> Result<Option<EndpointFilter>, String> {
+    pub(crate) fn condition(&self, service: &str) -> Result<Option<EndpointFilter>, InvalidFilter> {
         let name = match (&self.tag, &self.filter) {
             (None, None) => return Ok(None),
             (Some(tag), None) => format!("tag {tag}"),
             (None, Some(filter)) => format!("filter {filter}"),
             (Some(tag), Some(filter)) => format!("tag {tag}, filter {filter}"),
         };
-        let compile = |filter| {
-            Subset::new(
-                service,
-                "",
-                &SubsetEntry {
-                    filter,
-                    only_passing: false,
-                },
-            )
+
+        let subset = match &self.filter {
+            Some(filter) => Some(compile_filter(service, filter)?),
+            None => None,
         };
-        let subset = self
-            .filter
-            .clone()
-            .map(compile)
-            .transpose()
-            .map_err(|error| match error {
-                RuleError::Filter { reason, .. } => reason,
-                other => other.to_string(),
-            })?;
         let tag = self.tag.as_deref().map(EndpointFilter::tag);
         Ok(Some(EndpointFilter::new(&name, move |endpoint| {
             tag.as_ref().is_none_or(|tag| tag.meets(endpoint))
                 && subset.as_ref().is_none_or(|subset| subset.holds(endpoint))
         })))
     }
+}
+
+/// Compiles a filter expression, as the SDK does for a subset in the registry's rules.
+fn compile_filter(service: &str, filter: &str) -> Result<Subset, InvalidFilter> {
+    let entry = SubsetEntry {
+        filter: filter.to_owned(),
+        only_passing: false,
+    };
+    Subset::new(service, "", &entry).map_err(|error| {
+        let reason = match error {
+            // The whole error would name a subset, which the settings do not have.
+            RuleError::Filter { reason, .. } => reason,
+            other => other.to_string(),
+        };
+        InvalidFilter { reason }
+    })
 }

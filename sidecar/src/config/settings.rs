@@ -81,15 +81,13 @@ impl Config {
     /// Returns the keys of settings that differ in `new` and take effect only after a restart.
     #[must_use]
     pub fn needs_restart(&self, new: &Config) -> Vec<&'static str> {
-        let timeouts = |config: &Config| {
-            let Timeouts {
-                request_header,
-                idle,
-                discover,
-                ..
-            } = config.timeouts;
-            (request_header, idle, discover)
-        };
+        // A reload applies the other time limits to the upstreams. It does not open the application
+        // behind the inbound port again, so that keeps all of its limits.
+        let fixed_timeouts_differ = self.timeouts.request_header != new.timeouts.request_header
+            || self.timeouts.idle != new.timeouts.idle
+            || self.timeouts.discover != new.timeouts.discover;
+        let inbound_timeouts_differ = self.inbound.is_some() && self.timeouts != new.timeouts;
+
         let changed = [
             ("control", self.control != new.control),
             ("service", self.service != new.service),
@@ -107,12 +105,9 @@ impl Config {
             ),
             (
                 "timeouts (request_header, idle, discover)",
-                timeouts(self) != timeouts(new),
+                fixed_timeouts_differ,
             ),
-            (
-                "timeouts (at the inbound port)",
-                self.inbound.is_some() && self.timeouts != new.timeouts,
-            ),
+            ("timeouts (at the inbound port)", inbound_timeouts_differ),
         ];
         changed
             .into_iter()

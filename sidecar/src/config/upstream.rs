@@ -4,13 +4,14 @@
 //! A [`Policy`] here only names one of the SDK's policies.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use http::HeaderName;
 
-use super::address::{ListenAddress, listen_address};
+use super::address::ListenAddress;
 use super::calls::CallConfig;
 use super::selection::Selection;
-use super::value::Time;
+use super::value::{InvalidTime, Time};
 
 /// A service with a local port of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -151,6 +152,7 @@ impl FromStr for Policy {
             Some((name, detail)) => (name, Some(detail)),
             None => (text, None),
         };
+
         match (name, detail) {
             ("round-robin", None) => Ok(Policy::RoundRobin),
             ("weighted", None) => Ok(Policy::Weighted),
@@ -158,9 +160,9 @@ impl FromStr for Policy {
             ("least-request", None) => Ok(Policy::LeastRequest),
             ("peak-ewma", None) => Ok(Policy::PeakEwma),
             ("prequal", None) => Ok(Policy::Prequal),
-            ("hash", key) => HashBy::parse(key).map(|by| Policy::Hash(Hash::Slots, by)),
-            ("ring-hash", key) => HashBy::parse(key).map(|by| Policy::Hash(Hash::Ring, by)),
-            ("maglev", key) => HashBy::parse(key).map(|by| Policy::Hash(Hash::Maglev, by)),
+            ("hash", key) => Ok(Policy::Hash(Hash::Slots, HashBy::parse(key)?)),
+            ("ring-hash", key) => Ok(Policy::Hash(Hash::Ring, HashBy::parse(key)?)),
+            ("maglev", key) => Ok(Policy::Hash(Hash::Maglev, HashBy::parse(key)?)),
             _ => Err(format!(
                 "unknown policy {text:?}; expected round-robin, weighted, random, least-request, \
                  peak-ewma, prequal, or hash, ring-hash or maglev, each with \
@@ -170,19 +172,37 @@ impl FromStr for Policy {
     }
 }
 
+/// A defect in a part of an upstream's text.
+#[derive(Debug, thiserror::Error)]
+enum InvalidSetting {
+    #[error("{0:?} is not a header name")]
+    HeaderName(String, #[source] http::header::InvalidHeaderName),
+    #[error("unknown hash key {0:?}; expected header=NAME, path or source")]
+    HashKey(String),
+    #[error("{first:?} and {second:?} are given for one setting; combine conditions in a filter")]
+    Repeated { first: String, second: String },
+    #[error(transparent)]
+    Time(#[from] InvalidTime),
+}
+
+/// The public parsers return their errors as text.
+impl From<InvalidSetting> for String {
+    fn from(error: InvalidSetting) -> String {
+        error.to_string()
+    }
+}
+
 impl HashBy {
     /// Parses the text after the name of a hash policy; by default the client's address.
-    fn parse(text: Option<&str>) -> Result<HashBy, String> {
+    fn parse(text: Option<&str>) -> Result<HashBy, InvalidSetting> {
         match text {
             Some("path") => Ok(HashBy::Path),
             Some("source") | None => Ok(HashBy::Source),
-            Some(text) => match text.split_once('=') {
-                Some(("header", header)) => HeaderName::from_str(header)
+            Some(text) => match text.strip_prefix("header=") {
+                Some(name) => HeaderName::from_str(name)
                     .map(HashBy::Header)
-                    .map_err(|_| format!("{header:?} is not a header name")),
-                _ => Err(format!(
-                    "unknown hash key {text:?}; expected header=NAME, path or source"
-                )),
+                    .map_err(|source| InvalidSetting::HeaderName(name.to_owned(), source)),
+                None => Err(InvalidSetting::HashKey(text.to_owned())),
             },
         }
     }
@@ -191,39 +211,34 @@ impl HashBy {
 impl FromStr for UpstreamConfig {
     type Err = String;
 
+    /// Parses `NAME=ADDRESS`, followed by settings that commas separate.
     fn from_str(text: &str) -> Result<UpstreamConfig, String> {
-        let (service, rest) = text
-            .split_once('=')
-            .filter(|(service, _)| !service.is_empty())
-            .ok_or_else(|| {
-                format!(
+        let (service, rest) = match text.split_once('=') {
+            Some((service, rest)) if !service.is_empty() => (service, rest),
+            _ => {
+                return Err(format!(
                     "{text:?}: expected NAME=ADDRESS:PORT[,protocol=..][,policy=..][,start-empty]"
-                )
-            })?;
-        let mut parts = split_settings(rest);
-        let listen = listen_address(parts.next().unwrap_or_default())?;
-        let mut upstream = UpstreamConfig::new(service, listen);
-        let time = |text: &str| text.parse().map(|Time(time)| Some(time));
-        let once = |setting: &mut Option<String>, value: &str| match setting
-            .replace(value.to_owned())
-        {
-            None => Ok(()),
-            Some(first) => Err(format!(
-                "{first:?} and {value:?} are given for one setting; combine conditions in a filter"
-            )),
+                ));
+            }
         };
+
+        let mut parts = split_settings(rest);
+        let listen = parts.next().unwrap_or_default().parse()?;
+        let mut upstream = UpstreamConfig::new(service, listen);
+
+        // Only the first `=` of a part ends its key: a policy or a filter may contain more.
         for part in parts {
             match part.split_once('=') {
                 Some(("protocol", value)) => upstream.protocol = value.parse()?,
                 Some(("policy", value)) => upstream.policy = value.parse()?,
                 Some(("name", value)) => upstream.name = Some(value.to_owned()),
-                Some(("tag", value)) => once(&mut upstream.selection.tag, value)?,
-                Some(("filter", value)) => once(&mut upstream.selection.filter, value)?,
-                Some(("port", value)) => once(&mut upstream.selection.port, value)?,
-                Some(("query", value)) => once(&mut upstream.selection.query, value)?,
-                Some(("idle-timeout", value)) => upstream.calls.idle_timeout = time(value)?,
-                Some(("keepalive", value)) => upstream.calls.keepalive = time(value)?,
-                Some(("removed-grace", value)) => upstream.calls.removed_grace = time(value)?,
+                Some(("tag", value)) => set_once(&mut upstream.selection.tag, value)?,
+                Some(("filter", value)) => set_once(&mut upstream.selection.filter, value)?,
+                Some(("port", value)) => set_once(&mut upstream.selection.port, value)?,
+                Some(("query", value)) => set_once(&mut upstream.selection.query, value)?,
+                Some(("idle-timeout", value)) => upstream.calls.idle_timeout = Some(time(value)?),
+                Some(("keepalive", value)) => upstream.calls.keepalive = Some(time(value)?),
+                Some(("removed-grace", value)) => upstream.calls.removed_grace = Some(time(value)?),
                 None if part == "start-empty" => upstream.start_empty = true,
                 _ => {
                     return Err(format!(
@@ -236,6 +251,22 @@ impl FromStr for UpstreamConfig {
         }
         Ok(upstream)
     }
+}
+
+/// Sets a condition of the selection. A second value is refused, because it would replace the first
+/// one instead of narrowing it.
+fn set_once(setting: &mut Option<String>, value: &str) -> Result<(), InvalidSetting> {
+    match setting.replace(value.to_owned()) {
+        None => Ok(()),
+        Some(first) => Err(InvalidSetting::Repeated {
+            first,
+            second: value.to_owned(),
+        }),
+    }
+}
+
+fn time(text: &str) -> Result<Duration, InvalidSetting> {
+    Ok(text.parse::<Time>()?.duration())
 }
 
 /// Splits at the commas that are outside the quotes of a filter.

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use callboard_proto::duration::GoDuration;
+use callboard_proto::duration::{DurationError, GoDuration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::address::{ListenAddress, listen_address};
+use super::address::ListenAddress;
 
 /// The version of the PROXY protocol's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
@@ -37,10 +37,10 @@ impl<'de, T: std::str::FromStr<Err = String>> Deserialize<'de> for Parsed<T> {
 pub(crate) struct Listen(pub(crate) ListenAddress);
 
 impl std::str::FromStr for Listen {
-    type Err = String;
+    type Err = <ListenAddress as std::str::FromStr>::Err;
 
-    fn from_str(text: &str) -> Result<Listen, String> {
-        listen_address(text).map(Listen)
+    fn from_str(text: &str) -> Result<Listen, Self::Err> {
+        text.parse().map(Listen)
     }
 }
 
@@ -53,15 +53,18 @@ impl<'de> Deserialize<'de> for Listen {
             Port(u16),
             Address(String),
         }
-        match Text::deserialize(deserializer).map_err(|_| {
-            serde::de::Error::custom(
-                "expected an address to listen on, such as \"127.0.0.1:9101\", or a port",
-            )
-        })? {
-            Text::Port(port) => port.to_string().parse(),
-            Text::Address(text) => text.parse(),
-        }
-        .map_err(serde::de::Error::custom)
+
+        let text = match Text::deserialize(deserializer) {
+            Ok(Text::Port(port)) => port.to_string(),
+            Ok(Text::Address(text)) => text,
+            // serde's error would only name the private enum.
+            Err(_) => {
+                return Err(serde::de::Error::custom(
+                    "expected an address to listen on, such as \"127.0.0.1:9101\", or a port",
+                ));
+            }
+        };
+        text.parse().map_err(serde::de::Error::custom)
     }
 }
 
@@ -69,13 +72,29 @@ impl<'de> Deserialize<'de> for Listen {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Time(pub(crate) Duration);
 
-impl std::str::FromStr for Time {
-    type Err = String;
+/// Why a text is not a [`Time`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidTime {
+    #[error(transparent)]
+    Malformed(#[from] DurationError),
+    #[error("invalid duration {0:?}: must not be negative")]
+    Negative(String),
+}
 
-    fn from_str(text: &str) -> Result<Time, String> {
-        let duration = GoDuration::parse(text).map_err(|error| error.to_string())?;
+impl Time {
+    /// Returns the duration, for use with `map`.
+    pub(super) fn duration(self) -> Duration {
+        self.0
+    }
+}
+
+impl std::str::FromStr for Time {
+    type Err = InvalidTime;
+
+    fn from_str(text: &str) -> Result<Time, InvalidTime> {
+        let duration = GoDuration::parse(text)?;
         if duration.0 < 0 {
-            return Err(format!("invalid duration {text:?}: must not be negative"));
+            return Err(InvalidTime::Negative(text.to_owned()));
         }
         Ok(Time(duration.to_std()))
     }

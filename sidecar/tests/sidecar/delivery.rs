@@ -147,7 +147,7 @@ async fn a_grpc_call_goes_to_another_instance() {
         inbound(application.address, grpc).await,
     ];
     let caller = caller(&sides.each_ref().map(port), |web| {
-        web.protocol = Protocol::Http2
+        web.protocol = Protocol::Http2;
     })
     .await;
     let (mut client, connection) =
@@ -346,7 +346,7 @@ async fn a_tcp_client_that_has_sent_nothing_gets_another_instance() {
     let (_held, dead) = closed_port();
     let side = inbound(dead, "protocol = \"tcp\"").await;
     let caller = caller(&[port(&side), listener.local_addr().unwrap()], |web| {
-        web.protocol = Protocol::Tcp
+        web.protocol = Protocol::Tcp;
     })
     .await;
     tokio::spawn(async move {

@@ -189,7 +189,7 @@ async fn a_timeout_is_unanswered() {
     let instance = Instance::http1(|_| std::future::pending()).await;
     let limit = std::time::Duration::from_millis(20);
     let mut observed = Observed::start(instance.address, Protocol::Auto, |config| {
-        config.timeouts.response_header = limit
+        config.timeouts.response_header = limit;
     })
     .await;
     assert_eq!(get(observed.port(), "x", "/").await.0, 504);

@@ -19,11 +19,10 @@ async fn echo(mut socket: impl AsyncReadExt + AsyncWriteExt + Unpin, end: &[u8])
     }
     let text = String::from_utf8_lossy(&seen).into_owned();
     let length = seen.len();
-    let answer = match text.starts_with("GET ") {
-        true => format!(
-            "HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{text}"
-        ),
-        false => format!("seen: {text}"),
+    let answer = if text.starts_with("GET ") {
+        format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{text}")
+    } else {
+        format!("seen: {text}")
     };
     socket.write_all(answer.as_bytes()).await.unwrap();
 }

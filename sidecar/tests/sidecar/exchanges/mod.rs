@@ -208,7 +208,9 @@ async fn compare(kind: &'static proxies::Kind) -> Vec<String> {
 #[tokio::test]
 #[ignore = "needs HAProxy, nginx and Envoy: cargo verify"]
 async fn other_proxies_differ_as_documented() {
-    proxies::ALL.iter().for_each(proxies::Kind::require);
+    for proxy in proxies::ALL {
+        proxy.require();
+    }
     let compared = proxies::ALL.iter().map(compare);
     let unexpected = futures_util::future::join_all(compared).await.concat();
     assert!(unexpected.is_empty(), "{}", unexpected.join("\n"));

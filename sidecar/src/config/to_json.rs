@@ -15,40 +15,36 @@ impl Config {
     /// unset limits are left out.
     #[must_use]
     pub fn to_json(&self) -> Value {
+        let login = self.control.login.as_ref();
+        let upstreams = if self.upstreams.is_empty() {
+            Value::Null
+        } else {
+            self.upstreams.iter().map(upstream).collect()
+        };
+
+        // In a file, the settings of the shared port are keys of the top level.
         let outbound = self.outbound.as_ref();
-        let mut shown = object([
+        let outbound_policy = outbound.map(|outbound| policy(&outbound.policy));
+        let outbound_services_max = outbound.map(|outbound| outbound.services_max);
+        let domain = outbound.map(|outbound| outbound.domain.as_str());
+        let outbound_calls = outbound.map(|outbound| calls(&outbound.calls));
+
+        // The token is left out, because the admin port has no authentication.
+        object([
             ("control", json!(self.control.servers)),
-            (
-                "auth_method",
-                json!(self.control.login.as_ref().map(|(method, _)| method)),
-            ),
-            (
-                "bearer_token_file",
-                json!(self.control.login.as_ref().map(|(_, file)| file)),
-            ),
+            ("auth_method", json!(login.map(|(method, _)| method))),
+            ("bearer_token_file", json!(login.map(|(_, file)| file))),
             ("drain_hooks", json!(self.drain_hooks)),
             ("datacenter", json!(self.control.datacenter)),
             ("cache_dir", json!(self.control.cache_dir)),
             ("service", self.service.as_ref().map(service).into()),
             ("inbound", self.inbound.as_ref().map(inbound).into()),
-            ("upstreams", self.upstreams.iter().map(upstream).collect()),
+            ("upstreams", upstreams),
             ("outbound", json!(outbound.map(|outbound| &outbound.listen))),
-            (
-                "outbound_policy",
-                outbound.map(|outbound| policy(&outbound.policy)).into(),
-            ),
-            (
-                "outbound_services_max",
-                outbound.map(|outbound| outbound.services_max).into(),
-            ),
-            (
-                "domain",
-                outbound.map(|outbound| outbound.domain.as_str()).into(),
-            ),
-            (
-                "calls",
-                outbound.map(|outbound| calls(&outbound.calls)).into(),
-            ),
+            ("outbound_policy", outbound_policy.into()),
+            ("outbound_services_max", outbound_services_max.into()),
+            ("domain", domain.into()),
+            ("calls", outbound_calls.into()),
             ("ejection", ejection(&self.ejection)),
             ("access_log", access_log(&self.access_log)),
             ("trace_sample", self.trace_sample.into()),
@@ -56,13 +52,7 @@ impl Config {
             ("threads", self.threads.into()),
             ("connections_max", self.connections_max.into()),
             ("timeouts", timeouts(&self.timeouts)),
-        ]);
-        if self.upstreams.is_empty()
-            && let Some(shown) = shown.as_object_mut()
-        {
-            shown.remove("upstreams");
-        }
-        shown
+        ])
     }
 }
 
