@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::Context;
 use callboard::check::open_files;
 use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -19,6 +20,8 @@ use crate::process_group::ProcessGroup;
 
 /// How often a shutdown looks for remaining processes.
 const POLL: Duration = Duration::from_millis(20);
+/// A shell reports a process that a signal has ended with this number plus that of the signal.
+const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// A signal that operators send to the sidecar itself. It would end an application that does not
 /// expect it.
@@ -38,7 +41,8 @@ pub(crate) struct Application {
 }
 
 impl Application {
-    /// Starts the application.
+    /// Starts the application in a process group of its own. It gets the `forwarded` signals of
+    /// this process, and SIGQUIT and SIGUSR1.
     pub(crate) fn start(
         command: &[String],
         forwarded: &[OwnSignal],
@@ -46,55 +50,56 @@ impl Application {
         let (program, arguments) = command
             .split_first()
             .context("no command for the application")?;
-        let mut child = open_files::command(program)
+        // A terminal stops any other group than its foreground one that reads from it.
+        let stdin = if std::io::stdin().is_terminal() {
+            Stdio::null()
+        } else {
+            Stdio::inherit()
+        };
+        let child = open_files::command(program)
             .args(arguments)
             .process_group(0)
-            // A terminal stops any other group than its foreground one that reads from it.
-            .stdin(if std::io::stdin().is_terminal() {
-                Stdio::null()
-            } else {
-                Stdio::inherit()
-            })
+            .stdin(stdin)
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("starting {program}"))?;
+
         let pid = child
             .id()
             .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
             .context("no process id")?;
         let group = ProcessGroup::watch(pid).context("starting the watchdog of the application")?;
-        let (ended, status) = watch::channel(None);
-        tokio::spawn(async move {
-            match child.wait().await {
-                Ok(status) => {
-                    tracing::info!(%status, "application ended");
-                    ended.send_replace(Some(status));
-                }
-                Err(error) => tracing::error!(%error, "could not wait for the application"),
-            }
-        });
+        let status = watch_exit(child);
         let application = Application { group, status };
-        let forwarded = forwarded.iter().map(|own| match own {
+
+        let forwarded = forwarded.iter().map(|signal| match signal {
             OwnSignal::Hup => Signal::HUP,
             OwnSignal::Usr2 => Signal::USR2,
         });
-        for passed in forwarded.chain([Signal::QUIT, Signal::USR1]) {
-            let kind = SignalKind::from_raw(passed.as_raw());
-            let mut signals = signal(kind).context("listening for signals to pass on")?;
-            let status = application.status.clone();
-            tokio::spawn(async move {
-                while signals.recv().await.is_some() && status.borrow().is_none() {
-                    if let Err(error) = kill_process(pid, passed) {
-                        tracing::warn!(
-                            %error,
-                            signal = passed.as_raw(),
-                            "could not pass a signal on to the application"
-                        );
-                    }
-                }
-            });
+        for signal in forwarded.chain([Signal::QUIT, Signal::USR1]) {
+            application.forward_signal(pid, signal)?;
         }
         Ok(application)
+    }
+
+    /// Passes a signal of this process on to the first process of the application, until that ends.
+    fn forward_signal(&self, pid: Pid, forwarded: Signal) -> anyhow::Result<()> {
+        let kind = SignalKind::from_raw(forwarded.as_raw());
+        let mut signals = signal(kind).context("listening for signals to pass on")?;
+        let status = self.status.clone();
+
+        tokio::spawn(async move {
+            while signals.recv().await.is_some() && status.borrow().is_none() {
+                if let Err(error) = kill_process(pid, forwarded) {
+                    tracing::warn!(
+                        %error,
+                        signal = forwarded.as_raw(),
+                        "could not pass a signal on to the application"
+                    );
+                }
+            }
+        });
+        Ok(())
     }
 
     /// Resolves when the application has ended.
@@ -115,13 +120,29 @@ impl Application {
     /// The exit code of the sidecar: that of the application, or 128 and the signal that ended it,
     /// as in a shell.
     pub(crate) fn exit_code(&self) -> ExitCode {
-        let killed = 128 + 9;
-        let code = self.status.borrow().map_or(killed, |status| {
-            status
+        let code = match *self.status.borrow() {
+            // It is still running, and is killed when this is dropped.
+            None => SIGNAL_EXIT_BASE + Signal::KILL.as_raw(),
+            Some(status) => status
                 .code()
-                .or_else(|| status.signal().map(|signal| 128 + signal))
-                .unwrap_or(1)
-        });
+                .or_else(|| status.signal().map(|signal| SIGNAL_EXIT_BASE + signal))
+                .unwrap_or(1),
+        };
         ExitCode::from(u8::try_from(code).unwrap_or(1))
     }
+}
+
+/// Waits for a process in the background. The receiver gets its status when it has ended.
+fn watch_exit(mut child: Child) -> watch::Receiver<Option<ExitStatus>> {
+    let (sender, receiver) = watch::channel(None);
+    tokio::spawn(async move {
+        match child.wait().await {
+            Ok(status) => {
+                tracing::info!(%status, "application ended");
+                sender.send_replace(Some(status));
+            }
+            Err(error) => tracing::error!(%error, "could not wait for the application"),
+        }
+    });
+    receiver
 }

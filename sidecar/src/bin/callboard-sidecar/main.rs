@@ -2,8 +2,8 @@
 //! SIGTERM or SIGINT.
 //!
 //! Prints one line of JSON with the addresses it listens on to standard output; logs go to standard
-//! error. Exits with 0 after a complete drain, 1 on failure, 2 on invalid settings. `run --
-//! COMMAND` also starts the application, and exits as it does.
+//! error. Exits with 0 after a complete drain, 1 on failure, 2 on invalid settings.
+//! `run -- COMMAND` also starts the application, and exits as it does.
 
 mod application;
 mod process_group;
@@ -21,8 +21,9 @@ use application::{Application, OwnSignal};
 use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
 use clap::{CommandFactory, Parser, Subcommand};
 use sd_notify::NotifyState;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{mpsc, oneshot};
 
 /// Give an application a local port for each service that it calls, and register it
 #[derive(Parser)]
@@ -101,56 +102,66 @@ enum Command {
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // The sidecar starts this binary again, as the launcher of a program or as the watchdog.
     if let Some(code) = callboard::check::open_files::launch().or_else(process_group::run_watchdog)
     {
         return code;
     }
+
     let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
-    let result = start_log().and_then(|()| match arguments.command {
-        None => start(arguments.flags, &[], &[]),
-        Some(Command::Run {
+    match start_log().and_then(|()| execute(arguments)) {
+        Ok(code) => code,
+        Err(error) => report(&error),
+    }
+}
+
+/// Executes the command, and returns the exit code of the process.
+fn execute(arguments: Arguments) -> anyhow::Result<ExitCode> {
+    let Some(command) = arguments.command else {
+        return start(arguments.flags, &[], &[]);
+    };
+
+    // Only `run` has an exit code of its own: that of the application.
+    match command {
+        Command::Run {
             flags,
             forward_signal,
             command,
-        }) => start(*flags, &command, &forward_signal),
-        Some(Command::Check { flags }) => Config::load(*flags)
-            .map(|_| ExitCode::SUCCESS)
-            .map_err(Into::into),
-        Some(Command::Drain { port }) => drain(port).map(|()| ExitCode::SUCCESS),
-        Some(Command::Schema) => {
-            print(&format!("{:#}\n", Config::schema())).map(|()| ExitCode::SUCCESS)
+        } => return start(*flags, &command, &forward_signal),
+        Command::Check { flags } => {
+            Config::load(*flags)?;
         }
-        Some(Command::Completion { shell }) => {
-            let mut script = Vec::new();
-            clap_complete::generate(
-                shell,
-                &mut Arguments::command(),
-                "callboard-sidecar",
-                &mut script,
-            );
-            print(&String::from_utf8_lossy(&script)).map(|()| ExitCode::SUCCESS)
-        }
-        Some(Command::Man { directory }) => std::fs::create_dir_all(&directory)
+        Command::Drain { port } => drain(port)?,
+        Command::Schema => print(&format!("{:#}\n", Config::schema()))?,
+        Command::Completion { shell } => print_completion(shell)?,
+        Command::Man { directory } => std::fs::create_dir_all(&directory)
             .and_then(|()| clap_mangen::generate_to(Arguments::command(), &directory))
-            .with_context(|| format!("writing to {}", directory.display()))
-            .map(|()| ExitCode::SUCCESS),
-    });
-    match result {
-        Ok(code) => code,
-        Err(error) => {
-            let known = error.downcast_ref::<Error>();
-            let mut text = format!("error: {error}\n");
-            for cause in error.chain().skip(1) {
-                text.push_str(&format!("cause: {cause}\n"));
-            }
-            if let Some(hint) = known.and_then(Error::hint) {
-                text.push_str(&format!("hint: {hint}\n"));
-            }
-            // Nothing can be reported when standard error is closed.
-            let _ = std::io::stderr().write_all(text.as_bytes());
-            ExitCode::from(known.map_or(1, Error::exit_code))
-        }
+            .with_context(|| format!("writing to {}", directory.display()))?,
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints an error with its causes and its hint, and returns the exit code for it.
+fn report(error: &anyhow::Error) -> ExitCode {
+    let sidecar_error = error.downcast_ref::<Error>();
+    let mut text = format!("error: {error}\n");
+    for cause in error.chain().skip(1) {
+        text.push_str(&format!("cause: {cause}\n"));
+    }
+    if let Some(hint) = sidecar_error.and_then(Error::hint) {
+        text.push_str(&format!("hint: {hint}\n"));
+    }
+
+    // Nothing can be reported when standard error is closed.
+    let _ = std::io::stderr().write_all(text.as_bytes());
+    ExitCode::from(sidecar_error.map_or(1, Error::exit_code))
+}
+
+fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<()> {
+    let mut script = Vec::new();
+    let mut command = Arguments::command();
+    clap_complete::generate(shell, &mut command, "callboard-sidecar", &mut script);
+    print(&String::from_utf8_lossy(&script))
 }
 
 /// Logs to standard error, with the levels of the variable `CALLBOARD_LOG`.
@@ -166,6 +177,7 @@ fn start_log() -> anyhow::Result<()> {
                  info,hyper=debug"
             )
         })?;
+
     let allows_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     tracing_subscriber::fmt()
         // The sidecar exports its own spans.
@@ -195,20 +207,25 @@ fn print(text: &str) -> anyhow::Result<()> {
         .context("writing to standard output")
 }
 
-fn drain(port: u16) -> anyhow::Result<()> {
-    // The sidecar ends its drain in time, and the kubelet this command.
-    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3600);
-    let runtime = tokio::runtime::Builder::new_current_thread()
+fn single_thread_runtime() -> anyhow::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("starting the runtime")?;
-    runtime.block_on(async {
+        .context("starting the runtime")
+}
+
+/// Asks the sidecar with this admin port to drain, and waits for its last inbound request.
+fn drain(port: u16) -> anyhow::Result<()> {
+    // The sidecar limits its drain, and the kubelet limits this command, so this is never reached.
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3600);
+
+    single_thread_runtime()?.block_on(async {
         let admin = callboard::config::ClientBuilder::default()
             .watch_thread(false)
             .server(format!("127.0.0.1:{port}"))
             .build()?;
         admin
-            .request_within(http::Method::POST, "/drain", "", PATIENCE)
+            .request_within(http::Method::POST, "/drain", "", TIMEOUT)
             .await?
             .success("draining")?;
         Ok(())
@@ -219,61 +236,104 @@ fn drain(port: u16) -> anyhow::Result<()> {
 fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::Result<ExitCode> {
     let config = Config::load(flags.clone())?;
     callboard::check::open_files::raise();
+
     // This runtime carries watches, the registration and the admin port; requests have threads of
     // their own.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("starting the runtime")?;
-    runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
-        let mut interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
-        let reloads = reload::follow(flags)?;
-        let replacements = replacements(command.is_empty())?;
-        if command.is_empty() {
-            ignore(SignalKind::user_defined1(), "SIGUSR1", "SIGHUP opens the access log again")?;
-        } else if !forwarded.contains(&OwnSignal::Usr2) {
-            let hint = "a sidecar with an application cannot be replaced; --forward-signal USR2 passes the signal on";
-            ignore(SignalKind::user_defined2(), "SIGUSR2", hint)?;
-        }
-        let inherited = Inherited::from_environment().map_err(Error::Replace)?;
-        let server = Server::bind_inheriting(config, None, inherited).await?;
-        let mut started = serde_json::to_value(server.addresses()).context("writing the addresses")?;
-        started["pid"] = std::process::id().into();
-        print(&format!("{started}\n"))?;
-        let application = match command {
-            [] => None,
-            command => Some(Arc::new(Application::start(command, forwarded)?)),
-        };
-        notify(&[NotifyState::Ready]);
+    single_thread_runtime()?.block_on(serve(config, flags, command, forwarded))
+}
 
-        let (drain, told) = tokio::sync::oneshot::channel::<()>();
-        let app = application.clone();
-        let signals = async move {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-                () = ended(app.as_deref()) => {}
-            }
-            tracing::info!(
-                "draining; a further SIGINT stops immediately, a further SIGTERM changes nothing"
-            );
-            notify(&[NotifyState::Stopping]);
-            // The server may have stopped already.
-            let _ = drain.send(());
-            interrupt.recv().await;
-        };
-        let before_close = application.clone().map(|app| Box::pin(async move { app.terminate().await }) as _);
-        let shutdown = Box::pin(async move {
+/// Serves until a signal or the end of the application has drained the sidecar. Returns the exit
+/// code of the application, if there is one.
+async fn serve(
+    config: Config,
+    flags: Flags,
+    command: &[String],
+    forwarded: &[OwnSignal],
+) -> anyhow::Result<ExitCode> {
+    // Without a handler, each of these signals would end the process at once.
+    let terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
+    let interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
+    let reloads = reload::follow(flags)?;
+    let is_alone = command.is_empty();
+    let replacements = replacements(is_alone)?;
+    ignore_unused_signal(is_alone, forwarded)?;
+
+    // The ports are bound first, so that the application can call them as soon as it starts.
+    let inherited = Inherited::from_environment().map_err(Error::Replace)?;
+    let server = Server::bind_inheriting(config, None, inherited).await?;
+    print_addresses(&server)?;
+    let application = if is_alone {
+        None
+    } else {
+        Some(Arc::new(Application::start(command, forwarded)?))
+    };
+    notify(&[NotifyState::Ready]);
+
+    let (begin_drain, drain_begun) = oneshot::channel();
+    let mut lifecycle = Lifecycle {
+        shutdown: Box::pin(async move {
             // A closed channel is a shutdown as well.
-            let _ = told.await;
-        });
-        tokio::select! {
-            stopped = server.run_with(Lifecycle { shutdown, reloads, replacements, before_close }) => stopped?,
-            () = signals => anyhow::bail!("stopped by a second SIGINT; requests in flight were aborted"),
+            let _ = drain_begun.await;
+        }),
+        reloads,
+        replacements,
+        before_close: None,
+    };
+    if let Some(application) = application.clone() {
+        lifecycle.before_close = Some(Box::pin(async move { application.terminate().await }));
+    }
+
+    tokio::select! {
+        stopped = server.run_with(lifecycle) => stopped?,
+        () = follow_stop_signals(terminate, interrupt, application.as_deref(), begin_drain) => {
+            anyhow::bail!("stopped by a second SIGINT; requests in flight were aborted");
         }
-        Ok(application.map_or(ExitCode::SUCCESS, |application| application.exit_code()))
-    })
+    }
+    Ok(application.map_or(ExitCode::SUCCESS, |application| application.exit_code()))
+}
+
+/// Prints the line of JSON with the addresses and the process id.
+fn print_addresses(server: &Server) -> anyhow::Result<()> {
+    let mut line = serde_json::to_value(server.addresses()).context("writing the addresses")?;
+    line["pid"] = std::process::id().into();
+    print(&format!("{line}\n"))
+}
+
+/// Begins the drain on SIGTERM, on SIGINT, or when the application ends. Resolves on a further
+/// SIGINT, which asks for an immediate stop.
+async fn follow_stop_signals(
+    mut terminate: Signal,
+    mut interrupt: Signal,
+    application: Option<&Application>,
+    begin_drain: oneshot::Sender<()>,
+) {
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+        () = ended(application) => {}
+    }
+
+    tracing::info!(
+        "draining; a further SIGINT stops immediately, a further SIGTERM changes nothing"
+    );
+    notify(&[NotifyState::Stopping]);
+    // The server may have stopped already.
+    let _ = begin_drain.send(());
+
+    interrupt.recv().await;
+}
+
+/// Ignores SIGUSR1 or SIGUSR2, where neither the sidecar nor an application takes it.
+fn ignore_unused_signal(is_alone: bool, forwarded: &[OwnSignal]) -> anyhow::Result<()> {
+    if is_alone {
+        let hint = "SIGHUP opens the access log again";
+        ignore(SignalKind::user_defined1(), "SIGUSR1", hint)?;
+    } else if !forwarded.contains(&OwnSignal::Usr2) {
+        let hint = "a sidecar with an application cannot be replaced; --forward-signal USR2 passes \
+                    the signal on";
+        ignore(SignalKind::user_defined2(), "SIGUSR2", hint)?;
+    }
+    Ok(())
 }
 
 /// The requests for a replacement by a new process: SIGUSR2. With an application there are none,

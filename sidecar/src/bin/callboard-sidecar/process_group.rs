@@ -32,6 +32,8 @@ impl ProcessGroup {
         } else {
             std::env::current_exe()?
         };
+
+        // The watchdog has a group of its own, so that a signal to the sidecar's group spares it.
         let mut command = Command::new(binary);
         command
             .arg0(WATCHDOG)
@@ -59,6 +61,7 @@ impl ProcessGroup {
     /// Returns whether every process has ended. Call it only after the leader's status was
     /// collected.
     pub(crate) fn is_empty(&self) -> bool {
+        // Adopted processes that have ended count until they are reaped.
         while matches!(waitpgid(self.id, WaitOptions::NOHANG), Ok(Some(_))) {}
         test_kill_process_group(self.id) == Err(Errno::SRCH)
     }
@@ -67,7 +70,8 @@ impl ProcessGroup {
         match kill_process_group(self.id, signal) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => {
-                tracing::warn!(%error, signal = signal.as_raw(), "could not signal the application")
+                let signal = signal.as_raw();
+                tracing::warn!(%error, signal, "could not signal the application");
             }
         }
     }
@@ -85,8 +89,12 @@ impl Drop for ProcessGroup {
 /// Runs the watchdog, if this process was started as one.
 pub(crate) fn run_watchdog() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
-    arguments.next().filter(|name| name == WATCHDOG)?;
+    if arguments.next()? != WATCHDOG {
+        return None;
+    }
     let group = Pid::from_raw(arguments.next()?.to_str()?.parse().ok()?)?;
+
+    // Standard input is the pipe, which ends when the sidecar does.
     let killed = io::copy(&mut io::stdin(), &mut io::sink())
         .and_then(|_| Ok(kill_process_group(group, Signal::KILL)?));
     Some(if killed.is_ok() {
