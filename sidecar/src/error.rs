@@ -1,7 +1,7 @@
 //! The errors of the sidecar process, each with the state that it leaves behind.
 //!
 //! They occur at the start or end the process. A failed request is reported to its client instead
-//! (`forward::answer`).
+//! (`forward::local_reply`).
 
 use std::io;
 use std::path::PathBuf;

@@ -57,5 +57,6 @@ pub use config::{
 };
 pub use error::Error;
 pub use ports::inherited::Inherited;
-pub use server::start::{Addresses, Lifecycle, Server};
+pub use server::lifecycle::Lifecycle;
+pub use server::start::{Addresses, Server};
 pub use upstreams::directory::Source;

@@ -75,7 +75,7 @@ pub(crate) enum Failure {
     /// The request uses a part of the protocol that cannot be forwarded.
     Unsupported,
     /// The response of the instance cannot be forwarded.
-    BadAnswer,
+    BadResponse,
     /// The intentions do not allow the caller's request.
     Denied,
     /// The client abandoned its request. No client receives this; it is only counted and logged.
@@ -98,7 +98,7 @@ impl Failure {
         Failure::Overloaded,
         Failure::ClientTimeout,
         Failure::Unsupported,
-        Failure::BadAnswer,
+        Failure::BadResponse,
         Failure::Denied,
         Failure::Cancelled,
         Failure::RateLimited,
@@ -118,7 +118,7 @@ impl Failure {
             Failure::Overloaded => "overloaded",
             Failure::ClientTimeout => "client-timeout",
             Failure::Unsupported => "unsupported",
-            Failure::BadAnswer => "bad-answer",
+            Failure::BadResponse => "bad-answer",
             Failure::Denied => "denied",
             Failure::Cancelled => "cancelled",
             Failure::RateLimited => "rate-limited",
@@ -151,7 +151,7 @@ impl Failure {
             | Failure::NoEndpoint
             | Failure::Closing
             | Failure::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
-            Failure::Connect | Failure::Reset | Failure::BadAnswer => StatusCode::BAD_GATEWAY,
+            Failure::Connect | Failure::Reset | Failure::BadResponse => StatusCode::BAD_GATEWAY,
             Failure::Timeout => StatusCode::GATEWAY_TIMEOUT,
             Failure::ClientTimeout => StatusCode::REQUEST_TIMEOUT,
             Failure::Unsupported => StatusCode::NOT_IMPLEMENTED,
@@ -166,19 +166,30 @@ impl Failure {
     /// cancellations and rate limits have their own codes.
     pub(crate) fn grpc_status(self) -> u16 {
         match self {
-            Failure::BadRequest => 13,
-            Failure::NoRoute | Failure::Unsupported => 12,
-            Failure::Timeout | Failure::ClientTimeout => 4,
-            Failure::Denied => 7,
-            Failure::RateLimited => 8,
-            Failure::Cancelled => 1,
+            Failure::BadRequest => grpc_code::INTERNAL,
+            Failure::NoRoute | Failure::Unsupported => grpc_code::UNIMPLEMENTED,
+            Failure::Timeout | Failure::ClientTimeout => grpc_code::DEADLINE_EXCEEDED,
+            Failure::Denied => grpc_code::PERMISSION_DENIED,
+            Failure::RateLimited => grpc_code::RESOURCE_EXHAUSTED,
+            Failure::Cancelled => grpc_code::CANCELLED,
             Failure::TooManyServices
             | Failure::NoEndpoint
             | Failure::Connect
             | Failure::Reset
             | Failure::Closing
             | Failure::Overloaded
-            | Failure::BadAnswer => 14,
+            | Failure::BadResponse => grpc_code::UNAVAILABLE,
         }
     }
+}
+
+/// The status codes of gRPC that the sidecar uses.
+mod grpc_code {
+    pub(super) const CANCELLED: u16 = 1;
+    pub(super) const DEADLINE_EXCEEDED: u16 = 4;
+    pub(super) const PERMISSION_DENIED: u16 = 7;
+    pub(super) const RESOURCE_EXHAUSTED: u16 = 8;
+    pub(super) const UNIMPLEMENTED: u16 = 12;
+    pub(super) const INTERNAL: u16 = 13;
+    pub(super) const UNAVAILABLE: u16 = 14;
 }

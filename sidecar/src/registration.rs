@@ -18,7 +18,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use tokio::sync::watch;
 
-use crate::config::{Config, ListenAddress, Protocol, ServiceConfig};
+use crate::config::{Config, InboundConfig, ListenAddress, Protocol, ServiceConfig};
 use crate::error::Error;
 
 /// The maximum length of a check's output, in bytes.
@@ -57,7 +57,7 @@ pub(crate) struct InboundPorts {
 
 /// The registration of the process that this one replaces.
 #[derive(Debug)]
-pub(crate) struct Continued {
+pub(crate) struct InheritedRegistration {
     /// The ID of the instance; none if the process has ended before it sent the ID.
     pub(crate) instance: Option<String>,
 }
@@ -78,44 +78,36 @@ impl Registration {
         admin: SocketAddr,
         inbound: Option<InboundPorts>,
         client: Option<Client>,
-        continued: Option<Continued>,
+        inherited: Option<InheritedRegistration>,
     ) -> Result<Registration, Error> {
         let (Some(mut config), Some(client)) = (settings.service.clone(), client) else {
             return Ok(Registration::default());
         };
         let service = config.name.clone();
-        // Callers must not see the application as critical until its first check.
-        let status = if continued.is_some() {
-            CheckStatus::Passing
-        } else {
-            CheckStatus::Critical
-        };
-        config.id = config
-            .id
-            .or(continued.and_then(|continued| continued.instance));
-        let application = settings
-            .inbound
-            .as_ref()
-            .and_then(|inbound| inbound.application.clone());
-        let application = application.unwrap_or(ListenAddress::Tcp(
-            (Ipv4Addr::LOCALHOST, config.port).into(),
-        ));
-        name_admin_port(&mut config, admin);
-        let mut described = describe(&config, &application, inbound, status);
-        if settings
-            .inbound
-            .as_ref()
-            .is_some_and(|inbound| inbound.mesh)
-        {
-            described = described.connect_native();
+
+        // An inherited instance is serving, so callers must not see it as critical until its first
+        // check.
+        let mut initial_status = CheckStatus::Critical;
+        if let Some(inherited) = inherited {
+            initial_status = CheckStatus::Passing;
+            config.id = config.id.or(inherited.instance);
         }
-        match settings.inbound.as_ref().map(|inbound| inbound.protocol) {
-            Some(Protocol::Http2) => described = described.default_meta("protocol", "http2"),
-            Some(Protocol::Tcp) => described = described.default_meta("protocol", "tcp"),
-            _ => {}
+
+        // The checks go to the application directly, not through the inbound port.
+        let inbound_config = settings.inbound.as_ref();
+        let application = inbound_config
+            .and_then(|inbound| inbound.application.clone())
+            .unwrap_or(ListenAddress::Tcp(
+                (Ipv4Addr::LOCALHOST, config.port).into(),
+            ));
+        add_admin_port(&mut config, admin);
+        let mut definition = describe(&config, &application, inbound, initial_status);
+        if let Some(inbound_config) = inbound_config {
+            definition = declare_inbound(definition, inbound_config);
         }
+
         let registered = client
-            .register(described)
+            .register(definition)
             .await
             .map_err(|source| Error::Register {
                 service: service.clone(),
@@ -140,19 +132,23 @@ impl Registration {
 
     /// Logs changes of the registration's state. Returns only when the registry refuses the first
     /// registration, which a retry would not change.
-    pub(crate) async fn refused(&self) -> Error {
+    pub(crate) async fn until_refused(&self) -> Error {
         let Some(registered) = &self.registered else {
             return pending().await;
         };
+
         loop {
-            let shown = self.reason.borrow().clone();
-            let has_changed = |now: &Standing| {
-                self.is_critical
-                    .store(now.status == Some(CheckStatus::Critical), Relaxed);
-                self.unready(now) != shown || is_refused(now)
-            };
-            let standing = registered.wait_for(has_changed).await;
-            let reason = self.unready(&standing);
+            let last_reason = self.reason.borrow().clone();
+            let state = registered
+                .wait_for(|state| {
+                    // Stored for every update, also for one that does not end the wait.
+                    let is_critical = state.status == Some(CheckStatus::Critical);
+                    self.is_critical.store(is_critical, Relaxed);
+                    self.unready(state) != last_reason || is_refused(state)
+                })
+                .await;
+
+            let reason = self.unready(&state);
             match &reason {
                 None => tracing::info!(
                     service = self.service,
@@ -166,8 +162,9 @@ impl Registration {
                 ),
             }
             self.reason.send_replace(reason);
-            if is_refused(&standing)
-                && let Some(source) = standing.error
+
+            if is_refused(&state)
+                && let Some(source) = state.error
             {
                 return Error::Register {
                     service: self.service.clone(),
@@ -177,26 +174,21 @@ impl Registration {
         }
     }
 
-    fn unready(&self, standing: &Standing) -> Option<String> {
-        let why = || {
-            standing
-                .error
-                .as_ref()
-                .map_or_else(String::new, |error| format!(": {error}"))
+    /// Returns the reason for `/ready` why the application is not registered, if there is one.
+    fn unready(&self, state: &Standing) -> Option<String> {
+        let service = &self.service;
+        let cause = match &state.error {
+            Some(error) => format!(": {error}"),
+            None => String::new(),
         };
-        match standing.phase {
+
+        match state.phase {
             Phase::Registered => None,
             // Callers keep an instance while the registry is away.
-            Phase::Registering if standing.registrations > 0 => None,
-            Phase::Registering => Some(format!(
-                "service {}: not registered yet{}",
-                self.service,
-                why()
-            )),
-            Phase::Refused => Some(format!("service {}: refused{}", self.service, why())),
-            Phase::Gone | Phase::Abandoned => {
-                Some(format!("service {}: deregistered", self.service))
-            }
+            Phase::Registering if state.registrations > 0 => None,
+            Phase::Registering => Some(format!("service {service}: not registered yet{cause}")),
+            Phase::Refused => Some(format!("service {service}: refused{cause}")),
+            Phase::Gone | Phase::Abandoned => Some(format!("service {service}: deregistered")),
         }
     }
 
@@ -224,6 +216,7 @@ impl Registration {
             tokio::time::sleep(settle).await;
             return finish.await;
         };
+
         self.reason
             .send_replace(Some(format!("service {}: leaving", self.service)));
         let drained = registered.drain_with(Drain { settle, grace }, finish).await;
@@ -236,13 +229,14 @@ impl Registration {
     }
 }
 
-fn is_refused(standing: &Standing) -> bool {
-    standing.phase == Phase::Refused && standing.registrations == 0
+/// Returns whether the registry has refused the first registration.
+fn is_refused(state: &Standing) -> bool {
+    state.phase == Phase::Refused && state.registrations == 0
 }
 
 /// Adds the admin port to the metadata, for Prometheus. Values of the settings win, for a port that
 /// is mapped.
-fn name_admin_port(config: &mut ServiceConfig, admin: SocketAddr) {
+fn add_admin_port(config: &mut ServiceConfig, admin: SocketAddr) {
     if config.meta.len() > OWN_META_MAX {
         tracing::warn!(
             service = config.name,
@@ -250,6 +244,7 @@ fn name_admin_port(config: &mut ServiceConfig, admin: SocketAddr) {
         );
         return;
     }
+
     config
         .meta
         .entry("callboard-admin-port".to_owned())
@@ -262,13 +257,27 @@ fn name_admin_port(config: &mut ServiceConfig, admin: SocketAddr) {
     }
 }
 
-/// Converts the settings to the SDK's description. Checks have this status before their first run.
+/// Declares mutual TLS and the protocol of the inbound port, so that callers follow them.
+fn declare_inbound(mut service: Service, inbound: &InboundConfig) -> Service {
+    if inbound.mesh {
+        service = service.connect_native();
+    }
+    match inbound.protocol {
+        Protocol::Http2 => service.default_meta("protocol", "http2"),
+        Protocol::Tcp => service.default_meta("protocol", "tcp"),
+        Protocol::Auto | Protocol::Http | Protocol::Http1 => service,
+    }
+}
+
+/// Converts the settings to the SDK's description. The checks connect to `application`, and have
+/// `initial_status` before their first run.
 fn describe(
     config: &ServiceConfig,
     application: &ListenAddress,
     inbound: Option<InboundPorts>,
-    status: CheckStatus,
+    initial_status: CheckStatus,
 ) -> Service {
+    // Callers use the inbound port, if there is one.
     let port = inbound.map_or(config.port, |ports| ports.requests);
     let mut service = Service::new(&config.name)
         .port(port)
@@ -283,6 +292,8 @@ fn describe(
     if let Some(address) = &config.address {
         service = service.address(address);
     }
+
+    // A URL needs a host even if the check connects to a Unix socket.
     let (host, context) = match application {
         ListenAddress::Tcp(address) => (address.to_string(), Context::new()),
         ListenAddress::Unix(path) => ("localhost".to_owned(), Context::new().unix_socket(path)),
@@ -296,26 +307,18 @@ fn describe(
             follow_redirects: true,
             tls: Tls::default(),
         };
-        service = service.probe(
-            in_process(
-                config,
-                context.clone(),
-                format!("http {path}"),
-                Probe::Http(http),
-            )
-            .initially(status),
-        );
+        let name = format!("http {path}");
+        let check = in_process(config, context.clone(), name, Probe::Http(http));
+        service = service.probe(check.initially(initial_status));
     }
     if config.check_tcp {
         let address = application.to_string().into();
-        let check = in_process(
-            config,
-            context,
-            format!("tcp {application}"),
-            Probe::Tcp { address, tls: None },
-        );
-        service = service.probe(check.initially(status));
+        let name = format!("tcp {application}");
+        let check = in_process(config, context, name, Probe::Tcp { address, tls: None });
+        service = service.probe(check.initially(initial_status));
     }
+
+    // The sidecar starts even while no control node responds.
     service.ttl(config.ttl).in_background()
 }
 
@@ -335,6 +338,7 @@ fn in_process(
         output_max: OUTPUT_MAX,
         limits: Limits::default(),
     });
+
     InProcessCheck::graded(name, config.check_interval, move || {
         let definition = Arc::clone(&definition);
         let context = context.clone();

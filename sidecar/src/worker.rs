@@ -1,7 +1,7 @@
 //! One worker: a thread with a runtime of its own, and the state that its connections and requests
 //! share.
 //!
-//! Nothing on the path of a request crosses to another worker. `accept` runs it.
+//! Nothing on the path of a request crosses to another worker. `listeners` runs it.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ pub(crate) struct Client {
 }
 
 impl Worker {
-    /// Builds a worker; it does nothing before [`Worker::run`].
+    /// Builds the state of a worker, without starting its thread.
     pub(crate) fn new(
         timeouts: &Timeouts,
         permits: Arc<Semaphore>,

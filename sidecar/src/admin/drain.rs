@@ -12,8 +12,9 @@ use super::response::{Body, text};
 
 /// How long `/drained` waits for a drain to begin. None does if only the application's container is
 /// restarted.
-const BEGINNING: Duration = Duration::from_secs(5);
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Connects the paths `/drain` and `/drained` with the shutdown.
 #[derive(Clone, Default)]
 pub(crate) struct DrainHooks {
     requested: CancellationToken,
@@ -21,11 +22,15 @@ pub(crate) struct DrainHooks {
 }
 
 impl DrainHooks {
+    /// Resolves when a hook has asked for the drain.
     pub(crate) async fn requested(&self) {
         self.requested.cancelled().await;
     }
 
-    /// Awaited after the last inbound request. The upstreams stay open until it ends.
+    /// Lets the waiting hooks respond. Then ends the application if the sidecar has started it, and
+    /// otherwise waits for `signal`.
+    ///
+    /// Await it after the last inbound request. The upstreams stay open until it ends.
     pub(crate) async fn until_stopped(
         self,
         end_application: Option<impl Future<Output = ()>>,
@@ -53,10 +58,8 @@ impl DrainHooks {
 
     /// `GET /drained`.
     pub(super) async fn wait(&self) -> Response<Body> {
-        if tokio::time::timeout(BEGINNING, self.requested())
-            .await
-            .is_err()
-        {
+        let begun = tokio::time::timeout(BEGIN_TIMEOUT, self.requested()).await;
+        if begun.is_err() {
             return text(StatusCode::CONFLICT, "no drain has begun\n");
         }
         self.drained.cancelled().await;

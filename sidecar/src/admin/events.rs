@@ -40,7 +40,7 @@ pub(crate) struct Events {
 struct Reader {
     watch: EventWatch,
     end: CancellationToken,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Events {
@@ -54,68 +54,64 @@ impl Events {
     }
 
     /// Responds with a stream of all events, or of those named by `?name=`.
-    pub(crate) async fn answer(&self, query: &str) -> Response<Body> {
+    pub(crate) async fn respond(&self, query: &str) -> Response<Body> {
         let params = match Params::parse(query) {
             Ok(params) => params,
             Err(error) => return text(StatusCode::BAD_REQUEST, format!("{error}\n")),
         };
         let Some(client) = &self.client else {
-            return text(
-                StatusCode::NOT_FOUND,
-                "no control node is configured, so there are no events
-",
-            );
+            let reason = "no control node is configured, so there are no events\n";
+            return text(StatusCode::NOT_FOUND, reason);
         };
-        let Ok(place) = Arc::clone(&self.readers).try_acquire_owned() else {
-            return text(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!("{READERS_MAX} event streams are open, which is the limit\n"),
-            );
+
+        // Each stream holds a blocking query at the control node, so their number is limited.
+        let Ok(permit) = Arc::clone(&self.readers).try_acquire_owned() else {
+            let reason = format!("{READERS_MAX} event streams are open, which is the limit\n");
+            return text(StatusCode::SERVICE_UNAVAILABLE, reason);
         };
-        let watch = match client
-            .watch_events(params.get("name").unwrap_or_default())
-            .await
-        {
+        let name = params.get("name").unwrap_or_default();
+        let watch = match client.watch_events(name).await {
             Ok(watch) => watch,
             Err(error) => {
-                return text(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    format!(
-                        "could not subscribe to events: {error}
-"
-                    ),
-                );
+                let reason = format!("could not subscribe to events: {error}\n");
+                return text(StatusCode::SERVICE_UNAVAILABLE, reason);
             }
         };
+
         let reader = Reader {
             watch,
             end: self.end.clone(),
-            _place: place,
+            _permit: permit,
         };
-        let pieces = stream::unfold(reader, |mut reader| async move {
-            let piece = reader.next().await?;
-            Some((Ok::<_, Infallible>(Frame::data(piece)), reader))
-        });
-        let mut response = Response::new(StreamBody::new(pieces).boxed_unsync());
-        response
-            .headers_mut()
-            .insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-        response
-            .headers_mut()
-            .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        response
+        reader.into_response()
     }
 }
 
 impl Reader {
-    /// Waits for the next piece of the stream; `None` at its end.
+    /// Returns the response whose body is this stream.
+    fn into_response(self) -> Response<Body> {
+        let frames = stream::unfold(self, |mut reader| async move {
+            let chunk = reader.next().await?;
+            Some((Ok::<_, Infallible>(Frame::data(chunk)), reader))
+        });
+
+        let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        response
+    }
+
+    /// Waits for the next chunk of the stream; `None` at its end.
     async fn next(&mut self) -> Option<Bytes> {
-        let came = tokio::select! {
+        let received = tokio::select! {
             () = self.end.cancelled() => return None,
-            came = tokio::time::timeout(ALIVE_EVERY, self.watch.next()) => came,
+            received = tokio::time::timeout(ALIVE_EVERY, self.watch.next()) => received,
         };
-        match came {
-            Err(_) => Some(Bytes::from_static(b":\n\n")),
+
+        match received {
+            // An empty comment, as a keep-alive.
+            Err(_elapsed) => Some(Bytes::from_static(b":\n\n")),
             Ok(Ok(events)) => Some(events.iter().map(message).collect::<String>().into()),
             Ok(Err(error)) => {
                 tracing::warn!(
@@ -134,12 +130,13 @@ fn message(event: &UserEvent) -> String {
     // The name comes from the sender of the event. It becomes the type only if it is a single line;
     // the data contains it in any case.
     if !event.name.is_empty() && event.name == one_line(&event.name) {
-        let _ = writeln!(message, "event: {}", event.name);
+        _ = writeln!(message, "event: {}", event.name);
     }
+
     // An event consists of texts and a number, so serialization cannot fail, and JSON escapes line
     // breaks.
     let data = serde_json::to_string(event).unwrap_or_default();
-    let _ = write!(message, "data: {data}\n\n");
+    _ = write!(message, "data: {data}\n\n");
     message
 }
 

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard::mesh::Mesh;
-use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -20,10 +19,10 @@ use tokio::sync::{Semaphore, watch};
 
 use super::drain::DrainHooks;
 use super::events::Events;
-use super::response::{Body, json, text};
+use super::response::{Body, json, text, with_type};
 use super::state;
 use crate::clients::request_body::RequestBody;
-use crate::ports::socket::Listener;
+use crate::ports::socket::{Listener, Socket};
 use crate::registration::RegistrationState;
 use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
 use crate::upstreams::directory::Directory;
@@ -33,6 +32,8 @@ use crate::worker::{ShutdownPhase, Worker};
 const CONNECTIONS_MAX: usize = 64;
 /// The time limit for a request head, and for an idle connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Pause after a failed accept, so that the loop does not spin.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The data behind the admin port.
 pub(crate) struct Admin {
@@ -70,91 +71,68 @@ impl Admin {
                         error = &error as &dyn std::error::Error,
                         "could not accept a connection on the admin port; retrying"
                     );
-                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
             };
+
             let admin = Arc::clone(&self);
             tokio::spawn(async move {
-                let service = service_fn(move |request| {
-                    let admin = Arc::clone(&admin);
-                    let request = RequestBody::of(request, None);
-                    async move { Ok::<_, Infallible>(admin.answer(&request, is_local).await) }
-                });
-                let mut builder = http1::Builder::new();
-                builder
-                    .timer(TokioTimer::new())
-                    .header_read_timeout(HEADER_TIMEOUT);
-                // A client that disconnects is not an error.
-                let _ = builder
-                    .serve_connection(TokioIo::new(socket), service)
-                    .await;
+                admin.serve_connection(socket, is_local).await;
                 drop(permit);
             });
         }
     }
 
-    async fn answer<B>(&self, request: &Request<B>, is_local: bool) -> Response<Body> {
-        match (&self.hooks, request.method(), request.uri().path()) {
-            (Some(hooks), &Method::POST, "/drain") => return hooks.begin(is_local).await,
-            (Some(hooks), &Method::GET, "/drained") => return hooks.wait().await,
-            (None, _, "/drain" | "/drained") => {
-                return text(StatusCode::NOT_FOUND, "this path needs --drain-hooks\n");
+    /// Serves one client. `is_local` says whether it has a loopback address.
+    async fn serve_connection(self: Arc<Admin>, socket: Socket, is_local: bool) {
+        let service = service_fn(move |request| {
+            let admin = Arc::clone(&self);
+            // No path reads a body. This wrapper discards it, so that the response is not lost.
+            let request = RequestBody::of(request, None);
+            async move { Ok::<_, Infallible>(admin.respond(&request, is_local).await) }
+        });
+
+        let mut builder = http1::Builder::new();
+        builder
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT);
+        // A client that disconnects is not an error.
+        let _ = builder
+            .serve_connection(TokioIo::new(socket), service)
+            .await;
+    }
+
+    /// Routes a request by its path.
+    async fn respond<B>(&self, request: &Request<B>, is_local: bool) -> Response<Body> {
+        let method = request.method();
+        let path = request.uri().path();
+        let query = request.uri().query().unwrap_or_default();
+
+        // The hooks come first, because `/drain` is the only path that takes a POST.
+        if let Some(hooks) = &self.hooks {
+            match (method, path) {
+                (&Method::POST, "/drain") => return hooks.begin(is_local).await,
+                (&Method::GET, "/drained") => return hooks.wait().await,
+                _ => {}
             }
-            _ => {}
+        } else if matches!(path, "/drain" | "/drained") {
+            return text(StatusCode::NOT_FOUND, "this path needs --drain-hooks\n");
         }
-        if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return text(
-                StatusCode::METHOD_NOT_ALLOWED,
-                "method not allowed; use GET\n",
-            );
+        if !matches!(*method, Method::GET | Method::HEAD) {
+            return method_not_allowed();
         }
-        match request.uri().path() {
+
+        match path {
             "/live" => text(StatusCode::OK, "live\n"),
-            "/ready" => {
-                let mut reasons = self.unready();
-                // Not by default, because an application may wait for its sidecar before it
-                // listens.
-                let asks = request
-                    .uri()
-                    .query()
-                    .is_some_and(|query| query.starts_with("application"));
-                if asks && self.registration.is_critical() {
-                    reasons.push("the application does not pass its checks".to_owned());
-                }
-                if reasons.is_empty() {
-                    text(StatusCode::OK, "ready\n")
-                } else {
-                    text(StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n")
-                }
-            }
-            "/" => {
-                let page = state::page(
-                    &self.upstreams(),
-                    &self.unready(),
-                    &self.certificates(),
-                    &self.settings.read(),
-                );
-                let mut response = text(StatusCode::OK, page);
-                response.headers_mut().insert(
-                    CONTENT_TYPE,
-                    HeaderValue::from_static("text/html; charset=utf-8"),
-                );
-                response
-            }
+            "/ready" => self.ready(query),
+            "/" => self.status_page(),
             "/upstreams" => json(&self.upstreams()),
             "/config" => json(&*self.settings.read()),
             "/certificates" => json(&self.certificates()),
             "/metrics" => self.metrics(),
-            "/events" if request.method() == Method::HEAD => text(
-                StatusCode::METHOD_NOT_ALLOWED,
-                "method not allowed; use GET\n",
-            ),
-            "/events" => {
-                self.events
-                    .answer(request.uri().query().unwrap_or_default())
-                    .await
-            }
+            "/events" if method == Method::HEAD => method_not_allowed(),
+            "/events" => self.events.respond(query).await,
             _ => text(
                 StatusCode::NOT_FOUND,
                 "not found; available: /, /ready, /live, /metrics, /upstreams, /config, \
@@ -163,17 +141,43 @@ impl Admin {
         }
     }
 
+    /// `GET /ready`: status 200, or 503 with the reasons.
+    fn ready(&self, query: &str) -> Response<Body> {
+        let mut reasons = self.unready();
+        // The checks count only on request, because an application may wait for its sidecar before
+        // it listens.
+        if query.starts_with("application") && self.registration.is_critical() {
+            reasons.push("the application does not pass its checks".to_owned());
+        }
+
+        if reasons.is_empty() {
+            text(StatusCode::OK, "ready\n")
+        } else {
+            text(StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n")
+        }
+    }
+
+    /// `GET /`.
+    fn status_page(&self) -> Response<Body> {
+        let page = state::page(
+            &self.upstreams(),
+            &self.unready(),
+            &self.certificates(),
+            &self.settings.read(),
+        );
+        with_type(StatusCode::OK, "text/html; charset=utf-8", page)
+    }
+
     /// The reasons why the sidecar is not ready; empty when it is.
     fn unready(&self) -> Vec<String> {
-        let stopping = *self.phase.borrow() > ShutdownPhase::Serving;
-        let stopping = stopping.then(|| "the sidecar is shutting down".to_owned());
+        let mut reasons = Vec::new();
+        if *self.phase.borrow() > ShutdownPhase::Serving {
+            reasons.push("the sidecar is shutting down".to_owned());
+        }
         let upstreams = self.directory.upstreams();
-        let upstreams = upstreams.iter().filter_map(|upstream| upstream.unready());
-        stopping
-            .into_iter()
-            .chain(self.registration.unready())
-            .chain(upstreams)
-            .collect()
+        reasons.extend(self.registration.unready());
+        reasons.extend(upstreams.iter().filter_map(|upstream| upstream.unready()));
+        reasons
     }
 
     fn upstreams(&self) -> Vec<state::UpstreamState> {
@@ -192,37 +196,37 @@ impl Admin {
             .collect()
     }
 
+    /// `GET /metrics`.
     fn metrics(&self) -> Response<Body> {
+        let upstreams = self.directory.upstreams();
+        let counters = self
+            .workers
+            .iter()
+            .map(|worker| Arc::clone(&worker.counters));
         let scrape = Scrape {
-            upstreams: self
-                .directory
-                .upstreams()
-                .iter()
-                .map(|upstream| upstream.view())
-                .collect(),
-            workers: self
-                .workers
-                .iter()
-                .map(|worker| Arc::clone(&worker.counters))
-                .collect(),
+            upstreams: upstreams.iter().map(|upstream| upstream.view()).collect(),
+            workers: counters.collect(),
+            // All workers share one log.
             log_dropped: self
                 .workers
                 .first()
                 .map_or(0, |worker| worker.log.dropped()),
             ready: self.unready().is_empty(),
         };
+
         match scrape.into_text() {
-            Ok(page) => {
-                let mut response = text(StatusCode::OK, page);
-                response
-                    .headers_mut()
-                    .insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
-                response
-            }
+            Ok(page) => with_type(StatusCode::OK, TEXT_FORMAT, page),
             Err(error) => text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("encoding the metrics: {error}\n"),
             ),
         }
     }
+}
+
+fn method_not_allowed() -> Response<Body> {
+    text(
+        StatusCode::METHOD_NOT_ALLOWED,
+        "method not allowed; use GET\n",
+    )
 }

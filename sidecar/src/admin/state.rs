@@ -74,100 +74,95 @@ pub(crate) fn page(
          system-ui;margin:2em}table{border-collapse:collapse}td,th{padding:.2em 1em .2em \
          0;text-align:left}.bad{color:#b00}</style><h1>callboard-sidecar</h1>",
     );
-    // Writing to a `String` cannot fail.
-    let _ = match unready {
-        [] => write!(page, "<p>ready"),
-        reasons => write!(
-            page,
-            "<p class=bad>not ready: {}",
-            escaped(&reasons.join("; "))
-        ),
-    };
+
+    if unready.is_empty() {
+        page.push_str("<p>ready");
+    } else {
+        let reasons = escaped(&unready.join("; "));
+        _ = write!(page, "<p class=bad>not ready: {reasons}");
+    }
     page.push_str(
         " · <a href=/metrics>metrics</a> · JSON: <a href=/upstreams>upstreams</a>, <a \
          href=/config>settings</a>, <a href=/certificates>certificates</a>",
     );
+
     for upstream in upstreams {
-        let _ = write!(
-            page,
-            "<h2>{}</h2><p>policy {}, index {}",
-            escaped(&upstream.service),
-            upstream.policy,
-            upstream.index
-        );
-        for TargetState {
-            service,
-            subset,
-            policy,
-            active,
-        } in &upstream.targets
-        {
-            let subset = subset
-                .as_deref()
-                .map(|name| format!(", subset {}", escaped(name)))
-                .unwrap_or_default();
-            let state = if *active {
-                "gets calls"
-            } else {
-                "gets no calls"
-            };
-            let _ = write!(
-                page,
-                "<br>target {}{subset}, policy {policy}: {state}",
-                escaped(service)
-            );
-        }
-        page.push_str(
-            "<table><tr><th>instance<th>address<th>state<th>in \
-             flight<th>requests<th>failures<th>latency",
-        );
-        for instance in &upstream.instances {
-            let state = match instance.ejected {
-                true => format!(
-                    "<span class=bad>ejected after {} failures in a row</span>",
-                    instance.failures_in_row
-                ),
-                false => instance.health.to_owned(),
-            };
-            let _ = write!(
-                page,
-                "<tr><td>{}<td>{}<td>{state}<td>{}<td>{}<td>{}<td>{:.1} ms",
-                escaped(&instance.id),
-                escaped(&instance.address),
-                instance.in_flight,
-                instance.requests,
-                instance.failures,
-                instance.latency_ms
-            );
-        }
-        page.push_str("</table>");
+        write_upstream(&mut page, upstream);
     }
     if !certificates.is_empty() {
-        page.push_str("<h2>Certificates</h2><table><tr><th>name<th>issuer<th>valid from<th>until");
-        for certificate in certificates {
-            let CertificateState {
-                name,
-                issuer,
-                valid_after,
-                valid_before,
-            } = certificate;
-            let name = escaped(name);
-            let issuer = escaped(issuer);
-            let _ = write!(
-                page,
-                "<tr><td>{name}<td>{issuer}<td>{valid_after}<td>{valid_before}"
-            );
-        }
-        page.push_str("</table>");
+        write_certificates(&mut page, certificates);
     }
-    let _ = writeln!(
-        page,
-        "<h2>Settings in effect</h2><pre>{}</pre>",
-        escaped(&format!("{settings:#}"))
-    );
+
+    let settings = escaped(&format!("{settings:#}"));
+    _ = writeln!(page, "<h2>Settings in effect</h2><pre>{settings}</pre>");
     page
 }
 
+/// Writes the section of one upstream: its targets, and a table of its instances.
+fn write_upstream(page: &mut String, upstream: &UpstreamState) {
+    let service = escaped(&upstream.service);
+    let UpstreamState { policy, index, .. } = upstream;
+    _ = write!(page, "<h2>{service}</h2><p>policy {policy}, index {index}");
+
+    for target in &upstream.targets {
+        _ = write!(page, "<br>target {}", escaped(&target.service));
+        if let Some(subset) = &target.subset {
+            _ = write!(page, ", subset {}", escaped(subset));
+        }
+        let state = if target.active {
+            "gets calls"
+        } else {
+            "gets no calls"
+        };
+        _ = write!(page, ", policy {}: {state}", target.policy);
+    }
+
+    page.push_str(
+        "<table><tr><th>instance<th>address<th>state<th>in \
+         flight<th>requests<th>failures<th>latency",
+    );
+    for instance in &upstream.instances {
+        write_instance_row(page, instance);
+    }
+    page.push_str("</table>");
+}
+
+fn write_instance_row(page: &mut String, instance: &InstanceView) {
+    let state = if instance.ejected {
+        let failures = instance.failures_in_row;
+        format!("<span class=bad>ejected after {failures} failures in a row</span>")
+    } else {
+        instance.health.to_owned()
+    };
+
+    _ = write!(
+        page,
+        "<tr><td>{}<td>{}<td>{state}<td>{}<td>{}<td>{}<td>{:.1} ms",
+        escaped(&instance.id),
+        escaped(&instance.address),
+        instance.in_flight,
+        instance.requests,
+        instance.failures,
+        instance.latency_ms
+    );
+}
+
+fn write_certificates(page: &mut String, certificates: &[CertificateState]) {
+    page.push_str("<h2>Certificates</h2><table><tr><th>name<th>issuer<th>valid from<th>until");
+    for certificate in certificates {
+        _ = write!(
+            page,
+            "<tr><td>{}<td>{}<td>{}<td>{}",
+            escaped(&certificate.name),
+            escaped(&certificate.issuer),
+            certificate.valid_after,
+            certificate.valid_before
+        );
+    }
+    page.push_str("</table>");
+}
+
+/// Escapes a text for the content of an HTML element.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")

@@ -2,7 +2,7 @@
 //! HTTP/2 with prior knowledge.
 //!
 //! Also writes the 1xx responses that hyper cannot send (`interim`), and notices a client that
-//! leaves (`half_close`). Used by `accept`.
+//! leaves (`half_close`). Used by `listeners`.
 
 use std::io;
 use std::pin::Pin;
@@ -135,6 +135,7 @@ impl ClientIo {
                 break protocol;
             }
         };
+
         let socket = TokioIo::new(socket);
         let io = ClientIo {
             buffered: buffered.freeze(),
@@ -146,11 +147,9 @@ impl ClientIo {
         };
         Ok(Some((protocol, io)))
     }
-}
 
-impl ClientIo {
-    /// Returns the connection after HTTP has ended on it, and the bytes that were read: `ahead` by
-    /// hyper, the others here.
+    /// Returns the connection after HTTP has ended on it, and the bytes that were read but not
+    /// used: first `ahead`, which hyper has read, and then those that are buffered here.
     pub(crate) fn into_stream(self, ahead: Bytes) -> (ClientStream, Bytes) {
         let ahead = if self.buffered.is_empty() {
             ahead
@@ -164,14 +163,17 @@ impl ClientIo {
     #[inline]
     fn poll_interim(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.interim.is_empty() {
-            match self.state.interim.take() {
-                None => return Poll::Ready(Ok(())),
-                // The rest of an earlier response and the final response cannot be told apart any
-                // more.
-                Some(_) if !self.flushed => return Poll::Ready(Ok(())),
-                Some(interim) => self.interim = interim,
+            let Some(interim) = self.state.interim.take() else {
+                return Poll::Ready(Ok(()));
+            };
+            // hyper's unwritten bytes may hold both the rest of an earlier response and the final
+            // one. There is no known place between them, so the 1xx responses are dropped.
+            if !self.flushed {
+                return Poll::Ready(Ok(()));
             }
+            self.interim = interim;
         }
+
         while !self.interim.is_empty() {
             let written = match self.sent_ahead(self.interim.len()) {
                 Some(sent) => sent,
@@ -189,6 +191,8 @@ impl ClientIo {
     /// time.
     fn poll_left(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let is_responding = self.state.is_responding();
+
+        // Only a read shows the end of the client's stream.
         if self.half_closed.is_none() && self.buffered.is_empty() {
             let mut bytes = [0; 64];
             let mut read = ReadBuf::new(&mut bytes);
@@ -201,6 +205,7 @@ impl ClientIo {
                 cx.waker().wake_by_ref();
             }
         }
+
         let Some(half_closed) = &mut self.half_closed else {
             return Poll::Pending;
         };
@@ -222,37 +227,38 @@ impl ClientIo {
     }
 }
 
-/// Returns the protocol as soon as the bytes determine it. HTTP/1 begins with a method and a space,
-/// and its first line names the version.
+/// Returns the protocol as soon as the bytes determine it; none while more bytes are needed.
 fn detect_protocol(bytes: &[u8]) -> Option<ClientProtocol> {
-    let common = bytes
-        .iter()
-        .zip(PREFACE)
-        .take_while(|(given, expected)| given == expected)
-        .count();
-    if common == PREFACE.len() {
+    if bytes.starts_with(PREFACE) {
         return Some(ClientProtocol::Http2);
     }
-    if common == bytes.len() {
+    if PREFACE.starts_with(bytes) {
         return None;
     }
+
     // Servers ignore empty lines before a request (RFC 9112 section 2.2).
-    let line = &bytes[bytes
+    let line_breaks = bytes
         .iter()
-        .take_while(|byte| matches!(byte, b'\r' | b'\n'))
-        .count()..];
-    let method = line.iter().take_while(|byte| is_token(**byte)).count();
-    match line.get(method) {
-        None if bytes.len() < METHOD_MAX => None,
-        Some(b' ') if method > 0 => match line.split_inclusive(|byte| *byte == b'\n').next() {
-            Some(whole)
-                if whole.ends_with(b"\n") && !whole.windows(6).any(|part| part == b" HTTP/") =>
-            {
-                Some(ClientProtocol::Other)
-            }
-            _ => Some(ClientProtocol::Http1),
-        },
-        _ => Some(ClientProtocol::Other),
+        .take_while(|byte| matches!(byte, b'\r' | b'\n'));
+    let request = &bytes[line_breaks.count()..];
+
+    // HTTP/1 begins with a method and a space.
+    let method_length = request.iter().take_while(|byte| is_token(**byte)).count();
+    match request.get(method_length) {
+        None if bytes.len() < METHOD_MAX => return None,
+        Some(b' ') if method_length > 0 => {}
+        _ => return Some(ClientProtocol::Other),
+    }
+
+    // So do text protocols such as that of memcached, but their first line names no HTTP version.
+    let Some(line_end) = request.iter().position(|byte| *byte == b'\n') else {
+        return Some(ClientProtocol::Http1);
+    };
+    let mut parts = request[..line_end].windows(b" HTTP/".len());
+    if parts.any(|part| part == b" HTTP/") {
+        Some(ClientProtocol::Http1)
+    } else {
+        Some(ClientProtocol::Other)
     }
 }
 
@@ -273,10 +279,12 @@ impl Read for ClientIo {
             buf.put_slice(&self.buffered[..length]);
             self.buffered.advance(length);
             if self.buffered.is_empty() {
+                // Frees the allocation, which an empty slice would keep.
                 self.buffered = Bytes::new();
             }
             return Poll::Ready(Ok(()));
         }
+
         let read = Pin::new(&mut self.socket).poll_read(cx, buf);
         if read.is_ready() {
             self.state.received();

@@ -2,7 +2,7 @@
 //!
 //! There is no timer for each connection or request. Each worker checks its connections once a
 //! second (`ConnectionTracker::sweep`) and wakes only those that must close; a connection reads one
-//! atomic per poll. Used by `accept` and `forward`.
+//! atomic per poll. Used by `listeners` and `forward`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
@@ -85,9 +85,10 @@ impl ConnectionState {
 
     /// Records an attempt to write to the client, and whether it took the bytes.
     #[inline]
-    pub(crate) fn record_write(&self, taken: bool) {
-        if self.blocked.load(Ordering::Relaxed) == taken {
-            self.blocked.store(!taken, Ordering::Relaxed);
+    pub(crate) fn record_write(&self, is_taken: bool) {
+        let is_blocked = !is_taken;
+        if self.blocked.load(Ordering::Relaxed) != is_blocked {
+            self.blocked.store(is_blocked, Ordering::Relaxed);
             self.record_activity();
         }
     }
@@ -202,8 +203,8 @@ impl Drop for UploadGuard {
 pub(crate) enum ConnectionKind {
     /// HTTP/1: a request head must be complete in time.
     Http1,
-    /// Any other protocol: only the idle time is limited.
-    Other,
+    /// HTTP/2: only the idle time is limited.
+    Http2,
     /// A TCP connection or tunnel, whose time limits are those of its upstream.
     Tunnel,
 }
@@ -216,17 +217,22 @@ pub(crate) struct ConnectionTracker {
     signal: AtomicU8,
     /// Another process has taken the ports.
     replaced: AtomicBool,
-    head_max: u32,
-    quiet_max: u32,
+    /// The time limit for a request head.
+    head_sweeps_max: u32,
+    /// The time limit for an idle connection.
+    quiet_sweeps_max: u32,
 }
 
+/// One connection, as the last sweep saw it.
 #[derive(Debug)]
 struct Row {
     state: Arc<ConnectionState>,
     kind: ConnectionKind,
     activity: u32,
-    quiet: u32,
-    head: u32,
+    /// Sweeps since the last activity.
+    quiet_sweeps: u32,
+    /// Sweeps since an incomplete request head began.
+    head_sweeps: u32,
 }
 
 /// Time between two sweeps, the unit of all time limits here.
@@ -235,16 +241,20 @@ pub(crate) const SWEEP: Duration = Duration::from_secs(1);
 /// Sweeps without a request after which a shutdown closes a connection whose client ignores it.
 const SILENT_MAX: u32 = 5;
 
+/// Converts a time limit to a number of sweeps, at least one.
+fn sweeps(time: Duration) -> u32 {
+    u32::try_from(time.as_secs().max(1)).unwrap_or(u32::MAX)
+}
+
 impl ConnectionTracker {
     /// Creates a tracker with the time limits of its connections.
     pub(crate) fn new(request_header: Duration, idle: Duration) -> ConnectionTracker {
-        let sweeps = |time: Duration| u32::try_from(time.as_secs().max(1)).unwrap_or(u32::MAX);
         ConnectionTracker {
             rows: Mutex::new(Vec::new()),
             signal: AtomicU8::new(ShutdownSignal::Run as u8),
             replaced: AtomicBool::new(false),
-            head_max: sweeps(request_header),
-            quiet_max: sweeps(idle),
+            head_sweeps_max: sweeps(request_header),
+            quiet_sweeps_max: sweeps(idle),
         }
     }
 
@@ -252,20 +262,21 @@ impl ConnectionTracker {
     pub(crate) fn add(&self, kind: ConnectionKind) -> Arc<ConnectionState> {
         let state = Arc::new(ConnectionState::default());
         let mut rows = self.rows.lock();
-        let signal = match self.replaced.load(Ordering::Relaxed) && kind == ConnectionKind::Other {
-            true => self
-                .signal
-                .load(Ordering::Relaxed)
-                .max(ShutdownSignal::Finish as u8),
-            false => self.signal.load(Ordering::Relaxed),
-        };
+
+        // The signal is read under the lock, so that a concurrent `send` cannot miss this row.
+        let needs_goaway = self.replaced.load(Ordering::Relaxed) && kind == ConnectionKind::Http2;
+        let mut signal = self.signal.load(Ordering::Relaxed);
+        if needs_goaway {
+            signal = signal.max(ShutdownSignal::Finish as u8);
+        }
         state.signal.store(signal, Ordering::Relaxed);
+
         rows.push(Row {
             state: Arc::clone(&state),
             kind,
             activity: 0,
-            quiet: 0,
-            head: 0,
+            quiet_sweeps: 0,
+            head_sweeps: 0,
         });
         state
     }
@@ -279,38 +290,47 @@ impl ConnectionTracker {
             if Arc::strong_count(&row.state) == 1 {
                 return false;
             }
-            let activity = row.state.activity.load(Ordering::Relaxed);
-            let active = std::mem::replace(&mut row.activity, activity) != activity;
-            // A request in flight has its own time limits, except while its client reads nothing.
-            let busy = !row.state.is_idle();
-            if active
-                || row.kind == ConnectionKind::Tunnel
-                || (busy && !row.state.blocked.load(Ordering::Relaxed))
-            {
-                row.quiet = 0;
-                row.head = 0;
-                return true;
-            }
-            row.quiet += 1;
-            let in_head =
-                row.kind == ConnectionKind::Http1 && row.state.head.load(Ordering::Relaxed);
-            row.head = if in_head { row.head + 1 } else { 0 };
-            let quiet_max = self.quiet_max.saturating_add(u32::from(!busy));
-            let is_silent =
-                is_closing && row.quiet > SILENT_MAX && !row.state.blocked.load(Ordering::Relaxed);
-            if row.head > self.head_max || row.quiet > quiet_max || is_silent {
-                row.state.send(ShutdownSignal::Drop);
-            } else if row.quiet > self.quiet_max {
-                // A request that arrives at this moment is still served.
-                row.state.send(ShutdownSignal::Finish);
-            }
+            self.enforce_time_limits(row, is_closing);
             true
         });
     }
 
+    /// Counts one sweep for an open connection, and signals it if it has exceeded a time limit.
+    /// `is_closing` is true during a shutdown.
+    fn enforce_time_limits(&self, row: &mut Row, is_closing: bool) {
+        let activity = row.state.activity();
+        let was_active = activity != row.activity;
+        row.activity = activity;
+
+        // A request in flight has its own time limits, except while its client reads nothing.
+        let is_busy = !row.state.is_idle();
+        let is_blocked = row.state.blocked.load(Ordering::Relaxed);
+        let has_own_limits = row.kind == ConnectionKind::Tunnel || (is_busy && !is_blocked);
+        if was_active || has_own_limits {
+            row.quiet_sweeps = 0;
+            row.head_sweeps = 0;
+            return;
+        }
+
+        row.quiet_sweeps += 1;
+        let is_in_head =
+            row.kind == ConnectionKind::Http1 && row.state.head.load(Ordering::Relaxed);
+        row.head_sweeps = if is_in_head { row.head_sweeps + 1 } else { 0 };
+
+        // An idle connection gets one more sweep, in which it can close gracefully.
+        let drop_after = self.quiet_sweeps_max.saturating_add(u32::from(!is_busy));
+        let is_head_late = row.head_sweeps > self.head_sweeps_max;
+        let ignores_shutdown = is_closing && row.quiet_sweeps > SILENT_MAX && !is_blocked;
+        if is_head_late || row.quiet_sweeps > drop_after || ignores_shutdown {
+            row.state.send(ShutdownSignal::Drop);
+        } else if row.quiet_sweeps > self.quiet_sweeps_max {
+            // A request that arrives at this moment is still served.
+            row.state.send(ShutdownSignal::Finish);
+        }
+    }
+
     /// Lets connections end when their clients expect it: HTTP/2 sends GOAWAY. An HTTP/1 connection
-    /// ends with its next response, because a client may be sending a request on it at any
-    /// time.
+    /// ends with its next response, because a client may be sending a request on it at any time.
     pub(crate) fn finish_when_used(&self) {
         self.replaced.store(true, Ordering::Relaxed);
         self.finish_http2();
@@ -318,13 +338,10 @@ impl ConnectionTracker {
 
     /// Sends GOAWAY on the open HTTP/2 connections.
     pub(crate) fn finish_http2(&self) {
-        for row in self
-            .rows
-            .lock()
-            .iter()
-            .filter(|row| row.kind == ConnectionKind::Other)
-        {
-            row.state.send(ShutdownSignal::Finish);
+        for row in self.rows.lock().iter() {
+            if row.kind == ConnectionKind::Http2 {
+                row.state.send(ShutdownSignal::Finish);
+            }
         }
     }
 
@@ -334,7 +351,7 @@ impl ConnectionTracker {
         self.signal.fetch_max(signal as u8, Ordering::Relaxed);
         for row in rows.iter_mut() {
             // Every client gets a whole sweep to react.
-            row.quiet = row.quiet.min(SILENT_MAX - 1);
+            row.quiet_sweeps = row.quiet_sweeps.min(SILENT_MAX - 1);
             row.state.send(signal);
         }
     }
@@ -379,10 +396,14 @@ mod tests {
         let tracker = tracker();
         let state = tracker.add(ConnectionKind::Http1);
         let busy = RequestGuard::new(&state);
-        (0..100).for_each(|_| tracker.sweep());
+        for _ in 0..100 {
+            tracker.sweep();
+        }
         assert_eq!(state.signal(), ShutdownSignal::Run);
         drop(busy);
-        (0..5).for_each(|_| tracker.sweep());
+        for _ in 0..5 {
+            tracker.sweep();
+        }
         assert_eq!(
             state.signal(),
             ShutdownSignal::Run,
@@ -402,7 +423,9 @@ mod tests {
             tracker.sweep();
         }
         assert_eq!(state.signal(), ShutdownSignal::Run, "it reads slowly");
-        (0..6).for_each(|_| tracker.sweep());
+        for _ in 0..6 {
+            tracker.sweep();
+        }
         assert_eq!(state.signal(), ShutdownSignal::Drop);
     }
 
@@ -410,10 +433,12 @@ mod tests {
     fn an_incomplete_request_head_closes_the_connection() {
         let tracker = tracker();
         let slow = tracker.add(ConnectionKind::Http1);
-        let other = tracker.add(ConnectionKind::Other);
+        let other = tracker.add(ConnectionKind::Http2);
         slow.received();
         other.received();
-        (0..3).for_each(|_| tracker.sweep());
+        for _ in 0..3 {
+            tracker.sweep();
+        }
         assert_eq!(
             (slow.signal(), other.signal()),
             (ShutdownSignal::Drop, ShutdownSignal::Run)
@@ -423,10 +448,12 @@ mod tests {
     #[test]
     fn a_shutdown_waits_for_requests_but_not_for_silent_clients() {
         let tracker = ConnectionTracker::new(Duration::from_secs(30), Duration::from_secs(600));
-        let silent = tracker.add(ConnectionKind::Other);
-        let waiting = tracker.add(ConnectionKind::Other);
+        let silent = tracker.add(ConnectionKind::Http2);
+        let waiting = tracker.add(ConnectionKind::Http2);
         let _busy = RequestGuard::new(&waiting);
-        (0..60).for_each(|_| tracker.sweep());
+        for _ in 0..60 {
+            tracker.sweep();
+        }
         tracker.send(ShutdownSignal::Finish);
         tracker.sweep();
         assert_eq!(silent.signal(), ShutdownSignal::Finish);
@@ -452,7 +479,7 @@ mod tests {
     #[test]
     fn activity_resets_idle_time_and_closed_connections_are_removed() {
         let tracker = tracker();
-        let state = tracker.add(ConnectionKind::Other);
+        let state = tracker.add(ConnectionKind::Http2);
         for _ in 0..100 {
             state.record_activity();
             tracker.sweep();

@@ -6,18 +6,19 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use tokio::time::Sleep;
 
 /// How long a body waits for an instance that ignores `Expect`.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-const OPEN: u8 = 0;
-const ASKED: u8 = 1;
-const OVER: u8 = 2;
+// The states of an expectation. It leaves `WAITING` once, and then never changes.
+const WAITING: u8 = 0;
+const CONTINUE: u8 = 1;
+const NOT_WANTED: u8 = 2;
 
 /// The final response has been sent without the body.
 #[derive(Debug, thiserror::Error)]
@@ -27,11 +28,11 @@ pub(crate) struct NotWanted;
 /// Delays the request body until the instance asks for it.
 pub(crate) struct Expectation {
     shared: Arc<Shared>,
-    patience: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 /// Reports the instance's `100 Continue` to the request body. Dropping it ends the body's wait.
-pub(crate) struct Asked(Arc<Shared>);
+pub(crate) struct ContinueSignal(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -40,63 +41,60 @@ struct Shared {
 }
 
 /// Creates the two connected halves.
-pub(crate) fn expectation() -> (Expectation, Asked) {
+pub(crate) fn expectation() -> (Expectation, ContinueSignal) {
     let shared = Arc::<Shared>::default();
-    (
-        Expectation {
-            shared: Arc::clone(&shared),
-            patience: None,
-        },
-        Asked(shared),
-    )
+    let expectation = Expectation {
+        shared: Arc::clone(&shared),
+        timer: None,
+    };
+    (expectation, ContinueSignal(shared))
 }
 
 impl Expectation {
-    /// Waits until the instance asks for the body, or until `PATIENCE` has passed.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), NotWanted>> {
+    /// Waits until the instance asks for the body, or until `CONTINUE_TIMEOUT` has passed.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), NotWanted>> {
         self.shared.waker.register(cx.waker());
         match self.shared.state.load(Relaxed) {
-            ASKED => Poll::Ready(Ok(())),
-            OVER => Poll::Ready(Err(NotWanted)),
-            _ => {
-                let patience = self
-                    .patience
-                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(PATIENCE)));
-                patience.as_mut().poll(cx).map(|()| {
-                    self.shared.change(ASKED);
-                    Ok(())
-                })
-            }
+            CONTINUE => return Poll::Ready(Ok(())),
+            NOT_WANTED => return Poll::Ready(Err(NotWanted)),
+            _ => {}
         }
+
+        let timer = self
+            .timer
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep(CONTINUE_TIMEOUT)));
+        ready!(timer.as_mut().poll(cx));
+        self.shared.end_wait(CONTINUE);
+        Poll::Ready(Ok(()))
     }
 }
 
-impl Asked {
+impl ContinueSignal {
     /// Returns a function that reports the instance's `100 Continue`.
-    pub(crate) fn report(&self) -> impl Fn() + Clone + Send + Sync + use<> {
+    pub(crate) fn notifier(&self) -> impl Fn() + Clone + Send + Sync + use<> {
         let shared = Arc::clone(&self.0);
-        move || shared.change(ASKED)
+        move || shared.end_wait(CONTINUE)
     }
 
     /// Returns whether the client was asked for the body.
-    pub(crate) fn is_asked(&self) -> bool {
-        self.0.state.load(Relaxed) == ASKED
+    pub(crate) fn is_sent(&self) -> bool {
+        self.0.state.load(Relaxed) == CONTINUE
     }
 }
 
-impl Drop for Asked {
+impl Drop for ContinueSignal {
     fn drop(&mut self) {
-        self.0.change(OVER);
+        self.0.end_wait(NOT_WANTED);
     }
 }
 
 impl Shared {
-    fn change(&self, state: u8) {
-        if self
+    /// Sets the final state, unless there is one already.
+    fn end_wait(&self, state: u8) {
+        let changed = self
             .state
-            .compare_exchange(OPEN, state, Relaxed, Relaxed)
-            .is_ok()
-        {
+            .compare_exchange(WAITING, state, Relaxed, Relaxed);
+        if changed.is_ok() {
             self.waker.wake();
         }
     }

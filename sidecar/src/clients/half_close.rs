@@ -44,31 +44,29 @@ impl HalfClosed {
         }
     }
 
-    /// Fails when the client has left. Call it only when all earlier bytes are written.
+    /// Fails when the client has left, and is pending otherwise. Call it only when all earlier
+    /// bytes are written. `is_responding` says whether the response has begun.
     pub(super) fn poll_left(
         &mut self,
         cx: &mut Context<'_>,
         mut socket: Pin<&mut impl Write>,
         is_responding: bool,
     ) -> Poll<io::Result<()>> {
+        // No byte can be sent ahead in the middle of a response, so a long pause ends it.
         if is_responding && self.during_response {
-            return self
-                .timer
-                .as_mut()
-                .poll(cx)
-                .map(|()| Err(io::ErrorKind::ConnectionAborted.into()));
+            ready!(self.timer.as_mut().poll(cx));
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
+
+        // A closed socket answers one byte with a reset, and writing the next one fails.
         while !is_responding && self.ahead < PREFIX.len() {
             ready!(self.timer.as_mut().poll(cx));
-            self.ahead += ready!(
-                socket
-                    .as_mut()
-                    .poll_write(cx, &PREFIX[self.ahead..=self.ahead])
-            )?;
-            if let Some(wait) = WAITS_MS.get(self.ahead) {
-                self.timer
-                    .as_mut()
-                    .reset(Instant::now() + Duration::from_millis(*wait));
+            let next_byte = &PREFIX[self.ahead..=self.ahead];
+            self.ahead += ready!(socket.as_mut().poll_write(cx, next_byte))?;
+
+            if let Some(&wait_ms) = WAITS_MS.get(self.ahead) {
+                let next_write = Instant::now() + Duration::from_millis(wait_ms);
+                self.timer.as_mut().reset(next_write);
             }
         }
         Poll::Pending

@@ -18,9 +18,10 @@ const WAITING_MAX: usize = 64 * 1024;
 /// The 1xx responses that wait for one client connection.
 #[derive(Debug, Default)]
 pub(crate) struct Interim {
-    /// Odd while a request waits for its final response.
+    /// Changes when a request begins, and again when its final response comes.
     exchange: AtomicU32,
-    any: AtomicBool,
+    /// Whether `waiting` has bytes. It spares each write to the client the lock.
+    has_waiting: AtomicBool,
     waiting: Mutex<BytesMut>,
 }
 
@@ -40,7 +41,7 @@ impl Interim {
         self.exchange.fetch_add(1, Relaxed);
     }
 
-    /// Adds a response. Returns false when it comes too late.
+    /// Adds a response. Returns false when it comes too late, or when too many are waiting.
     pub(crate) fn add(&self, exchange: Exchange, status: StatusCode, headers: &HeaderMap) -> bool {
         if self.exchange.load(Relaxed) != exchange.0 {
             return false;
@@ -49,6 +50,7 @@ impl Interim {
         if waiting.len() > WAITING_MAX {
             return false;
         }
+
         let reason = status.canonical_reason().unwrap_or_default();
         waiting.put_slice(format!("HTTP/1.1 {} {reason}\r\n", status.as_str()).as_bytes());
         for (name, value) in headers.iter().filter(|(name, _)| **name != CONNECTION) {
@@ -57,17 +59,17 @@ impl Interim {
             }
         }
         waiting.put_slice(b"\r\n");
-        self.any.store(true, Relaxed);
+        self.has_waiting.store(true, Relaxed);
         true
     }
 
     /// Takes the encoded responses that are waiting.
     #[inline]
     pub(crate) fn take(&self) -> Option<Bytes> {
-        if !self.any.load(Relaxed) {
+        if !self.has_waiting.load(Relaxed) {
             return None;
         }
-        self.any.store(false, Relaxed);
+        self.has_waiting.store(false, Relaxed);
         Some(std::mem::take(&mut *self.waiting.lock()).freeze())
     }
 }

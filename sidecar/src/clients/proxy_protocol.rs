@@ -2,7 +2,7 @@
 //! start of a connection.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use ppp::v2::{Builder, Command, Protocol, Version};
@@ -19,21 +19,30 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const LENGTH_MAX: usize = 4_096;
 /// The longest header of version 1.
 const LINE_MAX: usize = 107;
+/// The fixed part of a header of version 2. Its last two bytes are the length of the rest.
+const V2_FIXED_LENGTH: usize = 16;
 /// The type of the field with the name of the calling service: the first that is reserved for
 /// applications.
 const CALLER_TLV: u8 = 0xE0;
 
 /// Both ends of a client's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ends {
+pub(crate) struct SocketAddresses {
     pub(crate) source: SocketAddr,
     pub(crate) destination: SocketAddr,
 }
 
-impl Ends {
+impl SocketAddresses {
+    fn new(source: impl Into<SocketAddr>, destination: impl Into<SocketAddr>) -> SocketAddresses {
+        SocketAddresses {
+            source: source.into(),
+            destination: destination.into(),
+        }
+    }
+
     /// Returns the ends of a connection to this process; none for a Unix socket.
-    pub(crate) fn of(socket: &TcpStream) -> Option<Ends> {
-        Some(Ends {
+    pub(crate) fn of(socket: &TcpStream) -> Option<SocketAddresses> {
+        Some(SocketAddresses {
             source: socket.peer_addr().ok()?,
             destination: socket.local_addr().ok()?,
         })
@@ -42,13 +51,14 @@ impl Ends {
 
 /// Reads the header, and nothing that follows it. None when the sender opened the connection for
 /// itself.
-pub(crate) async fn read(socket: &mut Socket) -> io::Result<Option<Ends>> {
-    tokio::time::timeout(HEADER_TIMEOUT, read_header(socket))
-        .await
-        .map_err(|_| io::ErrorKind::TimedOut)?
+pub(crate) async fn read(socket: &mut Socket) -> io::Result<Option<SocketAddresses>> {
+    match tokio::time::timeout(HEADER_TIMEOUT, read_header(socket)).await {
+        Ok(read) => read,
+        Err(_elapsed) => Err(io::ErrorKind::TimedOut.into()),
+    }
 }
 
-async fn read_header(socket: &mut Socket) -> io::Result<Option<Ends>> {
+async fn read_header(socket: &mut Socket) -> io::Result<Option<SocketAddresses>> {
     let mut header = Vec::with_capacity(128);
     while !is_whole(&header) {
         // Byte by byte, because the next protocol begins after the header.
@@ -62,12 +72,16 @@ async fn read_header(socket: &mut Socket) -> io::Result<Option<Ends>> {
 
 /// Returns whether a header is complete: version 1 is a line, and version 2 states its length.
 fn is_whole(header: &[u8]) -> bool {
-    match header {
-        [b'\r', rest @ ..] => match rest.get(13..15) {
-            Some(&[high, low]) => rest.len() >= 15 + usize::from(u16::from_be_bytes([high, low])),
-            _ => false,
-        },
-        line => line.ends_with(b"\n") || line.len() >= LINE_MAX,
+    // The signature of version 2 begins with a carriage return.
+    if !header.starts_with(b"\r") {
+        return header.ends_with(b"\n") || header.len() >= LINE_MAX;
+    }
+
+    match header.split_first_chunk::<V2_FIXED_LENGTH>() {
+        Some((&[.., high, low], rest)) => {
+            rest.len() >= usize::from(u16::from_be_bytes([high, low]))
+        }
+        None => false,
     }
 }
 
@@ -78,68 +92,68 @@ fn malformed(reason: impl std::fmt::Display) -> io::Error {
     )
 }
 
-fn addresses(parsed: &HeaderResult<'_>) -> io::Result<Option<Ends>> {
-    let ends = |source: IpAddr, source_port, destination: IpAddr, port| Ends {
-        source: SocketAddr::new(source, source_port),
-        destination: SocketAddr::new(destination, port),
-    };
-    Ok(match parsed {
-        HeaderResult::V1(Err(error)) => return Err(malformed(error)),
-        HeaderResult::V2(Err(error)) => return Err(malformed(error)),
-        HeaderResult::V1(Ok(header)) => match header.addresses {
-            v1::Addresses::Unknown => None,
-            v1::Addresses::Tcp4(ip) => Some(ends(
-                ip.source_address.into(),
-                ip.source_port,
-                ip.destination_address.into(),
-                ip.destination_port,
-            )),
-            v1::Addresses::Tcp6(ip) => Some(ends(
-                ip.source_address.into(),
-                ip.source_port,
-                ip.destination_address.into(),
-                ip.destination_port,
-            )),
-        },
-        // A health check of the load balancer.
-        HeaderResult::V2(Ok(header)) if header.command == Command::Local => None,
-        HeaderResult::V2(Ok(header)) => match header.addresses {
-            v2::Addresses::IPv4(ip) => Some(ends(
-                ip.source_address.into(),
-                ip.source_port,
-                ip.destination_address.into(),
-                ip.destination_port,
-            )),
-            v2::Addresses::IPv6(ip) => Some(ends(
-                ip.source_address.into(),
-                ip.source_port,
-                ip.destination_address.into(),
-                ip.destination_port,
-            )),
-            v2::Addresses::Unix(_) | v2::Addresses::Unspecified => None,
-        },
-    })
+/// Returns the addresses in a parsed header; none if it names no TCP client.
+fn addresses(parsed: &HeaderResult<'_>) -> io::Result<Option<SocketAddresses>> {
+    match parsed {
+        HeaderResult::V1(Ok(header)) => Ok(v1_addresses(header)),
+        HeaderResult::V2(Ok(header)) => Ok(v2_addresses(header)),
+        HeaderResult::V1(Err(error)) => Err(malformed(error)),
+        HeaderResult::V2(Err(error)) => Err(malformed(error)),
+    }
+}
+
+fn v1_addresses(header: &v1::Header<'_>) -> Option<SocketAddresses> {
+    match header.addresses {
+        v1::Addresses::Tcp4(ip) => Some(SocketAddresses::new(
+            (ip.source_address, ip.source_port),
+            (ip.destination_address, ip.destination_port),
+        )),
+        v1::Addresses::Tcp6(ip) => Some(SocketAddresses::new(
+            (ip.source_address, ip.source_port),
+            (ip.destination_address, ip.destination_port),
+        )),
+        v1::Addresses::Unknown => None,
+    }
+}
+
+fn v2_addresses(header: &v2::Header<'_>) -> Option<SocketAddresses> {
+    // A health check of the load balancer.
+    if header.command == Command::Local {
+        return None;
+    }
+
+    match header.addresses {
+        v2::Addresses::IPv4(ip) => Some(SocketAddresses::new(
+            (ip.source_address, ip.source_port),
+            (ip.destination_address, ip.destination_port),
+        )),
+        v2::Addresses::IPv6(ip) => Some(SocketAddresses::new(
+            (ip.source_address, ip.source_port),
+            (ip.destination_address, ip.destination_port),
+        )),
+        v2::Addresses::Unix(_) | v2::Addresses::Unspecified => None,
+    }
 }
 
 /// Builds the header for a client; without addresses, the header declares them unknown. Version 2
 /// also names the caller.
 pub(crate) fn header(
     version: ProxyProtocol,
-    ends: Option<Ends>,
+    ends: Option<SocketAddresses>,
     caller: Option<&str>,
 ) -> io::Result<Vec<u8>> {
     let ends = ends.map(|ends| (ends.source, ends.destination));
-    let builder = match (version, ends) {
-        (ProxyProtocol::V1, ends) => {
-            return Ok(ends
-                .map_or(v1::Addresses::Unknown, v1::Addresses::from)
-                .to_string()
-                .into_bytes());
-        }
-        (ProxyProtocol::V2, Some(ends)) => {
+
+    if version == ProxyProtocol::V1 {
+        let addresses = ends.map_or(v1::Addresses::Unknown, v1::Addresses::from);
+        return Ok(addresses.to_string().into_bytes());
+    }
+
+    let builder = match ends {
+        Some(ends) => {
             Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, ends)
         }
-        (ProxyProtocol::V2, None) => Builder::with_addresses(
+        None => Builder::with_addresses(
             Version::Two | Command::Local,
             Protocol::Unspecified,
             v2::Addresses::Unspecified,
@@ -161,7 +175,7 @@ mod tests {
             ("10.0.0.1:5000", "10.0.0.2:80"),
             ("[fd00::1]:5000", "[fd00::2]:80"),
         ] {
-            let ends = Ends {
+            let ends = SocketAddresses {
                 source: source.parse().unwrap(),
                 destination: destination.parse().unwrap(),
             };

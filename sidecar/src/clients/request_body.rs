@@ -26,7 +26,7 @@ pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) struct RequestBody {
     /// The client's stream; `None` when it has ended.
     stream: Option<Incoming>,
-    drop: OnDrop,
+    on_drop: OnDrop,
     /// Whether the client waits for `100 Continue`. Reading the body would make it send the body.
     awaits_continue: bool,
     /// Set until the instance asks for the body.
@@ -40,9 +40,9 @@ pub(crate) struct RequestBody {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OnDrop {
     /// It is read and discarded.
-    Read,
+    Drain,
     /// It is ignored: HTTP/2 can end a stream without closing the connection.
-    Discard,
+    Ignore,
 }
 
 impl RequestBody {
@@ -54,22 +54,36 @@ impl RequestBody {
         let awaits_continue =
             !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
         let is_http1 = request.version() <= Version::HTTP_11;
+
         request.map(|body| {
-            let ended = body.is_end_stream();
-            if let Some(state) = state.filter(|_| is_http1) {
-                state.begin_request();
+            let has_body = !body.is_end_stream();
+            let mut busy = None;
+            let mut upload = None;
+            if let Some(state) = state {
+                if is_http1 {
+                    state.begin_request();
+                }
+                if has_body {
+                    busy = Some(RequestGuard::new(state));
+                }
+                // Only an HTTP/1 connection watches whether its client leaves after the upload.
+                if has_body && is_http1 {
+                    upload = Some(UploadGuard::new(state));
+                }
             }
+
+            let on_drop = if has_body && is_http1 {
+                OnDrop::Drain
+            } else {
+                OnDrop::Ignore
+            };
             RequestBody {
-                stream: (!ended).then_some(body),
-                drop: if is_http1 && !ended {
-                    OnDrop::Read
-                } else {
-                    OnDrop::Discard
-                },
+                stream: has_body.then_some(body),
+                on_drop,
                 awaits_continue,
                 expectation: None,
-                busy: state.filter(|_| !ended).map(RequestGuard::new),
-                upload: state.filter(|_| is_http1 && !ended).map(UploadGuard::new),
+                busy,
+                upload,
             }
         })
     }
@@ -95,6 +109,7 @@ impl Body for RequestBody {
             }
             self.expectation = None;
         }
+
         // The first poll makes hyper send `100 Continue`.
         self.awaits_continue = false;
         let Some(stream) = &mut self.stream else {
@@ -104,6 +119,8 @@ impl Body for RequestBody {
         if matches!(frame, Poll::Ready(None | Some(Err(_)))) {
             self.stream = None;
         }
+
+        // Trailers are the last frame, so the upload ends with them.
         let has_ended = self.is_end_stream()
             || matches!(&frame, Poll::Ready(Some(Ok(frame))) if frame.is_trailers());
         if has_ended {
@@ -131,12 +148,11 @@ impl Drop for RequestBody {
         let Some(stream) = self.stream.take() else {
             return;
         };
+
+        let needs_drain =
+            self.on_drop == OnDrop::Drain && !self.awaits_continue && !stream.is_end_stream();
         // Without a runtime the connection has been closed as well.
-        if self.drop == OnDrop::Read
-            && !self.awaits_continue
-            && !stream.is_end_stream()
-            && let Ok(runtime) = Handle::try_current()
-        {
+        if needs_drain && let Ok(runtime) = Handle::try_current() {
             runtime.spawn(drain(stream, self.busy.take().zip(self.upload.take())));
         }
     }

@@ -83,7 +83,7 @@ impl<'a> Flow<'a> {
 
     /// Notes that the socket of a side has failed, and returns the error.
     #[cold]
-    pub(super) fn broke(&self, side: Side, error: io::Error) -> io::Error {
+    pub(super) fn record_error(&self, side: Side, error: io::Error) -> io::Error {
         self.broken.get_or_init(|| (side, error.to_string()));
         error
     }
@@ -93,54 +93,68 @@ impl<'a> Flow<'a> {
     pub(super) fn failure(&self) -> Option<(Failure, &str)> {
         match self.broken.get()? {
             (Side::Instance, text) => Some((Failure::Reset, text)),
-            (Side::Client, text) => self.waits().then_some((Failure::Cancelled, text)),
+            (Side::Client, text) if self.is_client_waiting() => Some((Failure::Cancelled, text)),
+            (Side::Client, _) => None,
         }
     }
 
-    /// Runs the copying of the connection, and records its outcome for the instance.
+    /// Runs the copying of the connection, and records its outcome for the instance. A connection
+    /// may stay open for days, so the outcome is recorded as soon as it is clear.
     pub(crate) async fn watch(&self, picked: &mut PickGuard, copying: impl Future<Output = ()>) {
         let mut copying = pin!(copying);
-        let settled = async {
-            tokio::time::sleep(ESTABLISHED_AFTER).await;
-            // Needs no waker: only `copying` changes this, and it is polled first.
-            poll_fn(|_| {
-                if self.waits() && self.first_to_end.get().is_none() {
-                    Poll::Pending
-                } else {
-                    Poll::Ready(())
-                }
-            })
-            .await;
-            // An instance that hangs never closes its side, and a client may still read after it
-            // has closed its own.
-            if self.waits() {
-                tokio::time::sleep(ESTABLISHED_AFTER).await;
-            }
-        };
         let is_open = tokio::select! {
             biased;
             () = &mut copying => false,
-            () = settled => true,
+            () = self.until_outcome_is_clear() => true,
         };
-        let is_reset = || matches!(self.failure(), Some((Failure::Reset, _)));
-        // In some protocols the server speaks first.
-        let is_mute =
+
+        // In some protocols the server speaks first, so closing without a byte is silence too.
+        let closed_without_data =
             self.first_to_end.get() == Some(&Side::Instance) && self.bytes(Side::Instance) == 0;
-        match self.waits() || is_mute {
-            _ if is_reset() => {}
-            true => picked.record_silence(),
-            false => picked.record(Outcome::Success),
+        if !self.is_reset_by_instance() {
+            if self.is_client_waiting() || closed_without_data {
+                picked.record_silence();
+            } else {
+                picked.record(Outcome::Success);
+            }
         }
+
         if is_open {
             copying.await;
         }
-        if is_reset() {
+        if self.is_reset_by_instance() {
             picked.record_broken();
         }
     }
 
-    /// Whether the client has spoken and got nothing.
-    fn waits(&self) -> bool {
+    /// Resolves when an open connection shows whether its instance responds. Poll it in the task of
+    /// the copying, and after it.
+    async fn until_outcome_is_clear(&self) {
+        tokio::time::sleep(ESTABLISHED_AFTER).await;
+
+        // Needs no waker: only the copying changes this, and it is polled first.
+        poll_fn(|_| {
+            if self.is_client_waiting() && self.first_to_end.get().is_none() {
+                Poll::Pending
+            } else {
+                Poll::Ready(())
+            }
+        })
+        .await;
+
+        // An instance that hangs never closes its side, and a client may still read after it has
+        // closed its own.
+        if self.is_client_waiting() {
+            tokio::time::sleep(ESTABLISHED_AFTER).await;
+        }
+    }
+
+    fn is_reset_by_instance(&self) -> bool {
+        matches!(self.failure(), Some((Failure::Reset, _)))
+    }
+
+    /// Returns whether the client has sent bytes and received none.
+    fn is_client_waiting(&self) -> bool {
         self.bytes(Side::Client) > 0 && self.bytes(Side::Instance) == 0
     }
 

@@ -17,9 +17,9 @@ static PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection"
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
-/// Tells the local application who calls: the address ends `X-Forwarded-For`, and only a verified
-/// caller has a certificate.
-pub(crate) fn name_caller(headers: &mut HeaderMap, address: IpAddr, is_verified: bool) {
+/// Tells the local application who calls: appends the address to `X-Forwarded-For`, and removes
+/// `X-Forwarded-Client-Cert` unless the caller's certificate was verified.
+pub(crate) fn identify_caller(headers: &mut HeaderMap, address: IpAddr, is_verified: bool) {
     let address = address.to_canonical().to_string();
     let earlier = headers
         .get_all(&FORWARDED_FOR)
@@ -35,6 +35,7 @@ pub(crate) fn name_caller(headers: &mut HeaderMap, address: IpAddr, is_verified:
         &FORWARDED_FOR,
         HeaderValue::try_from(list).expect("header values and an address form a value"),
     );
+
     if !is_verified {
         remove_header(headers, &CLIENT_CERT);
     }
@@ -49,17 +50,20 @@ pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let upgrade = strip_connection(headers);
     // Proxy credentials are not meant for the instance.
     headers.remove(PROXY_AUTHORIZATION);
+
     // Only the willingness to receive trailers is forwarded; transfer codings apply to one hop.
-    let wants_trailers = headers.remove(TE).is_some_and(|value| {
-        value.to_str().is_ok_and(|text| {
-            text.split(',')
-                .any(|part| part.trim().eq_ignore_ascii_case("trailers"))
-        })
-    });
-    if wants_trailers {
+    let te = headers.remove(TE);
+    if te.is_some_and(|te| accepts_trailers(&te)) {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
     upgrade
+}
+
+/// Returns whether a `TE` header lists `trailers`.
+fn accepts_trailers(te: &HeaderValue) -> bool {
+    let Ok(list) = te.to_str() else { return false };
+    list.split(',')
+        .any(|item| item.trim().eq_ignore_ascii_case("trailers"))
 }
 
 /// Removes the headers of the instance's hop. Returns the protocol that the instance upgrades to.
@@ -108,9 +112,12 @@ pub(crate) fn unsupported_coding(headers: &HeaderMap) -> Option<String> {
 /// section 8.2.3).
 #[inline]
 pub(crate) fn join_cookies(headers: &mut HeaderMap) {
-    if headers.len() == headers.keys_len() || headers.get_all(COOKIE).iter().nth(1).is_none() {
+    // Comparing the lengths spares most requests the lookup.
+    let has_repeated_names = headers.len() != headers.keys_len();
+    if !has_repeated_names || headers.get_all(COOKIE).iter().nth(1).is_none() {
         return;
     }
+
     let joined = headers
         .get_all(COOKIE)
         .iter()
@@ -127,31 +134,36 @@ pub(crate) fn join_cookies(headers: &mut HeaderMap) {
 /// section 7.8).
 fn end_to_end_protocols(value: HeaderValue) -> Option<HeaderValue> {
     let text = value.to_str().ok()?;
-    let concerns_hop = |protocol: &str| {
-        let name = protocol.split('/').next().unwrap_or_default();
-        ["h2c", "h2", "http", "tls"]
-            .iter()
-            .any(|hop| name.eq_ignore_ascii_case(hop))
-    };
     let mut protocols = text
         .split(',')
         .map(str::trim)
         .filter(|protocol| !protocol.is_empty());
-    if !protocols.clone().any(concerns_hop) {
-        return protocols.next().is_some().then_some(value);
+
+    if !protocols.clone().any(is_hop_protocol) {
+        let is_empty = protocols.next().is_none();
+        return if is_empty { None } else { Some(value) };
     }
+
     let rest: Vec<&str> = protocols
-        .filter(|protocol| !concerns_hop(protocol))
+        .filter(|protocol| !is_hop_protocol(protocol))
         .collect();
     if rest.is_empty() {
-        None
-    } else {
-        HeaderValue::from_str(&rest.join(", ")).ok()
+        return None;
     }
+    HeaderValue::from_str(&rest.join(", ")).ok()
 }
 
+/// Returns whether an entry of `Upgrade`, such as `HTTP/2.0`, only changes the transport of a hop.
+fn is_hop_protocol(protocol: &str) -> bool {
+    let name = protocol.split('/').next().unwrap_or_default();
+    ["h2c", "h2", "http", "tls"]
+        .iter()
+        .any(|hop| name.eq_ignore_ascii_case(hop))
+}
+
+/// Removes the headers that `Connection` names, and those that are always hop-by-hop. Returns the
+/// protocols of `Upgrade`, which counts only if `Connection` names it.
 fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
-    let mut upgrade = None;
     let mut named = Vec::new();
     // The two common values need no parsing: `Keep-Alive` is removed below, and `close` is not a
     // header.
@@ -164,12 +176,15 @@ fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
                 .filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok()),
         );
     }
+
+    let mut upgrade = None;
     for name in named.into_iter().filter(|name| !is_end_to_end(name)) {
         let value = headers.remove(&name);
         if name == UPGRADE {
             upgrade = value.and_then(end_to_end_protocols);
         }
     }
+
     while let Some(name) = headers.keys().find(|name| is_hop(name)).cloned() {
         headers.remove(name);
     }

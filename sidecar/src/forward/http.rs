@@ -1,13 +1,13 @@
 //! Forwards one HTTP request through the SDK and returns the response.
 //!
 //! Bodies and trailers are streamed unchanged in both directions. An upgrade (WebSocket) is offered
-//! to the instance; when it accepts, the two connections are joined. Called by `accept` and
-//! `outbound`.
+//! to the instance; when it accepts, the two connections are joined. Called by `listeners` and
+//! `routing`.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use callboard::call::{CallError, DefaultResponseTimeout, Reason, Undelivered, is_grpc};
 use callboard::catalog::Member;
@@ -18,14 +18,14 @@ use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use hyper::upgrade::OnUpgrade;
 
-use super::answer::AnswerForm;
 use super::flow::Flow;
 use super::link::Link;
+use super::local_reply::ReplyFormat;
 use super::report::Report;
 use super::response_body::ResponseBody;
 use super::{headers, target, tunnel};
 use crate::clients::connection::ConnectionKind;
-use crate::clients::expectation::{Asked, expectation};
+use crate::clients::expectation::{ContinueSignal, expectation};
 use crate::clients::request_body::RequestBody;
 use crate::config::Timeouts;
 use crate::outcome::{CallOutcome, Failure};
@@ -35,31 +35,32 @@ use crate::worker::Client;
 
 /// The parts of a request that are needed to build its response.
 struct Exchange<'a> {
-    local: &'a Arc<WorkerUpstream>,
+    upstream: &'a Arc<WorkerUpstream>,
     client: &'a Client,
-    form: AnswerForm,
+    format: ReplyFormat,
     /// The client's connection, if it offers to switch protocols.
     upgrade: Option<OnUpgrade>,
     /// Present while the client waits to be asked for the body.
-    asked: Option<Asked>,
+    continue_signal: Option<ContinueSignal>,
 }
 
 /// Sends a request to an instance of the upstream and returns the response for the client.
 pub(crate) async fn forward(
-    local: &Arc<WorkerUpstream>,
+    upstream: &Arc<WorkerUpstream>,
     client: &Client,
     mut request: Box<Request<RequestBody>>,
     report: &Report,
 ) -> Response<ResponseBody> {
     let version = request.version();
-    let form = AnswerForm::of(request.headers());
+    let format = ReplyFormat::of(request.headers());
     let mut exchange = Exchange {
-        local,
+        upstream,
         client,
-        form,
+        format,
         upgrade: None,
-        asked: None,
+        continue_signal: None,
     };
+
     if request.method() == Method::CONNECT {
         return exchange.refuse(
             Failure::BadRequest,
@@ -74,47 +75,56 @@ pub(crate) async fn forward(
             ),
         );
     }
-    let wanted =
+
+    // Only HTTP/1.1 has upgrades.
+    let offered_upgrade =
         headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
-    exchange.upgrade = wanted.as_ref().map(|_| hyper::upgrade::on(&mut *request));
-    if local.upstream.is_application() {
-        headers::name_caller(
-            request.headers_mut(),
-            client.address,
-            client.caller.is_some(),
-        );
+    let wants_upgrade = offered_upgrade.is_some();
+    if wants_upgrade {
+        exchange.upgrade = Some(hyper::upgrade::on(&mut *request));
     }
+    if upstream.shared.is_application() {
+        let is_verified = client.caller.is_some();
+        headers::identify_caller(request.headers_mut(), client.address, is_verified);
+    }
+
+    // The protocol of the next hop decides the form of the target and of the headers.
     let is_grpc = is_grpc(request.headers());
-    let (service, to_http2) = local.http(wanted.is_some(), is_grpc && version == Version::HTTP_2);
-    if let Err(text) = target::normalize(&mut request, to_http2) {
-        return exchange.refuse(Failure::BadRequest, text);
+    let needs_http2 = is_grpc && version == Version::HTTP_2;
+    let (service, to_http2) = upstream.http_service(wants_upgrade, needs_http2);
+    if let Err(error) = target::normalize(&mut request, to_http2) {
+        return exchange.refuse(Failure::BadRequest, error);
     }
-    if target::ends_here(&mut request) {
+    if target::count_down_max_forwards(&mut request).is_break() {
         return Response::new(ResponseBody::empty());
     }
     if !to_http2 {
-        prepare_http1(&mut request, wanted);
+        prepare_http1(&mut request, offered_upgrade);
+        // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx response.
+        if version == Version::HTTP_11 {
+            exchange.observe_interim(&mut request);
+        }
     }
-    // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx response.
-    if !to_http2 && version == Version::HTTP_11 {
-        exchange.observe_interim(&mut request);
-    }
+
     if let Some(Parent::Started(parent)) = &report.trace {
         let parent = HeaderValue::from_bytes(parent)
             .expect("a trace parent is hexadecimal digits and hyphens");
         request.headers_mut().entry(&PARENT).or_insert(parent);
     }
-    if is_grpc && local.upstream.timeouts.response_header == Timeouts::default().response_header {
+    // A gRPC stream may be quiet for any time, unless the operator has set a time limit.
+    if is_grpc && upstream.shared.timeouts.response_header == Timeouts::default().response_header {
         request.extensions_mut().insert(DefaultResponseTimeout);
     }
-    let hash = local.upstream.hash_of(&request, client.address);
+
+    let hash = upstream.shared.hash_of(&request, client.address);
     let started = Instant::now();
-    let tries = |instance: &Arc<Member>| report.tries(instance);
-    let result = service.send_observed(*request, hash, &tries).await;
+    let on_attempt = |instance: &Arc<Member>| report.record_attempt(instance);
+    let result = service.send_observed(*request, hash, &on_attempt).await;
     client.state.interim.end();
+
     match result {
         Ok(response) => {
-            local
+            upstream
                 .counters()
                 .answered(response.status().as_u16(), started.elapsed());
             exchange.respond(response)
@@ -141,6 +151,7 @@ fn set_upgrade(headers: &mut http::HeaderMap, protocol: HeaderValue) {
     headers.insert(UPGRADE, protocol);
 }
 
+/// Returns the cause of a failed call, or else that of its last attempt.
 fn cause_of(error: &CallError) -> Option<&(dyn Error + Send + Sync + 'static)> {
     error
         .cause
@@ -151,24 +162,33 @@ fn cause_of(error: &CallError) -> Option<&(dyn Error + Send + Sync + 'static)> {
 /// Returns whether the request body failed because the client went away, and not because it was
 /// malformed.
 fn is_abort(error: &CallError) -> bool {
-    let first = cause_of(error).map(|cause| cause as &(dyn Error + 'static));
-    let mut causes = std::iter::successors(first, |cause| (*cause).source());
-    let is_malformed = |error: &io::Error| {
-        matches!(
-            error.kind(),
-            ErrorKind::InvalidInput | ErrorKind::InvalidData
-        )
+    let Some(cause) = cause_of(error) else {
+        return false;
     };
-    error.reason == Reason::Request
-        && first.is_some_and(|cause| cause.is::<hyper::Error>())
-        && !causes.any(|cause| cause.downcast_ref().is_some_and(is_malformed))
+    if error.reason != Reason::Request || !cause.is::<hyper::Error>() {
+        return false;
+    }
+
+    let first: &(dyn Error + 'static) = cause;
+    let is_malformed = std::iter::successors(Some(first), |cause| (*cause).source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| {
+            matches!(
+                cause.kind(),
+                ErrorKind::InvalidInput | ErrorKind::InvalidData
+            )
+        });
+    !is_malformed
 }
 
 /// Returns why the application has not seen a request; none if it may have, or if no other instance
 /// would do better.
 fn undelivered(error: &CallError) -> Option<Undelivered> {
+    if !error.is_unsent() {
+        return None;
+    }
+
     match error.reason {
-        _ if !error.is_unsent() => None,
         // An HTTP/2 application that refuses a stream still listens.
         Reason::Connect if cause_of(error).is_some_and(|cause| cause.is::<hyper::Error>()) => {
             Some(Undelivered::Overloaded)
@@ -179,8 +199,13 @@ fn undelivered(error: &CallError) -> Option<Undelivered> {
     }
 }
 
+/// Returns the kind of failure that a failed call is reported and counted as.
 fn failure_of(error: &CallError) -> Failure {
     let cause = cause_of(error);
+    let is_unparsable = cause
+        .and_then(|cause| cause.downcast_ref::<hyper::Error>())
+        .is_some_and(hyper::Error::is_parse);
+
     match error.reason {
         Reason::NoEndpoint => Failure::NoEndpoint,
         Reason::Connect => Failure::Connect,
@@ -190,12 +215,7 @@ fn failure_of(error: &CallError) -> Failure {
             Failure::ClientTimeout
         }
         Reason::Request => Failure::BadRequest,
-        _ if cause
-            .and_then(|cause| cause.downcast_ref::<hyper::Error>())
-            .is_some_and(hyper::Error::is_parse) =>
-        {
-            Failure::BadAnswer
-        }
+        _ if is_unparsable => Failure::BadResponse,
         _ => Failure::Reset,
     }
 }
@@ -206,12 +226,13 @@ impl Exchange<'_> {
     #[cold]
     fn fail(&self, error: &CallError) -> Response<ResponseBody> {
         let failure = failure_of(error);
-        self.local.counters().failed(failure);
-        let mut response = failure.answer(self.form, error);
+        self.upstream.counters().failed(failure);
+        let mut response = failure.local_reply(self.format, error);
         if is_abort(error) {
             response.body_mut().set_outcome(CallOutcome::Unanswered);
         }
-        if self.local.upstream.is_application() {
+
+        if self.upstream.shared.is_application() {
             match undelivered(error) {
                 Some(undelivered) => undelivered.mark(&mut response),
                 None if failure == Failure::Reset => load::mark_broken(&mut response),
@@ -221,107 +242,129 @@ impl Exchange<'_> {
         response
     }
 
+    /// Counts a message that cannot be forwarded, and builds the response that says why.
     fn refuse(&self, failure: Failure, text: impl std::fmt::Display) -> Response<ResponseBody> {
-        self.local.counters().failed(failure);
-        failure.answer(
-            self.form,
-            format_args!("calling {}: {text}", self.local.upstream.label),
+        self.upstream.counters().failed(failure);
+        failure.local_reply(
+            self.format,
+            format_args!("calling {}: {text}", self.upstream.shared.label),
         )
     }
 
     /// Passes on the 1xx responses that the instance sends before its final response.
     fn observe_interim(&mut self, request: &mut Request<RequestBody>) {
-        let expects = !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
-        let report = expects.then(|| {
-            let (body, asked) = expectation();
-            request.body_mut().wait_for(body);
-            self.asked.insert(asked).report()
-        });
+        let expects_continue =
+            !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
+        let release_body = if expects_continue {
+            let (expectation, signal) = expectation();
+            request.body_mut().wait_for(expectation);
+            Some(self.continue_signal.insert(signal).notifier())
+        } else {
+            None
+        };
+
         let exchange = self.client.state.interim.begin();
         let state = Arc::clone(&self.client.state);
         hyper::ext::on_informational(request, move |response| {
-            match (response.status(), &report) {
-                // hyper sends it when the body is read.
-                (StatusCode::CONTINUE, Some(report)) => report(),
-                (StatusCode::CONTINUE, None) => {}
-                (status, _) => {
-                    if state.interim.add(exchange, status, response.headers()) {
-                        state.wake();
-                    }
+            // hyper sends `100 Continue` to the client itself, when the body is read.
+            if response.status() == StatusCode::CONTINUE {
+                if let Some(release_body) = &release_body {
+                    release_body();
                 }
+                return;
+            }
+
+            let is_queued = state
+                .interim
+                .add(exchange, response.status(), response.headers());
+            if is_queued {
+                state.wake();
             }
         });
     }
 
+    /// Converts the response of an instance to the one for the client.
     fn respond(mut self, mut response: Response<UpstreamBody>) -> Response<ResponseBody> {
         if let Some(codings) = headers::unsupported_coding(response.headers()) {
             let text = format_args!(
                 "the response has the transfer coding {codings:?}, which was not asked for"
             );
-            return self.refuse(Failure::BadAnswer, text);
+            return self.refuse(Failure::BadResponse, text);
         }
-        let agreed = headers::strip_response(response.headers_mut());
+
+        let agreed_protocol = headers::strip_response(response.headers_mut());
         *response.version_mut() = Version::HTTP_11;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return self.join_upgraded(response, agreed);
+            return self.join_upgraded(response, agreed_protocol);
         }
-        if self.asked.as_ref().is_some_and(|asked| !asked.is_asked()) {
+
+        if let Some(signal) = &self.continue_signal
+            && !signal.is_sent()
+        {
             // The connection cannot be reused, because the client may or may not send the body now.
-            response
-                .headers_mut()
-                .insert(CONNECTION, HeaderValue::from_static("close"));
+            let headers = response.headers_mut();
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        let timeouts = &self.local.upstream.timeouts;
-        let general = if is_grpc(response.headers()) {
+
+        let idle_max = self.idle_limit(&response);
+        response.map(|body| ResponseBody::stream(body, idle_max, self.continue_signal.take()))
+    }
+
+    /// Returns how long the body of a response may stand still; none for no limit.
+    #[inline]
+    fn idle_limit(&self, response: &Response<UpstreamBody>) -> Option<Duration> {
+        let timeouts = &self.upstream.shared.timeouts;
+        let limit = if is_grpc(response.headers()) {
             timeouts.grpc_idle
         } else {
             timeouts.stream_idle
         };
+
         // The SDK enforces the deadline of a route or a caller, which wins over a general limit.
-        let pause_max =
-            (!general.is_zero() && response.body().deadline().is_none()).then_some(general);
-        response.map(|body| ResponseBody::stream(body, pause_max, self.asked.take()))
+        if limit.is_zero() || response.body().deadline().is_some() {
+            return None;
+        }
+        Some(limit)
     }
 
-    /// Joins the two connections after both have switched protocols.
+    /// Returns the 101 response for the client, and starts a task that joins the two connections
+    /// once both have switched protocols.
     fn join_upgraded(
         self,
         mut response: Response<UpstreamBody>,
-        agreed: Option<HeaderValue>,
+        agreed_protocol: Option<HeaderValue>,
     ) -> Response<ResponseBody> {
-        let (Some(client_upgrade), Some(protocol)) = (self.upgrade, agreed) else {
-            let service = &self.local.upstream.label;
+        let (Some(client_upgrade), Some(protocol)) = (self.upgrade, agreed_protocol) else {
+            let service = &self.upstream.shared.label;
             let text = format_args!(
                 "calling {service}: the instance switched protocols without a request to do so"
             );
-            return Failure::BadAnswer.answer(self.form, text);
+            return Failure::BadResponse.local_reply(self.format, text);
         };
-        let server = hyper::upgrade::on(&mut response);
+
+        // The upgrade headers were removed with the instance's hop, but the client needs them too.
+        let server_upgrade = hyper::upgrade::on(&mut response);
         set_upgrade(response.headers_mut(), protocol);
         let (head, body) = response.into_parts();
-        let local = Arc::clone(self.local);
+
+        let upstream = Arc::clone(self.upstream);
         let worker = Arc::clone(&self.client.worker);
         let state = worker.connections.add(ConnectionKind::Tunnel);
         self.client.worker.tasks.spawn(async move {
             // The body holds the guard of the pick, which counts the instance as busy while the
             // tunnel is open.
-            match tokio::try_join!(client_upgrade, server) {
+            match tokio::try_join!(client_upgrade, server_upgrade) {
                 Ok((client, server)) => {
                     let links = [&mut Link::upgraded(client), &mut Link::upgraded(server)];
-                    tunnel::join(
-                        links,
-                        &worker,
-                        &local,
-                        body.endpoint(),
-                        &Flow::new(&state, local.counters()),
-                    )
-                    .await;
+                    let flow = Flow::new(&state, upstream.counters());
+                    tunnel::join(links, &worker, &upstream, body.endpoint(), &flow).await;
                 }
                 Err(error) => {
                     tracing::debug!(error = &error as &dyn std::error::Error, "upgrade failed");
                 }
             }
         });
+
         Response::from_parts(head, ResponseBody::empty())
     }
 }

@@ -85,18 +85,21 @@ impl Link {
         Link { transport, ahead }
     }
 
-    /// Takes a connection of either side that has switched protocols.
+    /// Takes a connection of either side that has switched protocols. It is unwrapped where
+    /// possible, because plain sockets are copied without buffers of their own.
     pub(crate) fn upgraded(upgraded: Upgraded) -> Link {
-        match upgraded
-            .downcast::<ClientIo>()
-            .map_err(Upgraded::downcast::<TokioIo<Stream>>)
-        {
+        let upgraded = match upgraded.downcast::<ClientIo>() {
             Ok(parts) => {
                 let (stream, ahead) = parts.io.into_stream(parts.read_buf);
-                Link::accepted(stream, ahead)
+                return Link::accepted(stream, ahead);
             }
-            Err(Ok(parts)) => Link::opened(parts.io.into_inner(), parts.read_buf),
-            Err(Err(other)) => Link {
+            Err(other) => other,
+        };
+
+        match upgraded.downcast::<TokioIo<Stream>>() {
+            Ok(parts) => Link::opened(parts.io.into_inner(), parts.read_buf),
+            // A stream of an HTTP/2 connection.
+            Err(other) => Link {
                 transport: Transport::Layered(Box::new(TokioIo::new(other))),
                 ahead: Bytes::new(),
             },
@@ -112,10 +115,14 @@ impl Link {
 
     /// Sends TCP keepalive probes after an idle time; none if that is zero.
     pub(super) fn keep_alive(&mut self, idle: Duration) {
+        if idle.is_zero() {
+            return;
+        }
+
         let probes = TcpKeepalive::new()
             .with_time(idle)
             .with_interval(idle.min(PROBE_EVERY));
-        if let Some(socket) = self.stream().socket().filter(|_| !idle.is_zero())
+        if let Some(socket) = self.stream().socket()
             && let Err(error) = SockRef::from(socket).set_tcp_keepalive(&probes)
         {
             tracing::warn!(%error, "could not enable TCP keepalive; continuing without it");

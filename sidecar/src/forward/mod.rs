@@ -1,16 +1,16 @@
 //! Forwards requests to an instance and responses to the client.
 //!
 //! `http` forwards a request: `target` and `headers` prepare it, `response_body` streams the
-//! response within the time limit of `pause`, and `report` records how it ends. `answer` builds the
-//! sidecar's own error responses. `tcp` connects other clients: `tunnel` copies between two
-//! `link`s, and `flow` observes them. Selection, pooling and retries are the SDK's.
+//! response within the limit of `idle_timeout`, and `report` records how it ends. `local_reply`
+//! builds the sidecar's own error responses. `tcp` connects other clients: `tunnel` copies between
+//! two `link`s, and `flow` observes them. Selection, pooling and retries are the SDK's.
 
-pub(crate) mod answer;
 pub(crate) mod flow;
 pub(crate) mod headers;
 pub(crate) mod http;
+mod idle_timeout;
 pub(crate) mod link;
-mod pause;
+pub(crate) mod local_reply;
 pub(crate) mod report;
 pub(crate) mod response_body;
 pub(crate) mod target;

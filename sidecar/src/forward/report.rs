@@ -1,7 +1,7 @@
 //! Follows one HTTP request from its arrival to its end, and then counts and logs it, however it
 //! ends.
 //!
-//! `accept` begins a [`Report`]. The future of the request holds it, and then the body of the
+//! `listeners` begins a [`Report`]. The future of the request holds it, and then the body of the
 //! response. When a client abandons its request, hyper drops whichever holds it.
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct Report {
     /// The trace that the request belongs to.
     pub(crate) trace: Option<Parent>,
     /// The instance of the latest attempt; only kept for the log.
-    tried: Mutex<Option<Arc<Member>>>,
+    last_attempt: Mutex<Option<Arc<Member>>>,
     /// Counts the request at the inbound port.
     serving: Option<Serving>,
     /// None until there is a response.
@@ -52,18 +52,19 @@ impl Report {
         subject: impl FnOnce() -> Subject,
     ) -> Box<Report> {
         let log = &client.worker.log;
-        let caller = || client.caller.as_ref().map(|caller| caller.service().into());
-        let log = log.is_on().then(|| {
-            (
-                Arc::clone(log),
-                Record::new(client.address, caller(), subject()),
-            )
-        });
+        let log = if log.is_on() {
+            let caller = client.caller.as_ref().map(|caller| caller.service().into());
+            let record = Record::new(client.address, caller, subject());
+            Some((Arc::clone(log), record))
+        } else {
+            None
+        };
+
         Box::new(Report {
             service,
             log,
             trace: None,
-            tried: Mutex::new(None),
+            last_attempt: Mutex::new(None),
             serving: None,
             status: None,
             outcome: None,
@@ -85,14 +86,20 @@ impl Report {
             Some(service) => service.counters().failed(Failure::BadRequest),
             None => client.worker.counters.failed(Failure::BadRequest),
         }
+
         let text = error.to_string();
+        let status = if !error.is_parse_too_large() {
+            StatusCode::BAD_REQUEST
+        } else if text.contains("URI") {
+            // hyper distinguishes the two limits only in the text of its error.
+            StatusCode::URI_TOO_LONG
+        } else {
+            StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE
+        };
+
+        // Dropping the report logs it.
         let mut report = Report::begin(client, service, || Subject::Malformed);
-        report.status = Some(match error.is_parse_too_large() {
-            // Only the error's text distinguishes the two limits.
-            true if text.contains("URI") => StatusCode::URI_TOO_LONG,
-            true => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-            false => StatusCode::BAD_REQUEST,
-        });
+        report.status = Some(status);
         report.outcome = Some(Failure::BadRequest.outcome());
         report.complete = true;
         report.failure = Some((Failure::BadRequest, text.into()));
@@ -111,9 +118,9 @@ impl Report {
 
     /// Notes the instance of an attempt.
     #[inline]
-    pub(crate) fn tries(&self, instance: &Arc<Member>) {
+    pub(crate) fn record_attempt(&self, instance: &Arc<Member>) {
         if self.log.is_some() {
-            *self.tried.lock() = Some(Arc::clone(instance));
+            *self.last_attempt.lock() = Some(Arc::clone(instance));
         }
     }
 
@@ -122,25 +129,38 @@ impl Report {
         self.serving = Some(serving);
     }
 
-    /// Reads the head of the response. `own` has the outcome and the text if this sidecar made the
-    /// response itself.
+    /// Reads the head of the response. `local_reply` has the outcome and the text if this sidecar
+    /// made the response itself.
     #[inline]
-    pub(crate) fn respond<B>(&mut self, response: &Response<B>, own: Option<(CallOutcome, Bytes)>) {
+    pub(crate) fn record_head<B>(
+        &mut self,
+        response: &Response<B>,
+        local_reply: Option<(CallOutcome, Bytes)>,
+    ) {
         let headers = response.headers();
-        let (own, text) = own.unzip();
+        let (local_outcome, local_text) = local_reply.unzip();
         self.status = Some(response.status());
+
+        // The header may also come from the sidecar in front of the instance. A refusal by that
+        // sidecar is a failure, although other 4xx statuses are not.
         let failure =
             find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
-        let refusal = matches!(failure, Some(Failure::Denied | Failure::RateLimited))
-            .then_some(CallOutcome::Failure);
-        self.outcome = own.or(refusal).or_else(|| {
+        self.outcome = if local_outcome.is_some() {
+            local_outcome
+        } else if matches!(failure, Some(Failure::Denied | Failure::RateLimited)) {
+            Some(CallOutcome::Failure)
+        } else {
             ResponseClassifier::Http
                 .head(response)
                 .map(CallOutcome::from)
-        });
-        if let (Some(serving), Some(_)) = (&mut self.serving, own) {
+        };
+        if let Some(serving) = &mut self.serving
+            && local_outcome.is_some()
+        {
             serving.fail();
         }
+
+        // Only the log needs the rest.
         if self.log.is_none() {
             return;
         }
@@ -151,19 +171,19 @@ impl Report {
             let message = headers
                 .get(GRPC_MESSAGE)
                 .map(|text| Bytes::copy_from_slice(text.as_bytes()));
-            self.failure = Some((failure, message.or(text).unwrap_or_default()));
+            self.failure = Some((failure, message.or(local_text).unwrap_or_default()));
         }
     }
 
     /// Counts bytes of the response body.
     #[inline]
-    pub(crate) fn sent(&mut self, bytes: u64) {
+    pub(crate) fn record_data(&mut self, bytes: u64) {
         self.bytes += bytes;
     }
 
     /// Notes the end of the response body, with its trailers if it has any.
     #[inline]
-    pub(crate) fn ended(&mut self, trailers: Option<&HeaderMap>) {
+    pub(crate) fn record_end(&mut self, trailers: Option<&HeaderMap>) {
         self.complete = !self.broken;
         if self.outcome.is_none() {
             self.outcome = ResponseClassifier::Grpc
@@ -175,7 +195,7 @@ impl Report {
 
     /// Notes that the response body broke or stood still.
     #[cold]
-    pub(crate) fn broke(&mut self, failure: Failure, text: String) {
+    pub(crate) fn record_error(&mut self, failure: Failure, text: String) {
         self.broken = true;
         if self.outcome != Some(CallOutcome::Failure) {
             self.outcome = Some(failure.outcome());
@@ -183,39 +203,49 @@ impl Report {
         self.failure.get_or_insert((failure, text.into()));
     }
 
-    /// Ends the report. `answered_by` is the id and the address of the instance that responded.
+    /// Counts and logs the request; a second call does neither again. `responder` is the id and the
+    /// address of the instance that responded.
     #[inline]
-    pub(crate) fn finish(&mut self, answered_by: Option<(&str, &str)>) {
+    pub(crate) fn finish(&mut self, responder: Option<(&str, &str)>) {
         // A head without any of its body is no response.
-        self.outcome.take_if(|outcome| {
-            *outcome == CallOutcome::Success && !self.complete && self.bytes == 0
-        });
+        let has_only_head = !self.complete && self.bytes == 0;
+        if has_only_head && self.outcome == Some(CallOutcome::Success) {
+            self.outcome = None;
+        }
+
+        // Taking the service here, and the log below, is what disarms a second call.
         let service = self.service.take();
         let outcome = self.outcome.unwrap_or(CallOutcome::Unanswered);
         if let Some(service) = &service {
             service.counters().ended(outcome);
+            // Without a status, the client has left before any response.
             if self.status.is_none() {
                 service.counters().failed(Failure::Cancelled);
             }
         }
-        if let (Some(serving), CallOutcome::Failure) = (&mut self.serving, outcome) {
+        if let Some(serving) = &mut self.serving
+            && outcome == CallOutcome::Failure
+        {
             serving.fail();
         }
+
         let Some((log, mut record)) = self.log.take() else {
             return;
         };
         record.trace = self.trace.take();
+        // Every other way to end sets an outcome.
         if self.outcome.is_none() {
             let text = Bytes::from_static(
                 b"the client's connection or stream ended before the response did",
             );
             self.failure = Some((Failure::Cancelled, text));
         }
-        let tried = self
-            .tried
-            .get_mut()
-            .as_ref()
-            .map(|member| member.endpoint());
+
+        // Without a response, the log names the instance that had the request last.
+        let instance = responder.or_else(|| {
+            let endpoint = self.last_attempt.get_mut().as_ref()?.endpoint();
+            Some((endpoint.id(), endpoint.authority()))
+        });
         let reason = self
             .failure
             .as_ref()
@@ -223,9 +253,8 @@ impl Report {
         let ending = Ending {
             service: service
                 .as_ref()
-                .map_or("-", |service| &service.upstream.label),
-            instance: answered_by
-                .or_else(|| tried.map(|endpoint| (endpoint.id(), endpoint.authority()))),
+                .map_or("-", |service| &service.shared.label),
+            instance,
             outcome,
             status: Some(self.status.unwrap_or_else(|| Failure::Cancelled.status())),
             grpc_status: self.grpc_status,

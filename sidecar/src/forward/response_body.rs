@@ -13,10 +13,10 @@ use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tokio::time::Instant;
 
-use super::pause::Pause;
+use super::idle_timeout::IdleTimeout;
 use super::report::Report;
 use crate::clients::connection::RequestGuard;
-use crate::clients::expectation::Asked;
+use crate::clients::expectation::ContinueSignal;
 use crate::clients::request_body::BodyError;
 use crate::outcome::{CallOutcome, Failure};
 use crate::upstreams::upstream::UpstreamBody;
@@ -44,9 +44,9 @@ enum Kind {
     /// The stream of an instance, with the guard of its pick.
     Stream {
         body: UpstreamBody,
-        pause: Option<Pause>,
+        idle_timeout: Option<IdleTimeout>,
         /// The request body may still wait to be asked for; it is not needed after the response.
-        _asked: Option<Asked>,
+        _continue_signal: Option<ContinueSignal>,
     },
 }
 
@@ -73,16 +73,16 @@ impl ResponseBody {
         ResponseBody::text(Bytes::new())
     }
 
-    /// Forwards the body of an instance, which may stand still for `pause_max`.
+    /// Forwards the body of an instance, which may stand still for `idle_max`.
     pub(super) fn stream(
         body: UpstreamBody,
-        pause_max: Option<Duration>,
-        asked: Option<Asked>,
+        idle_max: Option<Duration>,
+        continue_signal: Option<ContinueSignal>,
     ) -> ResponseBody {
         ResponseBody::new(Kind::Stream {
             body,
-            pause: pause_max.map(Pause::new),
-            _asked: asked,
+            idle_timeout: idle_max.map(IdleTimeout::new),
+            _continue_signal: continue_signal,
         })
     }
 
@@ -100,11 +100,11 @@ impl ResponseBody {
     #[inline]
     pub(crate) fn attach(response: &mut Response<ResponseBody>, mut report: Box<Report>) {
         let parts = &response.body().0;
-        let own = parts.outcome.map(|outcome| match &parts.kind {
+        let local_reply = parts.outcome.map(|outcome| match &parts.kind {
             Kind::Text(Some(text)) => (outcome, text.clone()),
             _ => (outcome, Bytes::new()),
         });
-        report.respond(response, own);
+        report.record_head(response, local_reply);
         response.body_mut().0.report = Some(report);
     }
 
@@ -137,6 +137,8 @@ impl http_body::Body for ResponseBody {
     type Data = Bytes;
     type Error = BodyError;
 
+    /// Returns the next frame, and tells the report about it. Fails when the instance breaks off or
+    /// stands still, and when the intentions stop allowing the request.
     #[inline]
     fn poll_frame(
         mut self: Pin<&mut Self>,
@@ -146,53 +148,62 @@ impl http_body::Body for ResponseBody {
         if let Some(held) = this.held.take() {
             return Poll::Ready(Some(held));
         }
-        if let Some(Poll::Ready(refusal)) = this
-            .admission
-            .as_mut()
-            .map(|admission| admission.poll_unpin(cx))
+
+        if let Some(admission) = &mut this.admission
+            && let Poll::Ready(refusal) = admission.poll_unpin(cx)
         {
             if let Some(report) = &mut this.report {
-                report.broke(Failure::Denied, refusal.to_string());
+                report.record_error(Failure::Denied, refusal.to_string());
             }
             return Poll::Ready(Some(Err(refusal.into())));
         }
+
+        // Needs no waker: the connection polls again when the client takes more bytes.
         if this.paced && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
             return Poll::Pending;
         }
+
+        // How an error is reported, if the frame turns out to be one.
         let mut failure = Failure::Reset;
         let frame = match &mut this.kind {
             Kind::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            Kind::Stream { body, pause, .. } => match Pin::new(&mut *body).poll_frame(cx) {
+            Kind::Stream {
+                body, idle_timeout, ..
+            } => match Pin::new(&mut *body).poll_frame(cx) {
                 Poll::Ready(frame) => {
-                    if let Some(pause) = pause {
-                        pause.moved();
+                    if let Some(idle_timeout) = idle_timeout {
+                        idle_timeout.moved();
                     }
-                    if matches!(frame, Some(Err(_)))
-                        && body.deadline().is_some_and(|it| it.at() <= Instant::now())
-                    {
+                    if matches!(frame, Some(Err(_))) && is_past_deadline(body) {
                         failure = Failure::Timeout;
                     }
                     Poll::Ready(frame.map(|frame| frame.map_err(BodyError::from)))
                 }
                 Poll::Pending => {
-                    let Some(pause) = pause else {
+                    let Some(idle_timeout) = idle_timeout else {
                         return Poll::Pending;
                     };
                     failure = Failure::Timeout;
-                    pause.poll(cx).map(|stalled| Some(Err(stalled.into())))
+                    idle_timeout
+                        .poll(cx)
+                        .map(|stalled| Some(Err(stalled.into())))
                 }
             },
         };
-        if let (Some(report), Poll::Ready(frame)) = (&mut this.report, &frame) {
+
+        if let Some(report) = &mut this.report
+            && let Poll::Ready(frame) = &frame
+        {
             match frame {
                 Some(Ok(frame)) => match frame.data_ref() {
-                    Some(data) => report.sent(data.len() as u64),
-                    None => report.ended(frame.trailers_ref()),
+                    Some(data) => report.record_data(data.len() as u64),
+                    None => report.record_end(frame.trailers_ref()),
                 },
-                Some(Err(error)) => report.broke(failure, error.to_string()),
-                None => report.ended(None),
+                Some(Err(error)) => report.record_error(failure, error.to_string()),
+                None => report.record_end(None),
             }
         }
+
         match frame {
             // On an error hyper discards its HTTP/1 write buffer. `Pending` makes it send the
             // earlier bytes first.
@@ -207,8 +218,10 @@ impl http_body::Body for ResponseBody {
 
     #[inline]
     fn is_end_stream(&self) -> bool {
+        if self.0.held.is_some() {
+            return false;
+        }
         match &self.0.kind {
-            _ if self.0.held.is_some() => false,
             Kind::Text(text) => text.is_none(),
             Kind::Stream { body, .. } => body.is_end_stream(),
         }
@@ -223,14 +236,21 @@ impl http_body::Body for ResponseBody {
     }
 }
 
+/// Returns whether the deadline of the call has passed, at which the SDK fails the body.
+fn is_past_deadline(body: &UpstreamBody) -> bool {
+    body.deadline()
+        .is_some_and(|deadline| deadline.at() <= Instant::now())
+}
+
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         let Some(mut report) = self.0.report.take() else {
             return;
         };
+
         // hyper does not poll a body that says that it has ended.
         if self.is_end_stream() {
-            report.ended(None);
+            report.record_end(None);
         }
         report.finish(match &self.0.kind {
             Kind::Text(_) => None,

@@ -3,6 +3,8 @@
 //!
 //! Called by `http` before a request is sent.
 
+use std::ops::ControlFlow;
+
 use http::header::{HOST, HeaderValue, MAX_FORWARDS, TRANSFER_ENCODING};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, Uri, Version};
@@ -10,30 +12,54 @@ use http_body::Body as _;
 
 use crate::clients::request_body::RequestBody;
 
-/// Converts the target, the version and the framing.
-///
-/// # Errors
-/// A description of the defect in the request.
+/// A defect in the target or the host of a request. No text quotes the target, which may contain a
+/// password.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(crate) enum InvalidTarget {
+    #[error("the target is neither a path nor an absolute URI")]
+    AuthorityForm,
+    #[error("the target is not an HTTP URI")]
+    Scheme,
+    #[error("the authority of the target is not a host with an optional port")]
+    Authority,
+    #[error("the request's authority is malformed")]
+    AuthorityAsHeader,
+    #[error("only OPTIONS may have the target *")]
+    Asterisk,
+    #[error("the request has no Host header")]
+    MissingHost,
+    #[error("the request has more than one Host header")]
+    RepeatedHost,
+    #[error("the Host header is not a host with an optional port")]
+    MalformedHost,
+}
+
+/// Checks a request, and converts its target, version and framing for the next hop.
 pub(super) fn normalize(
     request: &mut Request<RequestBody>,
     to_http2: bool,
-) -> Result<(), &'static str> {
+) -> Result<(), InvalidTarget> {
     check(request)?;
+
     if let Some(authority) = request.uri().authority() {
         // RFC 9112 section 3.2.2: the authority of the target overrides the Host header.
         let host = HeaderValue::from_str(authority.as_str())
-            .map_err(|_| "the request's authority is malformed")?;
+            // The cause says no more than that the value is invalid.
+            .map_err(|_| InvalidTarget::AuthorityAsHeader)?;
         request.headers_mut().insert(HOST, host);
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = Uri::from(path.unwrap_or_else(|| PathAndQuery::from_static("/")));
     }
-    *request.version_mut() = if to_http2 {
-        Version::HTTP_2
-    } else {
-        Version::HTTP_11
-    };
-    if !to_http2 && !request.body().is_end_stream() && request.body().size_hint().exact().is_none()
-    {
+
+    if to_http2 {
+        *request.version_mut() = Version::HTTP_2;
+        return Ok(());
+    }
+
+    *request.version_mut() = Version::HTTP_11;
+    let body = request.body();
+    let has_unknown_length = !body.is_end_stream() && body.size_hint().exact().is_none();
+    if has_unknown_length {
         // Set explicitly, because hyper sends no body with methods such as GET by default.
         request
             .headers_mut()
@@ -43,35 +69,34 @@ pub(super) fn normalize(
 }
 
 /// Checks the target and the host of a request (RFC 9112 section 3.2).
-///
-/// # Errors
-/// A description of the defect. It does not quote the target, which may contain a password.
-pub(crate) fn check(request: &Request<RequestBody>) -> Result<(), &'static str> {
+pub(crate) fn check(request: &Request<RequestBody>) -> Result<(), InvalidTarget> {
     let target = request.uri();
-    match (target.scheme_str(), target.authority()) {
-        (None, Some(_)) if request.method() != Method::CONNECT => {
-            Err("the target is neither a path nor an absolute URI")
+    match target.scheme_str() {
+        None if target.authority().is_some() && request.method() != Method::CONNECT => {
+            return Err(InvalidTarget::AuthorityForm);
         }
-        (Some(scheme), _) if !matches!(scheme, "http" | "https" | "ws" | "wss") => {
-            Err("the target is not an HTTP URI")
-        }
-        // RFC 9110 sections 4.2.1 and 4.2.4: an empty host and user information are errors.
-        (_, Some(authority))
-            if authority.host().is_empty() || !is_host(authority.as_str().as_bytes()) =>
-        {
-            Err("the authority of the target is not a host with an optional port")
-        }
-        _ if target.path() == "*" && request.method() != Method::OPTIONS => {
-            Err("only OPTIONS may have the target *")
-        }
-        _ => check_host(request.headers(), request.version(), target),
+        None | Some("http" | "https" | "ws" | "wss") => {}
+        Some(_) => return Err(InvalidTarget::Scheme),
     }
+
+    // RFC 9110 sections 4.2.1 and 4.2.4: an empty host and user information are errors.
+    if let Some(authority) = target.authority()
+        && (authority.host().is_empty() || !is_host(authority.as_str().as_bytes()))
+    {
+        return Err(InvalidTarget::Authority);
+    }
+    if target.path() == "*" && request.method() != Method::OPTIONS {
+        return Err(InvalidTarget::Asterisk);
+    }
+
+    check_host(request.headers(), request.version(), target)
 }
 
 /// Returns whether the text is a host with an optional port (RFC 3986 section 3.2), and not a list
 /// of them.
 fn is_host(text: &[u8]) -> bool {
-    let end = match text.first() {
+    let host_length = match text.first() {
+        // An IPv6 address has colons of its own, so its bracket ends it.
         Some(b'[') => text
             .iter()
             .position(|byte| *byte == b']')
@@ -81,52 +106,55 @@ fn is_host(text: &[u8]) -> bool {
             .position(|byte| *byte == b':')
             .unwrap_or(text.len()),
     };
-    let (host, port) = text.split_at(end);
-    host.iter()
-        .all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]~%!$&'()*+;=".contains(byte))
-        && port
-            .split_first()
-            .is_none_or(|(colon, digits)| *colon == b':' && digits.iter().all(u8::is_ascii_digit))
+    let (host, port) = text.split_at(host_length);
+
+    let is_valid_host = host
+        .iter()
+        .all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]~%!$&'()*+;=".contains(byte));
+    let is_valid_port = match port {
+        [] => true,
+        [b':', digits @ ..] => digits.iter().all(u8::is_ascii_digit),
+        _ => false,
+    };
+    is_valid_host && is_valid_port
 }
 
 /// Checks the Host header (RFC 9112 section 3.2).
-fn check_host(headers: &HeaderMap, version: Version, target: &Uri) -> Result<(), &'static str> {
+fn check_host(headers: &HeaderMap, version: Version, target: &Uri) -> Result<(), InvalidTarget> {
     let mut hosts = headers.get_all(HOST).iter();
     let Some(host) = hosts.next() else {
-        return match version {
-            Version::HTTP_11 if target.authority().is_none() => {
-                Err("the request has no Host header")
-            }
-            _ => Ok(()),
-        };
+        if version == Version::HTTP_11 && target.authority().is_none() {
+            return Err(InvalidTarget::MissingHost);
+        }
+        return Ok(());
     };
+
     if hosts.next().is_some() {
-        return Err("the request has more than one Host header");
+        return Err(InvalidTarget::RepeatedHost);
     }
     if !is_host(host.as_bytes()) {
-        return Err("the Host header is not a host with an optional port");
+        return Err(InvalidTarget::MalformedHost);
     }
     Ok(())
 }
 
 /// Counts down `Max-Forwards` of a TRACE or OPTIONS request (RFC 9110 section 7.6.2). Returns
-/// whether the request ends here.
-pub(super) fn ends_here(request: &mut Request<RequestBody>) -> bool {
+/// `Break` if the request may not be forwarded further.
+pub(super) fn count_down_max_forwards(request: &mut Request<RequestBody>) -> ControlFlow<()> {
     if !matches!(*request.method(), Method::OPTIONS | Method::TRACE) {
-        return false;
+        return ControlFlow::Continue(());
     }
-    let left = request
-        .headers()
+
+    let headers = request.headers_mut();
+    let hops_left = headers
         .get(MAX_FORWARDS)
         .and_then(|value| value.to_str().ok()?.trim().parse::<u64>().ok());
-    match left {
-        Some(0) => true,
-        Some(left) => {
-            request
-                .headers_mut()
-                .insert(MAX_FORWARDS, HeaderValue::from(left - 1));
-            false
+    match hops_left {
+        Some(0) => ControlFlow::Break(()),
+        Some(hops_left) => {
+            headers.insert(MAX_FORWARDS, HeaderValue::from(hops_left - 1));
+            ControlFlow::Continue(())
         }
-        None => false,
+        None => ControlFlow::Continue(()),
     }
 }

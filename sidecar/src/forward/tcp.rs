@@ -23,7 +23,7 @@ use super::flow::{ESTABLISHED_AFTER, Flow, Side};
 use super::link::Link;
 use super::tunnel;
 use crate::clients::connection::ConnectionKind;
-use crate::clients::proxy_protocol::{self, Ends};
+use crate::clients::proxy_protocol::{self, SocketAddresses};
 use crate::outcome::{CallOutcome, Failure};
 use crate::telemetry::record::{Ending, Record, Subject};
 use crate::upstreams::upstream::WorkerUpstream;
@@ -39,43 +39,57 @@ pub(crate) fn failure_of(error: &CallError) -> Failure {
 }
 
 /// A client of a raw connection.
-pub(crate) struct Client {
+pub(crate) struct TcpClient {
     pub(crate) link: Link,
     /// The addresses from the PROXY protocol header, if there was one.
-    pub(crate) ends: Option<Ends>,
+    pub(crate) proxy_addresses: Option<SocketAddresses>,
     pub(crate) address: IpAddr,
     /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<Arc<str>>,
 }
 
-/// Serves one raw client connection: connects, then copies until both sides have closed.
-pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker: &Worker) {
-    let counters = local.counters();
+/// Why a client was not connected to any instance.
+struct ConnectError {
+    failure: Failure,
+    /// The text for the logs.
+    reason: String,
+}
+
+/// Serves one raw client connection: connects, copies until both sides have closed, and then counts
+/// and logs the outcome.
+pub(crate) async fn serve(mut client: TcpClient, upstream: Arc<WorkerUpstream>, worker: &Worker) {
+    let counters = upstream.counters();
     let record = Record::new(client.address, client.caller.clone(), Subject::Connection);
     let state = worker.connections.add(ConnectionKind::Tunnel);
     let flow = Flow::new(&state, counters);
-    let relayed = relay(&mut client, worker, &local, &flow).await;
-    if let Err((_, error)) = &relayed {
+
+    let relayed = relay(&mut client, worker, &upstream, &flow).await;
+    if let Err(error) = &relayed {
         tracing::warn!(
-            service = local.upstream.label,
-            error,
+            service = upstream.shared.label,
+            error = error.reason,
             "could not connect to any instance; client connection reset"
         );
         // Raw TCP has no way to report the reason. A reset shows at least that the end was not an
         // orderly one.
         client.link.reset_on_close();
     }
+
     let failure = match &relayed {
         Ok(_) => flow.failure(),
-        Err((failure, text)) => Some((*failure, text.as_str())),
+        Err(error) => Some((error.failure, error.reason.as_str())),
     };
     let outcome = failure.map_or(CallOutcome::Success, |(failure, _)| failure.outcome());
     counters.ended(outcome);
-    if let Some((failure, _)) = failure.filter(|_| flow.bytes(Side::Instance) == 0) {
+    // As with HTTP, this counter is for calls without any response from an instance.
+    if let Some((failure, _)) = failure
+        && flow.bytes(Side::Instance) == 0
+    {
         counters.failed(failure);
     }
+
     let ending = Ending {
-        service: &local.upstream.label,
+        service: &upstream.shared.label,
         instance: relayed
             .as_ref()
             .ok()
@@ -94,22 +108,24 @@ pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker
 /// Joins the client with an instance until the connection ends. Returns that instance, or why there
 /// was none.
 async fn relay(
-    client: &mut Client,
+    client: &mut TcpClient,
     worker: &Worker,
-    local: &Arc<WorkerUpstream>,
+    upstream: &Arc<WorkerUpstream>,
     flow: &Flow<'_>,
-) -> Result<PickGuard, (Failure, String)> {
+) -> Result<PickGuard, ConnectError> {
     // In a box, so that an open connection keeps no room for its attempts.
-    let (server, mut picked) = Box::pin(connect(client, local, flow)).await?;
+    let (server, mut picked) = Box::pin(connect(client, upstream, flow)).await?;
     let Some(mut server) = server else {
+        // The client has left, which is no fault of the instance.
         picked.record(Outcome::Success);
         return Ok(picked);
     };
+
     let instance = Arc::clone(picked.member());
     let joined = pin!(tunnel::join(
         [&mut client.link, &mut server],
         worker,
-        local,
+        upstream,
         instance.endpoint(),
         flow
     ));
@@ -119,52 +135,58 @@ async fn relay(
 
 /// Connects to an instance. There is no link if the client has reset its connection meanwhile.
 async fn connect(
-    client: &mut Client,
-    local: &WorkerUpstream,
+    client: &mut TcpClient,
+    upstream: &WorkerUpstream,
     flow: &Flow<'_>,
-) -> Result<(Option<Link>, PickGuard), (Failure, String)> {
-    let mut ends = || {
-        client
-            .ends
-            .or_else(|| Ends::of(client.link.stream().socket()?))
-    };
-    let header = local
-        .upstream
-        .proxy_protocol()
-        .map(|version| proxy_protocol::header(version, ends(), client.caller.as_deref()))
-        .transpose();
-    let header = header.map_err(|error| {
-        (
-            Failure::Reset,
-            format!("writing the client's address: {error}"),
-        )
+) -> Result<(Option<Link>, PickGuard), ConnectError> {
+    let header = proxy_header(client, upstream).map_err(|error| ConnectError {
+        failure: Failure::Reset,
+        reason: format!("writing the client's address: {error}"),
     })?;
-    let header = header.unwrap_or_default();
-    let ask = local.upstream.pick_for(client.address);
+
+    let pick = upstream.shared.pick_for(client.address);
     // Lends the client to one attempt after the other.
     let link = Mutex::new(&mut client.link);
-    let opening = |stream, deadline: Option<Deadline>| {
-        // Silence must not use up the timeout of a rule.
-        let wait = deadline.map_or(ESTABLISHED_AFTER, |it| {
-            ESTABLISHED_AFTER.min(it.left().unwrap_or_default() / 2)
-        });
-        let accepted = Instant::now();
-        open(&link, stream, &header, wait, flow).map_ok(move |server| (server, accepted))
-    };
-    let connected = local
-        .upstream
-        .connector
-        .connect_with(&ask, Some(client.address), opening)
+    let connector = &upstream.shared.connector;
+    let connected = connector
+        .connect_with(&pick, Some(client.address), |stream, deadline| {
+            let wait = first_bytes_wait(deadline);
+            let accepted_at = Instant::now();
+            open(&link, stream, &header, wait, flow).map_ok(move |server| (server, accepted_at))
+        })
         .await;
-    let ((server, accepted), mut picked) =
-        connected.map_err(|error| (failure_of(&error), error.to_string()))?;
+    let ((server, accepted_at), mut picked) = connected.map_err(|error| ConnectError {
+        failure: failure_of(&error),
+        reason: error.to_string(),
+    })?;
+
     // The wait for a silent client is not the latency of the instance.
-    picked.answered_ago(accepted.elapsed());
+    picked.answered_ago(accepted_at.elapsed());
     Ok((server, picked))
 }
 
+/// Returns the PROXY protocol header for the instance; empty if the upstream sends none.
+fn proxy_header(client: &mut TcpClient, upstream: &WorkerUpstream) -> io::Result<Vec<u8>> {
+    let Some(version) = upstream.shared.proxy_protocol() else {
+        return Ok(Vec::new());
+    };
+    let addresses = client
+        .proxy_addresses
+        .or_else(|| SocketAddresses::of(client.link.stream().socket()?));
+    proxy_protocol::header(version, addresses, client.caller.as_deref())
+}
+
+/// Returns how long an attempt waits for the first bytes of either side.
+fn first_bytes_wait(deadline: Option<Deadline>) -> Duration {
+    match deadline {
+        // Silence must not use up the timeout of a rule.
+        Some(deadline) => ESTABLISHED_AFTER.min(deadline.left().unwrap_or_default() / 2),
+        None => ESTABLISHED_AFTER,
+    }
+}
+
 /// Sends the header with the client's address, and waits briefly for the first bytes of either
-/// side.
+/// side. Returns the link to the instance; none if the client has reset its connection.
 ///
 /// # Errors
 /// When the instance resets the connection. It has received none of the client's bytes then.
@@ -177,6 +199,8 @@ async fn open(
 ) -> io::Result<Option<Link>> {
     stream.write_all(header).await?;
     stream.flush().await?;
+
+    // The client's bytes are only read, not sent, so another instance can still take over.
     let mut client = client.lock().await;
     let mut server = Link::opened(stream, Bytes::new());
     if client.ahead.is_empty() {
@@ -184,7 +208,7 @@ async fn open(
             biased;
             read = tunnel::read_ahead(&mut server) => read?,
             read = tunnel::read_ahead(&mut client) => if let Err(error) = read {
-                flow.broke(Side::Client, error);
+                flow.record_error(Side::Client, error);
                 server.reset_on_close();
                 return Ok(None);
             },

@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use super::flow::{Flow, Side};
 use super::link::{Link, Transport};
 use crate::ports::socket::Socket;
-use crate::upstreams::tunnels::{Cut, Tunnel};
+use crate::upstreams::tunnels::{CloseReason, Tunnel};
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::worker::Worker;
 
@@ -36,20 +36,23 @@ thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].i
 pub(crate) async fn join(
     [client, server]: [&mut Link; 2],
     worker: &Worker,
-    local: &Arc<WorkerUpstream>,
+    upstream: &Arc<WorkerUpstream>,
     instance: &Endpoint,
     flow: &Flow<'_>,
 ) {
-    local.counters().tunnels.fetch_add(1, Relaxed);
-    client.keep_alive(local.upstream.timeouts.keepalive);
-    server.keep_alive(local.upstream.timeouts.keepalive);
-    let tunnel = worker.tunnels.add(local, instance, flow.state());
+    upstream.counters().tunnels.fetch_add(1, Relaxed);
+    client.keep_alive(upstream.shared.timeouts.keepalive);
+    server.keep_alive(upstream.shared.timeouts.keepalive);
+    let tunnel = worker.tunnels.add(upstream, instance, flow.state());
+
     let copied = flow
         .unless_dropped(pin!(both_ways(client, server, &tunnel, flow)))
         .await;
     match copied {
         Some(Ok(())) => return,
-        Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => tunnel.log(Cut::Unreachable),
+        Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => {
+            tunnel.log(CloseReason::Unreachable);
+        }
         Some(Err(error)) => {
             tracing::debug!(
                 error = &error as &dyn std::error::Error,
@@ -57,61 +60,55 @@ pub(crate) async fn join(
             );
         }
         None => {
-            tunnel.log(tunnel.cut());
-            if matches!(tunnel.cut(), Cut::Idle(_)) {
+            tunnel.log(tunnel.close_reason());
+            // An idle tunnel has no data in flight, so it gets an orderly close.
+            if matches!(tunnel.close_reason(), CloseReason::Idle(_)) {
                 return;
             }
         }
     }
+
     // A plain close would look like the end of the data.
     client.reset_on_close();
     server.reset_on_close();
 }
 
-/// An error in one direction ends both, because half of an exchange is useless.
+/// Copies until both directions have ended. An error in one direction ends both, because half of an
+/// exchange is useless.
 async fn both_ways(
     client: &mut Link,
     server: &mut Link,
     tunnel: &Tunnel,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let from_client = take(&mut client.ahead);
-    let from_server = take(&mut server.ahead);
-    let ended = |()| tunnel.half_closed();
+    let client_ahead = take(&mut client.ahead);
+    let server_ahead = take(&mut server.ahead);
+    let half_close = |()| tunnel.half_closed();
+
     if let (Transport::Plain(client), Transport::Plain(server)) =
         (&mut client.transport, &mut server.transport)
     {
         return tokio::try_join!(
-            one_way(Side::Client, client, from_client, server, flow).map_ok(ended),
-            one_way(Side::Instance, server, from_server, client, flow).map_ok(ended),
+            one_way(Side::Client, client, client_ahead, server, flow).map_ok(half_close),
+            one_way(Side::Instance, server, server_ahead, client, flow).map_ok(half_close),
         )
         .map(drop);
     }
+
     // In a box, so that a plain connection keeps no room for it.
     Box::pin(async move {
-        let is_tcp = [
-            client.stream().socket().is_some(),
-            server.stream().socket().is_some(),
-        ];
-        let client = tokio::io::split(client.stream());
-        let server = tokio::io::split(server.stream());
+        let client_is_tcp = client.stream().socket().is_some();
+        let server_is_tcp = server.stream().socket().is_some();
+        let (from_client, to_client) = tokio::io::split(client.stream());
+        let (from_server, to_server) = tokio::io::split(server.stream());
+        let from_client = client_ahead.as_ref().chain(from_client);
+        let from_server = server_ahead.as_ref().chain(from_server);
+
         tokio::try_join!(
-            one_way_buffered(
-                Side::Client,
-                from_client.as_ref().chain(client.0),
-                is_tcp[0],
-                server.1,
-                flow
-            )
-            .map_ok(ended),
-            one_way_buffered(
-                Side::Instance,
-                from_server.as_ref().chain(server.0),
-                is_tcp[1],
-                client.1,
-                flow
-            )
-            .map_ok(ended),
+            one_way_buffered(Side::Client, from_client, client_is_tcp, to_server, flow)
+                .map_ok(half_close),
+            one_way_buffered(Side::Instance, from_server, server_is_tcp, to_client, flow)
+                .map_ok(half_close),
         )
         .map(drop)
     })
@@ -132,7 +129,8 @@ pub(super) async fn read_ahead(link: &mut Link) -> io::Result<()> {
     .await
 }
 
-/// Copies what `side` sends.
+/// Copies what `side` sends between plain sockets, until it ends. `ahead` has the bytes that were
+/// read from it already.
 async fn one_way(
     side: Side,
     from: &Socket,
@@ -140,55 +138,79 @@ async fn one_way(
     to: &Socket,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let reading = |error| flow.broke(side, error);
-    let writing = |error| flow.broke(side.other(), error);
+    let read_failed = |error| flow.record_error(side, error);
+    let write_failed = |error| flow.record_error(side.other(), error);
+
     if !ahead.is_empty() {
-        to.write_all(&ahead).await.map_err(writing)?;
+        to.write_all(&ahead).await.map_err(write_failed)?;
         flow.moved(side, ahead.len());
         drop(ahead);
     }
+
     loop {
-        from.readable().await.map_err(reading)?;
-        let step = SHARED.with_borrow_mut(|buffer| match from.try_read(buffer) {
-            Ok(0) => Ok(Step::End),
-            Ok(length) => match to.try_write(&buffer[..length]) {
-                Ok(written) if written == length => Ok(Step::Moved(length)),
-                Ok(written) => Ok(Step::Rest(length, buffer[written..length].to_vec())),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    Ok(Step::Rest(length, buffer[..length].to_vec()))
-                }
-                Err(error) => Err(writing(error)),
-            },
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(Step::Wait),
-            Err(error) => Err(reading(error)),
-        })?;
+        from.readable().await.map_err(read_failed)?;
+        let step = SHARED.with_borrow_mut(|buffer| try_copy(side, from, to, buffer, flow))?;
         match step {
             Step::End => {
                 flow.ended(side);
-                return to.end_writing().map_err(writing);
+                return to.end_writing().map_err(write_failed);
             }
-            Step::Wait => continue,
-            Step::Moved(length) => flow.moved(side, length),
-            Step::Rest(length, rest) => {
-                to.write_all(&rest).await.map_err(writing)?;
+            Step::NothingToRead => continue,
+            Step::Copied(length) => flow.moved(side, length),
+            Step::Partial { length, unwritten } => {
+                to.write_all(&unwritten).await.map_err(write_failed)?;
                 flow.moved(side, length);
             }
         }
+
         // A busy connection must not starve the others on its thread.
         tokio::task::coop::consume_budget().await;
     }
 }
 
-/// The result of one copy step.
+/// The result of [`try_copy`].
 enum Step {
     End,
-    Wait,
-    Moved(usize),
-    /// The number of bytes read, and those that have not been written yet.
-    Rest(usize, Vec<u8>),
+    NothingToRead,
+    Copied(usize),
+    /// Of `length` bytes that were read, the receiver has not taken the last ones yet.
+    Partial {
+        length: usize,
+        unwritten: Vec<u8>,
+    },
 }
 
-/// Copies what `side` sends, between streams that are not both plain sockets.
+/// Reads once and writes once, without waiting. The thread's other connections use `buffer` too, so
+/// bytes that cannot be written at once are copied out of it.
+#[inline]
+fn try_copy(
+    side: Side,
+    from: &Socket,
+    to: &Socket,
+    buffer: &mut [u8],
+    flow: &Flow<'_>,
+) -> io::Result<Step> {
+    let length = match from.try_read(buffer) {
+        Ok(0) => return Ok(Step::End),
+        Ok(length) => length,
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Step::NothingToRead),
+        Err(error) => return Err(flow.record_error(side, error)),
+    };
+
+    let written = match to.try_write(&buffer[..length]) {
+        Ok(written) => written,
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+        Err(error) => return Err(flow.record_error(side.other(), error)),
+    };
+    if written == length {
+        return Ok(Step::Copied(length));
+    }
+    let unwritten = buffer[written..length].to_vec();
+    Ok(Step::Partial { length, unwritten })
+}
+
+/// Copies what `side` sends, between streams that are not both plain sockets. `is_tcp` says whether
+/// `from` has a TCP connection of its own.
 async fn one_way_buffered(
     side: Side,
     mut from: impl AsyncRead + Unpin,
@@ -196,30 +218,25 @@ async fn one_way_buffered(
     mut to: impl AsyncWrite + Unpin,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
-    let reading = |error| flow.broke(side, error);
-    let writing = |error| flow.broke(side.other(), error);
+    let write_failed = |error| flow.record_error(side.other(), error);
     let mut buffer = Vec::with_capacity(STREAM_BUFFER);
-    // Many peers close TCP without ending TLS. A reset for that would discard the last bytes that
-    // they have sent.
-    let closed = |error: io::Error| {
-        if is_tcp && error.kind() == io::ErrorKind::UnexpectedEof {
-            Ok(0)
-        } else {
-            Err(error)
+
+    loop {
+        match from.read_buf(&mut buffer).await {
+            Ok(0) => break,
+            Ok(_) => {}
+            // Many peers close TCP without ending TLS. A reset for that would discard the last
+            // bytes that they have sent.
+            Err(error) if is_tcp && error.kind() == io::ErrorKind::UnexpectedEof => break,
+            Err(error) => return Err(flow.record_error(side, error)),
         }
-    };
-    while from
-        .read_buf(&mut buffer)
-        .await
-        .or_else(closed)
-        .map_err(reading)?
-        > 0
-    {
-        to.write_all(&buffer).await.map_err(writing)?;
-        to.flush().await.map_err(writing)?;
+
+        to.write_all(&buffer).await.map_err(write_failed)?;
+        to.flush().await.map_err(write_failed)?;
         flow.moved(side, buffer.len());
         buffer.clear();
     }
+
     flow.ended(side);
-    to.shutdown().await.map_err(writing)
+    to.shutdown().await.map_err(write_failed)
 }

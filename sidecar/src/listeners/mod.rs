@@ -4,4 +4,6 @@
 //! one client, and `request` handles one HTTP request.
 
 pub(crate) mod accept;
+mod connection;
+mod request;
 pub(crate) mod threads;

@@ -1,4 +1,4 @@
-//! The threads of the workers. Started by `server`, ended by `stop`.
+//! The threads of the workers, each with a runtime of its own. Started and ended by `server`.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::thread;
 
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use super::accept::OpenListener;
+use super::accept::{self, OpenListener};
+use crate::config::Config;
 use crate::error::Error;
+use crate::telemetry::access_log::AccessLog;
 use crate::worker::{ShutdownPhase, Worker};
 
 /// Resolves when the thread of a worker has ended.
@@ -17,8 +19,49 @@ type WorkerExit = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 /// The running workers.
 pub(crate) type RunningWorkers = FuturesUnordered<WorkerExit>;
 
-/// Starts a worker on a thread and runtime of its own.
-pub(crate) fn start_worker(
+/// All workers of a sidecar.
+pub(crate) struct WorkerPool {
+    pub(crate) threads: RunningWorkers,
+    /// For each worker, the channel by which it gets its listeners.
+    pub(crate) listeners: Vec<mpsc::UnboundedSender<OpenListener>>,
+    pub(crate) workers: Vec<Arc<Worker>>,
+}
+
+impl WorkerPool {
+    /// Starts the workers, without any listeners. They follow `phase`, and end if it is dropped.
+    pub(crate) fn start(
+        config: &Config,
+        log: &Arc<AccessLog>,
+        phase: &watch::Sender<ShutdownPhase>,
+    ) -> Result<WorkerPool, Error> {
+        // The limit of connections applies to all workers together.
+        let permits = Arc::new(Semaphore::new(config.connections_max));
+        let mut pool = WorkerPool {
+            threads: RunningWorkers::new(),
+            listeners: Vec::with_capacity(config.threads),
+            workers: Vec::with_capacity(config.threads),
+        };
+
+        for index in 0..config.threads {
+            let worker = Arc::new(Worker::new(
+                &config.timeouts,
+                Arc::clone(&permits),
+                Arc::clone(log),
+                config.trace_sample,
+            ));
+            let (sender, receiver) = mpsc::unbounded_channel();
+            pool.workers.push(Arc::clone(&worker));
+            pool.listeners.push(sender);
+            pool.threads
+                .push(start_worker(index, worker, receiver, phase.subscribe())?);
+        }
+        Ok(pool)
+    }
+}
+
+/// Starts a worker on a thread and runtime of its own. Returns a future that resolves when the
+/// thread has ended.
+fn start_worker(
     index: usize,
     worker: Arc<Worker>,
     listeners: mpsc::UnboundedReceiver<OpenListener>,
@@ -30,11 +73,12 @@ pub(crate) fn start_worker(
         .enable_all()
         .build()
         .map_err(failed)?;
+
     thread::Builder::new()
         .name(format!("worker-{index}"))
         .spawn(move || {
             let ended = runtime
-                .block_on(worker.run(listeners, phase))
+                .block_on(accept::run(worker, listeners, phase))
                 .map_err(failed);
             // Pooled connections are closed before the end is reported.
             drop(runtime);
@@ -42,6 +86,8 @@ pub(crate) fn start_worker(
             let _ = sender.send(ended);
         })
         .map_err(failed)?;
+
+    // A thread that panics drops the sender without a result.
     Ok(Box::pin(async move {
         receiver.await.unwrap_or(Err(Error::WorkerLost))
     }))

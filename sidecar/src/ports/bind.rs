@@ -22,10 +22,11 @@ pub(crate) fn bind(
     count: usize,
     inherited: &mut Inherited,
 ) -> Result<(ListenAddress, Vec<BoundSocket>), Error> {
-    let bound = match (inherited.take(what, address), address) {
-        (taken, _) if !taken.is_empty() => share(taken, count),
-        (_, ListenAddress::Tcp(address)) => bind_tcp(*address, count),
-        (_, ListenAddress::Unix(path)) => bind_unix(path, count),
+    let taken = inherited.take(what, address);
+    let bound = match address {
+        _ if !taken.is_empty() => share(taken, count),
+        ListenAddress::Tcp(address) => bind_tcp(*address, count),
+        ListenAddress::Unix(path) => bind_unix(path, count),
     };
     bound.map_err(|source| Error::Listen {
         what: what.to_owned(),
@@ -50,6 +51,7 @@ fn share(
     Ok((address, sockets))
 }
 
+/// Binds `count` sockets to one address. The kernel divides the connections among them.
 fn bind_tcp(
     mut address: std::net::SocketAddr,
     count: usize,
@@ -63,6 +65,7 @@ fn bind_tcp(
         socket.set_reuse_port(count > 1)?;
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
+
         let listener = std::net::TcpListener::from(socket);
         // For port 0 the kernel has chosen a port, which the other listeners share.
         address = listener.local_addr()?;
@@ -71,31 +74,29 @@ fn bind_tcp(
     Ok((address.into(), listeners))
 }
 
+/// Binds one socket to a path, and returns `count` handles to it.
 fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
     // Connections to a regular file are refused too, so the next check would take it for an
     // abandoned socket.
-    if path
+    let is_other_file = path
         .metadata()
-        .is_ok_and(|found| !found.file_type().is_socket())
-    {
+        .is_ok_and(|file| !file.file_type().is_socket());
+    if is_other_file {
         return Err(io::Error::new(
             io::ErrorKind::AlreadyExists,
             "the path exists and is not a socket",
         ));
     }
+
     // The file stays when a process ends. It is replaced only where no process accepts connections.
-    if std::os::unix::net::UnixStream::connect(path)
-        .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-    {
+    let is_abandoned = std::os::unix::net::UnixStream::connect(path)
+        .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
+    if is_abandoned {
         std::fs::remove_file(path)?;
     }
-    share(
-        vec![BoundSocket::unix(
-            std::os::unix::net::UnixListener::bind(path)?,
-            false,
-        )],
-        count,
-    )
+
+    let listener = std::os::unix::net::UnixListener::bind(path)?;
+    share(vec![BoundSocket::unix(listener, false)], count)
 }
 
 #[cfg(test)]

@@ -61,6 +61,7 @@ impl Successor {
             None,
         )?;
         set_socket_timeout(&ours, Timeout::Send, Some(SEND_MAX))?;
+
         let mut arguments = std::env::args_os();
         // Use the path by which this process was started, so that an updated symbolic link selects
         // the new version.
@@ -74,15 +75,14 @@ impl Successor {
         // The command holds a copy of the other socket, which would hide the exit of the new
         // process.
         drop(command);
+
         for (name, socket) in sockets {
-            let sign = if socket.is_shared { SHARED } else { OWN };
-            send(
-                &ours,
-                &[&[sign], name.as_bytes()].concat(),
-                Some(socket.as_fd()),
-            )?;
+            let tag = if socket.is_shared { SHARED } else { OWN };
+            let message = [&[tag], name.as_bytes()].concat();
+            send(&ours, &message, Some(socket.as_fd()))?;
         }
         send(&ours, &[END], None)?;
+
         Ok(Successor {
             child,
             link: asynchronous(ours)?,
@@ -105,18 +105,22 @@ impl Successor {
         let Some(successor) = successor else {
             return pending().await;
         };
+
         let mut message = [0; 1];
-        let failed = match tokio::time::timeout(READY_MAX, successor.link.read(&mut message)).await
-        {
-            Ok(Ok(1..)) => {
-                successor.is_ready = true;
-                return Ok(());
-            }
-            Ok(Ok(0)) => io::Error::other("it ended before it was ready; its log has the reason"),
-            Ok(Err(error)) => error,
-            Err(_) => io::Error::other(format!("it was not ready within {READY_MAX:?}")),
+        let read = tokio::time::timeout(READY_MAX, successor.link.read(&mut message)).await;
+        let Ok(read) = read else {
+            return Err(io::Error::other(format!(
+                "it was not ready within {READY_MAX:?}"
+            )));
         };
-        Err(failed)
+        if read? == 0 {
+            return Err(io::Error::other(
+                "it ended before it was ready; its log has the reason",
+            ));
+        }
+
+        successor.is_ready = true;
+        Ok(())
     }
 
     /// Lets the new process register the instance. The ID is empty if there is no registration.
@@ -150,9 +154,11 @@ impl Predecessor {
             .ok()
             .and_then(|pid| pid.parse().ok());
         let parent = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().get());
+        // Other descendants of that process inherit the variable too.
         if replaced.is_none() || replaced != parent {
             return Ok(None);
         }
+
         let link = rustix::stdio::stdin().try_clone_to_owned()?;
         // So that the end of this process closes the link.
         rustix::stdio::dup2_stdin(std::fs::File::open("/dev/null")?)?;
@@ -164,23 +170,22 @@ impl Predecessor {
         let mut sockets = Vec::new();
         loop {
             let (message, socket) = receive(&self.link)?;
-            let Some((sign, name)) = message.split_first() else {
+            let Some((&tag, name)) = message.split_first() else {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             };
-            match (*sign, socket) {
-                (END, _) => return Ok(sockets),
-                (sign, Some(socket)) => {
-                    let name = String::from_utf8_lossy(name).into_owned();
-                    let is_tcp =
-                        rustix::net::getsockname(&socket)?.address_family() != AddressFamily::UNIX;
-                    let socket = match is_tcp {
-                        true => BoundSocket::tcp(socket.into(), sign == SHARED),
-                        false => BoundSocket::unix(socket.into(), sign == SHARED),
-                    };
-                    sockets.push((name, socket));
-                }
-                (_, None) => return Err(io::ErrorKind::InvalidData.into()),
+            if tag == END {
+                return Ok(sockets);
             }
+            let socket = socket.ok_or(io::ErrorKind::InvalidData)?;
+
+            let is_shared = tag == SHARED;
+            let family = rustix::net::getsockname(&socket)?.address_family();
+            let socket = if family == AddressFamily::UNIX {
+                BoundSocket::unix(socket.into(), is_shared)
+            } else {
+                BoundSocket::tcp(socket.into(), is_shared)
+            };
+            sockets.push((String::from_utf8_lossy(name).into_owned(), socket));
         }
     }
 
@@ -189,6 +194,8 @@ impl Predecessor {
     pub(crate) async fn take_over(self) -> io::Result<Option<String>> {
         let mut link = asynchronous(self.link)?;
         link.write_all(&[OWN]).await?;
+
+        // The response is a tag byte, followed by the ID.
         let mut message = [0; MESSAGE_MAX];
         let length = link.read(&mut message).await?;
         let instance = message
@@ -212,6 +219,7 @@ fn send(link: &OwnedFd, message: &[u8], socket: Option<BorrowedFd<'_>>) -> io::R
     if let Some(sockets) = &sockets {
         control.push(SendAncillaryMessage::ScmRights(sockets));
     }
+
     sendmsg(
         link,
         &[IoSlice::new(message)],
@@ -232,6 +240,7 @@ fn receive(link: &OwnedFd) -> io::Result<(Vec<u8>, Option<OwnedFd>)> {
         &mut control,
         RecvFlags::CMSG_CLOEXEC,
     )?;
+
     let socket = control.drain().find_map(|part| match part {
         RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
         _ => None,

@@ -35,19 +35,10 @@ impl Inherited {
     }
 
     fn from_service_manager() -> Inherited {
-        let mut given = ListenFd::from_env();
+        let mut passed = ListenFd::from_env();
         let mut inherited = Inherited::default();
-        for number in 0..given.len() {
-            let tcp = given.take_tcp_listener(number).ok().flatten();
-            let socket = match tcp {
-                Some(listener) => Some(BoundSocket::tcp(listener, true)),
-                None => given
-                    .take_unix_listener(number)
-                    .ok()
-                    .flatten()
-                    .map(|unix| BoundSocket::unix(unix, true)),
-            };
-            match socket {
+        for number in 0..passed.len() {
+            match take_listener(&mut passed, number) {
                 Some(socket) => inherited.add(String::new(), socket),
                 None => tracing::warn!(
                     number,
@@ -66,15 +57,13 @@ impl Inherited {
     /// Takes the sockets of a port: those with its name, unless it has moved, and those with its
     /// address.
     pub(crate) fn take(&mut self, name: &str, wanted: &ListenAddress) -> Vec<BoundSocket> {
-        let belongs = |(given, socket): &mut (String, BoundSocket)| {
+        let taken = self.sockets.extract_if(.., |(socket_name, socket)| {
+            let is_named = socket_name == name;
             socket
                 .address()
-                .is_ok_and(|address| is_at(&address, wanted, given == name))
-        };
-        self.sockets
-            .extract_if(.., belongs)
-            .map(|(_, socket)| socket)
-            .collect()
+                .is_ok_and(|address| is_at(&address, wanted, is_named))
+        });
+        taken.map(|(_, socket)| socket).collect()
     }
 
     /// Closes the sockets that no port has taken.
@@ -90,6 +79,17 @@ impl Inherited {
     }
 }
 
+/// Takes a socket of the service manager, if it is a TCP or Unix listener. An attempt with the
+/// wrong type fails, and leaves the socket in place.
+fn take_listener(passed: &mut ListenFd, number: usize) -> Option<BoundSocket> {
+    let is_shared = true;
+    if let Ok(Some(listener)) = passed.take_tcp_listener(number) {
+        return Some(BoundSocket::tcp(listener, is_shared));
+    }
+    let listener = passed.take_unix_listener(number).ok()??;
+    Some(BoundSocket::unix(listener, is_shared))
+}
+
 /// Returns whether a socket listens where a port is wanted. Port 0 is any port, for a socket that
 /// has the port's name.
 fn is_at(address: &ListenAddress, wanted: &ListenAddress, is_named: bool) -> bool {
@@ -97,8 +97,9 @@ fn is_at(address: &ListenAddress, wanted: &ListenAddress, is_named: bool) -> boo
         (ListenAddress::Tcp(address), ListenAddress::Tcp(wanted)) => {
             // A socket unit with a port alone listens on all addresses of IPv4 and IPv6.
             let both_any = address.ip().is_unspecified() && wanted.ip().is_unspecified();
-            (address.ip() == wanted.ip() || both_any)
-                && (address.port() == wanted.port() || wanted.port() == 0 && is_named)
+            let ip_matches = address.ip() == wanted.ip() || both_any;
+            let port_matches = address.port() == wanted.port() || (wanted.port() == 0 && is_named);
+            ip_matches && port_matches
         }
         (address, wanted) => address == wanted,
     }

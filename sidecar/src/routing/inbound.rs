@@ -4,7 +4,7 @@
 //! It limits and counts requests, tells callers the load of the application, with each response and
 //! by probes, and lets requests in flight finish in a drain. With `mesh`, callers present a
 //! certificate, and intentions decide about each request. A request that it cannot deliver is
-//! marked, so that its caller tries another instance. Called by `accept`.
+//! marked, so that its caller tries another instance. Called by `listeners`.
 
 use std::fmt::Display;
 use std::io;
@@ -22,8 +22,8 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use crate::clients::client_io::ClientStream;
 use crate::clients::request_body::RequestBody;
 use crate::config::ServiceConfig;
-use crate::forward::answer::AnswerForm;
 use crate::forward::http as forward_http;
+use crate::forward::local_reply::ReplyFormat;
 use crate::forward::report::Report;
 use crate::forward::response_body::ResponseBody;
 use crate::outcome::Failure;
@@ -92,20 +92,29 @@ impl Inbound {
         let Some((mesh, plaintext)) = &self.mesh else {
             return Ok(ClientStream::Plain(socket));
         };
-        // The port is a TCP port.
+        // The settings allow no Unix socket for the inbound port.
         let Socket::Tcp(socket) = socket else {
             return Err(io::ErrorKind::Unsupported.into());
         };
-        let is_tcp = self.application.upstream.is_tcp();
-        if plaintext.accepts(&socket, !is_tcp).await? {
-            worker.counters.plaintext.fetch_add(is_tcp.into(), Relaxed);
+
+        let is_http = !self.application.shared.is_tcp();
+        if plaintext.accepts(&socket, is_http).await? {
+            // Plaintext HTTP is counted per request, in `call`.
+            if !is_http {
+                worker.counters.plaintext.fetch_add(1, Relaxed);
+            }
             return Ok(ClientStream::Plain(Socket::Tcp(socket)));
         }
-        let denied = |_: &_| self.application.counters().failed(Failure::Denied);
-        let accepted = match is_tcp {
-            true => mesh.accept_with_alpn(socket, &[]).await.inspect_err(denied),
-            false => mesh.authenticate(socket).await,
+
+        // The intentions decide about each HTTP request later, and about a TCP connection here.
+        let accepted = if is_http {
+            mesh.authenticate(socket).await
+        } else {
+            mesh.accept_with_alpn(socket, &[]).await
         };
+        if !is_http && accepted.is_err() {
+            self.application.counters().failed(Failure::Denied);
+        }
         accepted.map(ClientStream::Mesh).map_err(|error| {
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)
@@ -120,15 +129,19 @@ impl Inbound {
         mut request: Box<Request<RequestBody>>,
         report: &mut Report,
     ) -> Response<ResponseBody> {
-        let form = AnswerForm::of(request.headers());
+        let format = ReplyFormat::of(request.headers());
         let mut admission = match caller.admit(&mut request) {
             Ok(admission) => admission,
-            Err(refusal) => return self.deny(caller, refusal, form),
+            Err(refusal) => return self.deny(caller, refusal, format),
         };
+
+        // The admission resolves when a change of the intentions denies the request.
         let mut response = tokio::select! {
             response = self.call(client, request, report) => response,
-            refusal = &mut admission => return self.deny(caller, refusal, form),
+            refusal = &mut admission => return self.deny(caller, refusal, format),
         };
+
+        // A later denial must end the stream or the upgraded connection as well.
         match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => admission.keep_with_connection(),
             _ => response.body_mut().end_with(admission),
@@ -136,8 +149,13 @@ impl Inbound {
         response
     }
 
-    fn deny(&self, caller: &Caller, refusal: Refusal, form: AnswerForm) -> Response<ResponseBody> {
-        let label = &self.application.upstream.label;
+    fn deny(
+        &self,
+        caller: &Caller,
+        refusal: Refusal,
+        format: ReplyFormat,
+    ) -> Response<ResponseBody> {
+        let label = &self.application.shared.label;
         let caller = caller.service();
         let service = label.strip_prefix(INBOUND_PREFIX).unwrap_or(label);
         let failure = if refusal == Refusal::Malformed {
@@ -145,54 +163,56 @@ impl Inbound {
         } else {
             Failure::Denied
         };
-        self.answer(
+        self.refuse(
             failure,
-            form,
+            format,
             format_args!("{caller} calling {service}: {refusal}"),
         )
     }
 
-    /// Handles one request.
+    /// Forwards one request to the application, unless the mesh, a shutdown or a limit refuses it.
     pub(crate) async fn call(
         &self,
         client: &Client,
         mut request: Box<Request<RequestBody>>,
         report: &mut Report,
     ) -> Response<ResponseBody> {
-        if let (Some((_, plaintext)), None) = (&self.mesh, &client.caller) {
-            if !plaintext.admit(&mut request) {
-                return self.answer(
-                    Failure::Denied,
-                    AnswerForm::of(request.headers()),
-                    Plaintext::REFUSAL,
-                );
-            }
-            client
-                .worker
-                .counters
-                .plaintext
-                .fetch_add((!plaintext.exposes(&request)).into(), Relaxed);
-        }
-        if client.worker.application_ending.load(Relaxed) {
-            return self.refuse_closing(AnswerForm::of(request.headers()));
-        }
-        if self
-            .limiter
-            .as_ref()
-            .is_some_and(|limiter| !limiter.admit(&request))
+        // In the mesh, a caller without a certificate needs permissive mode or an exposed path.
+        if let Some((_, plaintext)) = &self.mesh
+            && client.caller.is_none()
         {
-            return self.refuse_rate(AnswerForm::of(request.headers()));
+            if !plaintext.admit(&mut request) {
+                let format = ReplyFormat::of(request.headers());
+                return self.refuse(Failure::Denied, format, Plaintext::REFUSAL);
+            }
+            // The counter shows the requests that strict mode would refuse.
+            if !plaintext.exposes(&request) {
+                client.worker.counters.plaintext.fetch_add(1, Relaxed);
+            }
         }
+
+        if client.worker.application_ending.load(Relaxed) {
+            return self.refuse_closing(ReplyFormat::of(request.headers()));
+        }
+        if let Some(limiter) = &self.limiter
+            && !limiter.admit(&request)
+        {
+            return self.refuse_rate_limited(ReplyFormat::of(request.headers()));
+        }
+
+        // A caller can state a bound on concurrent requests that is lower than this port's limit.
         let bound = request
             .headers()
             .get(BOUND_HEADER)
             .and_then(load::read_bound);
         let max = bound.unwrap_or(u32::MAX).min(self.requests_max);
         let Some(serving) = self.reporter.begin_within(max) else {
-            return self.refuse(bound, max, AnswerForm::of(request.headers()));
+            return self.refuse_overloaded(bound, max, ReplyFormat::of(request.headers()));
         };
         report.serve(serving);
+
         let mut response = forward_http::forward(&self.application, client, request, report).await;
+
         let load = self.reporter.load();
         // This request will have ended when the caller reads the header.
         let load = Load {
@@ -203,39 +223,46 @@ impl Inbound {
         response
     }
 
-    fn refuse_rate(&self, form: AnswerForm) -> Response<ResponseBody> {
+    fn refuse_rate_limited(&self, format: ReplyFormat) -> Response<ResponseBody> {
         let text = format_args!(
             "calling {}: rate limit reached",
-            self.application.upstream.label
+            self.application.shared.label
         );
-        let mut response = self.answer(Failure::RateLimited, form, text);
+        let mut response = self.refuse(Failure::RateLimited, format, text);
         response
             .headers_mut()
             .insert(RETRY_AFTER, HeaderValue::from_static("1"));
         response
     }
 
-    fn refuse_closing(&self, form: AnswerForm) -> Response<ResponseBody> {
+    fn refuse_closing(&self, format: ReplyFormat) -> Response<ResponseBody> {
         let text = format_args!(
             "calling {}: the application is shutting down",
-            self.application.upstream.label
+            self.application.shared.label
         );
-        let mut response = self.answer(Failure::Closing, form, text);
+        let mut response = self.refuse(Failure::Closing, format, text);
         Undelivered::Closing.mark(&mut response);
         response
     }
 
-    fn refuse(&self, bound: Option<u32>, max: u32, form: AnswerForm) -> Response<ResponseBody> {
-        let service = &self.application.upstream.label;
+    /// Refuses a request beyond `max` concurrent ones. `bound` is the limit that the caller stated.
+    fn refuse_overloaded(
+        &self,
+        bound: Option<u32>,
+        max: u32,
+        format: ReplyFormat,
+    ) -> Response<ResponseBody> {
+        let service = &self.application.shared.label;
         let text = format_args!("calling {service}: limit of {max} concurrent requests reached");
         // A caller that states a bound recognizes the refusal by the HTTP status and headers, also
         // in a gRPC call.
-        let form = if bound.is_some() {
-            AnswerForm::Http
+        let format = if bound.is_some() {
+            ReplyFormat::Http
         } else {
-            form
+            format
         };
-        let mut response = self.answer(Failure::Overloaded, form, text);
+
+        let mut response = self.refuse(Failure::Overloaded, format, text);
         if let Some(bound) = bound {
             response
                 .headers_mut()
@@ -246,13 +273,14 @@ impl Inbound {
         response
     }
 
-    fn answer(
+    /// Counts a refused request, and builds its response.
+    fn refuse(
         &self,
         failure: Failure,
-        form: AnswerForm,
+        format: ReplyFormat,
         text: impl Display,
     ) -> Response<ResponseBody> {
         self.application.counters().failed(failure);
-        failure.answer(form, text)
+        failure.local_reply(format, text)
     }
 }

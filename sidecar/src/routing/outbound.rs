@@ -1,7 +1,7 @@
 //! The shared outbound port: selects the service by Host header, absolute URI or `CONNECT` target.
 //!
 //! An application uses it with `http_proxy=http://127.0.0.1:9100`. Each worker parses a name once
-//! and caches the result. Called by `accept`.
+//! and caches the result. Called by `listeners`.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -16,11 +16,12 @@ use parking_lot::Mutex;
 
 use crate::clients::connection::ConnectionKind;
 use crate::clients::request_body::RequestBody;
-use crate::forward::answer::AnswerForm;
 use crate::forward::flow::Flow;
 use crate::forward::link::Link;
+use crate::forward::local_reply::ReplyFormat;
 use crate::forward::report::Report;
 use crate::forward::response_body::ResponseBody;
+use crate::forward::target::InvalidTarget;
 use crate::forward::{http as forward_http, target, tcp, tunnel};
 use crate::outcome::Failure;
 use crate::upstreams::directory::{Directory, OpenError};
@@ -46,15 +47,19 @@ pub(crate) enum FindError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error("{0}")]
-    Malformed(&'static str),
+    Malformed(InvalidTarget),
 }
 
 impl FindError {
     /// Counts the request, and builds its response.
-    pub(crate) fn answer(self, client: &Client, form: AnswerForm) -> Response<ResponseBody> {
+    pub(crate) fn local_reply(
+        self,
+        client: &Client,
+        format: ReplyFormat,
+    ) -> Response<ResponseBody> {
         let failure = self.failure();
         client.worker.counters.failed(failure);
-        failure.answer(form, self)
+        failure.local_reply(format, self)
     }
 
     fn failure(&self) -> Failure {
@@ -91,104 +96,108 @@ impl Outbound {
                 .get(HOST)
                 .map_or(&b""[..], |host| host.as_bytes()),
         };
-        if let Some(local) = self.names.lock().get(authority)
-            && !local.upstream.is_retired()
+
+        if let Some(upstream) = self.names.lock().get(authority)
+            && !upstream.shared.is_retired()
         {
-            return Ok(Arc::clone(local));
+            return Ok(Arc::clone(upstream));
         }
+
+        // A missing host is left to `parse_host`, which has an error for it.
         if !authority.is_empty() {
             target::check(request).map_err(FindError::Malformed)?;
         }
         let host = parse_host(&String::from_utf8_lossy(authority), &self.domain)?;
-        let local = self.directory.local(&host, self.worker)?;
+        let upstream = self.directory.get_or_open(&host, self.worker)?;
+
         let mut names = self.names.lock();
         if names.len() >= NAMES_MAX {
             names.clear();
         }
-        names.insert(authority.into(), Arc::clone(&local));
-        Ok(local)
+        names.insert(authority.into(), Arc::clone(&upstream));
+        Ok(upstream)
     }
 
     /// Removes closed upstreams from the cache, and closes connections to removed instances.
     pub(crate) fn close_stale_connections(&self) {
         let mut names = self.names.lock();
-        names.retain(|_, local| !local.upstream.is_retired());
-        for local in names.values() {
-            local.close_stale_connections();
+        names.retain(|_, upstream| !upstream.shared.is_retired());
+        for upstream in names.values() {
+            upstream.close_stale_connections();
         }
     }
 }
 
 /// Handles one request for the upstream that it names.
 pub(crate) async fn call(
-    local: &Arc<WorkerUpstream>,
+    upstream: &Arc<WorkerUpstream>,
     client: &Client,
     request: Box<Request<RequestBody>>,
     report: &Report,
 ) -> Response<ResponseBody> {
-    local.upstream.touch(client.worker.ticks.load(Relaxed));
+    upstream.shared.touch(client.worker.ticks.load(Relaxed));
     if request.method() == Method::CONNECT {
-        return connect(Arc::clone(local), client, request, report).await;
+        return connect(Arc::clone(upstream), client, request, report).await;
     }
-    local.wait_for_protocol().await;
-    forward_http::forward(local, client, request, report).await
+    upstream.wait_for_protocol().await;
+    forward_http::forward(upstream, client, request, report).await
 }
 
 /// Opens a tunnel to an instance. It connects before it responds, so that the client learns of a
 /// failure.
 async fn connect(
-    local: Arc<WorkerUpstream>,
+    upstream: Arc<WorkerUpstream>,
     client: &Client,
     mut request: Box<Request<RequestBody>>,
     report: &Report,
 ) -> Response<ResponseBody> {
-    let ask = local.upstream.pick_for(client.address);
-    let open = |stream, _| std::future::ready(Ok(Link::opened(stream, Bytes::new())));
-    let (mut server, mut picked) = match local
-        .upstream
-        .connector
-        .connect_with(&ask, Some(client.address), open)
-        .await
-    {
+    let pick = upstream.shared.pick_for(client.address);
+    let connector = &upstream.shared.connector;
+    let connecting = connector.connect_with(&pick, Some(client.address), |stream, _| {
+        std::future::ready(Ok(Link::opened(stream, Bytes::new())))
+    });
+    let (mut server, mut picked) = match connecting.await {
         Ok(connected) => connected,
         Err(error) => {
             let failure = tcp::failure_of(&error);
-            local.counters().failed(failure);
-            return failure.answer(AnswerForm::of(request.headers()), error);
+            upstream.counters().failed(failure);
+            return failure.local_reply(ReplyFormat::of(request.headers()), error);
         }
     };
     picked.answered();
-    report.tries(picked.member());
-    let waiting = hyper::upgrade::on(&mut *request);
+    report.record_attempt(picked.member());
+
+    // hyper releases the client's connection only after it has sent the response, so the tunnel
+    // needs a task of its own.
+    let upgrade = hyper::upgrade::on(&mut *request);
     let state = client.worker.connections.add(ConnectionKind::Tunnel);
     let worker = Arc::clone(&client.worker);
     client.worker.tasks.spawn(async move {
-        match waiting.await {
-            Ok(client) => {
-                let flow = Flow::new(&state, local.counters());
-                let instance = Arc::clone(picked.member());
-                let links = [&mut Link::upgraded(client), &mut server];
-                flow.watch(
-                    &mut picked,
-                    pin!(tunnel::join(
-                        links,
-                        &worker,
-                        &local,
-                        instance.endpoint(),
-                        &flow
-                    )),
-                )
-                .await;
-            }
+        let upgraded = match upgrade.await {
+            Ok(upgraded) => upgraded,
             Err(error) => {
                 tracing::debug!(
                     error = &error as &dyn std::error::Error,
                     "the client did not complete the tunnel"
                 );
+                return;
             }
-        }
+        };
+
+        let flow = Flow::new(&state, upstream.counters());
+        let instance = Arc::clone(picked.member());
+        let links = [&mut Link::upgraded(upgraded), &mut server];
+        let copying = pin!(tunnel::join(
+            links,
+            &worker,
+            &upstream,
+            instance.endpoint(),
+            &flow
+        ));
+        flow.watch(&mut picked, copying).await;
     });
-    let mut response = Response::new(ResponseBody::text(Bytes::new()));
+
+    let mut response = Response::new(ResponseBody::empty());
     *response.status_mut() = StatusCode::OK;
     response
 }

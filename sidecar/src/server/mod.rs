@@ -1,5 +1,12 @@
 //! Starts the sidecar, applies new settings, and stops it without losing requests.
+//!
+//! `start` builds the parts, `running` follows the events of the `lifecycle`, and `stop` ends the
+//! workers. `fixed_ports` and `upstream_ports` connect the bound sockets with their targets.
 
+mod control_client;
+mod fixed_ports;
+pub(crate) mod lifecycle;
+mod running;
 pub(crate) mod start;
-pub(crate) mod stop;
+mod stop;
 mod upstream_ports;

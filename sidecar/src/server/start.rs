@@ -1,7 +1,6 @@
-//! Starts the sidecar from its settings and stops it without losing requests.
+//! Binds the ports of a sidecar, and starts its parts from the settings.
 //!
-//! `stop` has the order of a shutdown, and `handover` that of a replacement by a new process.
-//! Called by `main` and by tests.
+//! The result is a `Running`, which takes over from there. Called by `main` and by tests.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -12,36 +11,35 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use callboard::config::ClientBuilder;
-use callboard::endpoint::{Ejection, Outliers};
-use callboard::load::{LoadReporter, Responder};
-use callboard::mesh::{Mesh, Plaintext};
-use futures_util::StreamExt;
+use callboard::mesh::Mesh;
 use parking_lot::RwLock;
 use serde::Serialize;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::stop::Stop;
+use super::control_client::client_builder;
+use super::fixed_ports::{OpenInbound, open_inbound, open_outbound};
+use super::lifecycle::Lifecycle;
+use super::running::Running;
 use super::upstream_ports::Ports;
 use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
-use crate::config::{Config, ListenAddress, Protocol, Timeouts, check};
+use crate::config::{CallConfig, Config, ListenAddress, Policy, Protocol};
 use crate::error::Error;
-use crate::listeners::accept::{ListenerTarget, OpenListener};
-use crate::listeners::threads::{RunningWorkers, start_worker};
+use crate::listeners::threads::WorkerPool;
 use crate::ports::bind::bind;
-use crate::ports::handover::{Predecessor, Successor};
+use crate::ports::handover::Predecessor;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
-use crate::registration::{Continued, InboundPorts, Registration};
-use crate::routing::inbound::{Inbound, rate_limiter};
-use crate::routing::outbound::Outbound;
+use crate::registration::{InheritedRegistration, Registration};
 use crate::telemetry::access_log::AccessLog;
 use crate::upstreams::directory::{Directory, Source};
 use crate::upstreams::ejection_log;
 use crate::upstreams::upstream::Settings;
 use crate::worker::{ShutdownPhase, Worker};
+
+/// Time between two searches for unused services of the shared port.
+const CLOSE_UNUSED_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The addresses of a sidecar, with every port filled in.
 #[derive(Debug, Clone, Serialize)]
@@ -56,34 +54,6 @@ pub struct Addresses {
     pub inbound: Option<ListenAddress>,
     /// The addresses of the upstreams, by name.
     pub upstreams: BTreeMap<String, ListenAddress>,
-}
-
-/// The external events that control a running sidecar.
-pub struct Lifecycle {
-    /// Resolves when the sidecar has to stop.
-    pub shutdown: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// New settings while it runs.
-    pub reloads: mpsc::Receiver<Config>,
-    /// Requests to replace this process by a new one of the same binary, which takes over its
-    /// ports.
-    pub replacements: mpsc::Receiver<()>,
-    /// Ends the application. Awaited in a shutdown after the inbound requests, while the upstreams
-    /// can still be called.
-    pub before_close: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-}
-
-impl Lifecycle {
-    /// A sidecar that runs with the same settings until `shutdown` resolves.
-    pub fn until(shutdown: impl Future<Output = ()> + Send + 'static) -> Lifecycle {
-        let (_, reloads) = mpsc::channel(1);
-        let (_, replacements) = mpsc::channel(1);
-        Lifecycle {
-            shutdown: Box::pin(shutdown),
-            reloads,
-            replacements,
-            before_close: None,
-        }
-    }
 }
 
 /// A sidecar that has bound its ports. It starts with [`Server::run`].
@@ -134,6 +104,7 @@ impl Server {
         let source = source
             .into()
             .unwrap_or_else(|| Source::Control(Box::new(client_builder(&config))));
+
         let mut outbound = Vec::new();
         let mut outbound_address = None;
         if let Some(shared) = &config.outbound {
@@ -141,6 +112,7 @@ impl Server {
             outbound = bound;
             outbound_address = Some(address);
         }
+
         let mut inbound = Vec::new();
         let mut inbound_address = None;
         if let Some(port) = &config.inbound {
@@ -149,6 +121,7 @@ impl Server {
             inbound = bound;
             inbound_address = Some(address);
         }
+
         let mut upstreams = Vec::with_capacity(config.upstreams.len());
         let mut upstream_addresses = BTreeMap::new();
         for upstream in &config.upstreams {
@@ -156,9 +129,13 @@ impl Server {
             upstream_addresses.insert(upstream.label(), address);
             upstreams.push(bound);
         }
+
+        // The admin port is served by the main thread alone, so it needs one socket.
         let (admin_address, admin) = bind(ADMIN, &config.admin.into(), 1, &mut inherited)?;
+
         let predecessor = inherited.predecessor.take();
         inherited.close_rest();
+
         let addresses = Addresses {
             admin: admin_address.tcp().unwrap_or(config.admin),
             outbound: outbound_address,
@@ -204,8 +181,8 @@ impl Server {
         self.serve_boxed(lifecycle).await
     }
 
-    /// An `async fn` is compiled in the crate that polls it, which would get a second copy of much
-    /// of the server.
+    /// Boxes the future, because an `async fn` is compiled in the crate that polls it. That crate
+    /// would get a second copy of much of the server.
     #[inline(never)]
     fn serve_boxed(
         self,
@@ -214,227 +191,144 @@ impl Server {
         Box::pin(self.serve(lifecycle))
     }
 
-    async fn serve(self, lifecycle: Lifecycle) -> Result<(), Error> {
-        let Server {
-            mut config,
-            source,
-            addresses,
-            admin,
-            outbound,
-            inbound,
-            upstreams,
-            predecessor,
-        } = self;
-        let Lifecycle {
-            mut shutdown,
-            mut reloads,
-            mut replacements,
-            mut before_close,
-        } = lifecycle;
-        let shared = config.outbound.as_ref();
-        let settings = Settings {
-            protocol: Protocol::Auto,
-            policy: shared
-                .map(|shared| shared.policy.clone())
-                .unwrap_or_default(),
-            // Services opened on demand do not affect readiness.
-            start_empty: true,
-            calls: shared
-                .map(|shared| shared.calls.clone())
-                .unwrap_or_default(),
+    async fn serve(self, mut lifecycle: Lifecycle) -> Result<(), Error> {
+        let Some(mut running) = self.start(&mut lifecycle).await? else {
+            return Ok(());
         };
-        let services_max = shared.map_or(0, |shared| shared.services_max);
-        let directory = Arc::new(Directory::new(
-            source,
-            settings,
-            services_max,
-            config.timeouts,
-            config.threads,
-        ));
 
-        let mesh = match &config.service {
-            Some(service) if config.uses_mesh() => Some(
-                directory
-                    .join_mesh(&service.name)
-                    .await
-                    .map_err(Error::Mesh)?,
-            ),
-            _ => None,
-        };
+        // A failure is followed by an orderly stop too, so that no request is lost.
+        let outcome = running.supervise(&mut lifecycle).await;
+        running.stop(lifecycle).await;
+        outcome
+    }
+
+    /// Starts the workers, the ports, the registration and the admin port, in this order. Returns
+    /// none if the shutdown comes while this process is still taking over from another one.
+    async fn start(self, lifecycle: &mut Lifecycle) -> Result<Option<Running>, Error> {
+        let config = self.config;
+        let addresses = self.addresses;
+        let directory = Arc::new(new_directory(&config, self.source));
+        let mesh = join_mesh(&config, &directory).await?;
         let log = Arc::new(AccessLog::start(&config.access_log, service_name(&config))?);
-        let connections = Arc::new(Semaphore::new(config.connections_max));
+
         // A process that replaces another one accepts connections once it knows its services.
-        let first_phase = if predecessor.is_some() {
-            ShutdownPhase::Starting
-        } else {
-            ShutdownPhase::Serving
-        };
-        let (phase, _) = watch::channel(first_phase);
-        let mut shared_sockets =
-            share_sockets([(ADMIN, &admin), (OUTBOUND, &outbound), (INBOUND, &inbound)])?;
-        let mut workers = Vec::with_capacity(config.threads);
-        let mut listeners = Vec::with_capacity(config.threads);
-        let mut running = RunningWorkers::new();
-        for index in 0..config.threads {
-            let connections = Arc::clone(&connections);
-            let log = Arc::clone(&log);
-            let worker = Arc::new(Worker::new(
-                &config.timeouts,
-                connections,
-                log,
-                config.trace_sample,
-            ));
-            workers.push(Arc::clone(&worker));
-            let (sender, receiver) = mpsc::unbounded_channel();
-            listeners.push(sender);
-            running.push(start_worker(index, worker, receiver, phase.subscribe())?);
-        }
-        if let Some(shared) = &config.outbound {
-            let target = |worker| {
-                ListenerTarget::Outbound(Arc::new(Outbound::new(
-                    Arc::clone(&directory),
-                    shared.domain.clone(),
-                    worker,
-                )))
-            };
-            open(outbound, (0..config.threads).map(target), false, &listeners);
-        }
+        let (phase, _) = watch::channel(match self.predecessor {
+            Some(_) => ShutdownPhase::Starting,
+            None => ShutdownPhase::Serving,
+        });
+        let fixed_sockets = clone_sockets(&[
+            (ADMIN, &self.admin),
+            (OUTBOUND, &self.outbound),
+            (INBOUND, &self.inbound),
+        ])?;
+        let pool = WorkerPool::start(&config, &log, &phase)?;
+
+        open_outbound(&config, &directory, self.outbound, &pool.listeners);
         let inbound = open_inbound(
             &config,
-            &addresses,
+            addresses.inbound.as_ref().and_then(ListenAddress::tcp),
             &directory,
             mesh.clone(),
-            inbound,
-            &listeners,
+            self.inbound,
+            &pool.listeners,
         )
         .await?;
-        let inbound_ports = inbound.as_ref().map(|it| InboundPorts {
-            requests: it.port,
-            probes: it.responder.port(),
-        });
-        let mut ports = Ports::new(Arc::clone(&directory), listeners, config.timeouts);
-        ports.start(&config.upstreams, upstreams)?;
+        let mut upstream_ports =
+            Ports::new(Arc::clone(&directory), pool.listeners, config.timeouts);
+        upstream_ports.start(&config.upstreams, self.upstreams)?;
 
-        let continued = match predecessor {
+        // The registration must wait until the replaced process has given it up.
+        let inherited = match self.predecessor {
             None => None,
             Some(predecessor) => tokio::select! {
-                continued = take_over(predecessor, &ports, &phase) => Some(continued?),
-                () = &mut shutdown => return Ok(()),
+                inherited = take_over(predecessor, &upstream_ports, &phase) => Some(inherited?),
+                () = &mut lifecycle.shutdown => return Ok(None),
             },
         };
         let client = directory.client(None).map_err(Error::Client)?;
-        let end = CancellationToken::new();
-        let events = Events::new(client.clone(), end.clone());
+        let end_events = CancellationToken::new();
+        let events = Events::new(client.clone(), end_events.clone());
+        let inbound_ports = inbound.as_ref().map(OpenInbound::ports);
         let registration =
-            Registration::start(&config, addresses.admin, inbound_ports, client, continued).await?;
-        let settings_shown = Arc::new(RwLock::new(config.to_json()));
+            Registration::start(&config, addresses.admin, inbound_ports, client, inherited).await?;
+
+        let settings_json = Arc::new(RwLock::new(config.to_json()));
         let hooks = DrainHooks::default();
-        let admin_task = tokio::spawn(
-            Arc::new(Admin {
-                directory: Arc::clone(&directory),
-                workers: workers.clone(),
-                registration: registration.state(),
-                phase: phase.subscribe(),
-                events,
-                hooks: config.drain_hooks.then(|| hooks.clone()),
-                settings: Arc::clone(&settings_shown),
-                mesh,
-            })
-            .serve(admin_listener(admin)?),
-        );
-        let ejections = tokio::spawn(ejection_log::run(Arc::clone(&directory)));
-        let closing = tokio::spawn(close_unused(
+        let admin = Arc::new(Admin {
+            directory: Arc::clone(&directory),
+            workers: pool.workers.clone(),
+            registration: registration.state(),
+            phase: phase.subscribe(),
+            events,
+            hooks: config.drain_hooks.then(|| hooks.clone()),
+            settings: Arc::clone(&settings_json),
+            mesh,
+        });
+        let admin_task = tokio::spawn(admin.serve(admin_listener(self.admin)?));
+
+        let ejection_log_task = tokio::spawn(ejection_log::run(Arc::clone(&directory)));
+        let close_unused_task = tokio::spawn(close_unused(
             Arc::clone(&directory),
-            workers.first().cloned(),
+            pool.workers.first().cloned(),
             config.timeouts.idle,
         ));
-        let listed: Vec<_> = addresses
-            .upstreams
-            .iter()
-            .map(|(name, address)| format!("{name}={address}"))
-            .collect();
-        tracing::info!(
-            admin = %addresses.admin,
-            outbound = addresses.outbound.as_ref().map(tracing::field::display),
-            upstreams = listed.join(" "),
-            threads = config.threads,
-            "sidecar started"
-        );
+        log_started(&addresses, config.threads);
 
-        let mut successor = None;
-        let outcome = loop {
-            tokio::select! {
-                () = &mut shutdown => break Ok(()),
-                () = hooks.requested() => {
-                    before_close = Some(Box::pin(hooks.clone().until_stopped(before_close, shutdown)));
-                    shutdown = Box::pin(std::future::pending());
-                    break Ok(());
-                }
-                // A worker ends early only when it could not start, or through a bug.
-                ended = running.next() => break ended.unwrap_or(Ok(())).and(Err(Error::WorkerLost)),
-                error = registration.refused() => break Err(error),
-                Some(new) = reloads.recv() => {
-                    log.reopen();
-                    reload(&mut config, new, &mut ports);
-                    *settings_shown.write() = config.to_json();
-                }
-                Some(()) = replacements.recv(), if successor.is_none() => {
-                    let admin_and_shared = shared_sockets.iter().map(|(name, socket)| (name.clone(), socket));
-                    match Successor::start(admin_and_shared.chain(ports.sockets())) {
-                        Ok(started) => successor = Some(started),
-                        Err(error) => tracing::error!(
-                            %error,
-                            "could not start a new process; continuing"
-                        ),
-                    }
-                }
-                ready = Successor::ready(&mut successor) => match ready {
-                    Ok(()) => break Ok(()),
-                    Err(error) => {
-                        successor = None;
-                        tracing::error!(%error, "the new process did not take over; continuing");
-                    }
-                },
-            }
-        };
+        Ok(Some(Running {
+            successor: None,
+            close_unused_task,
+            ejection_log_task,
+            admin_task,
+            hooks,
+            settings_json,
+            registration,
+            end_events,
+            upstream_ports,
+            inbound,
+            threads: pool.threads,
+            workers: pool.workers,
+            fixed_sockets,
+            phase,
+            log,
+            directory,
+            config,
+        }))
+    }
+}
 
-        for worker in &workers {
-            worker.draining.store(true, Relaxed);
+/// Creates the directory, with the settings for services that the shared port opens on demand.
+fn new_directory(config: &Config, source: Source) -> Directory {
+    let mut on_demand = Settings {
+        protocol: Protocol::Auto,
+        policy: Policy::default(),
+        // Services opened on demand do not affect readiness.
+        start_empty: true,
+        calls: CallConfig::default(),
+    };
+    let mut on_demand_max = 0;
+    if let Some(outbound) = &config.outbound {
+        on_demand.policy = outbound.policy.clone();
+        on_demand.calls = outbound.calls.clone();
+        on_demand_max = outbound.services_max;
+    }
+
+    Directory::new(
+        source,
+        on_demand,
+        on_demand_max,
+        config.timeouts,
+        config.threads,
+    )
+}
+
+/// Obtains the identity for mutual TLS; none if no port needs one.
+async fn join_mesh(config: &Config, directory: &Directory) -> Result<Option<Mesh>, Error> {
+    match &config.service {
+        Some(service) if config.uses_mesh() => {
+            let mesh = directory.join_mesh(&service.name).await;
+            mesh.map(Some).map_err(Error::Mesh)
         }
-        // The ports close with the workers' handles.
-        shared_sockets.clear();
-        ports.release_sockets();
-        let closed = inbound.as_ref().map(|it| it.closed.clone());
-        let drain = config.timeouts.drain;
-        let mut stop = Stop {
-            phase: &phase,
-            workers: &workers,
-            running,
-            directory: &directory,
-            inbound: closed,
-            drain,
-        };
-        match successor.filter(Successor::is_ready) {
-            Some(successor) => {
-                admin_task.abort();
-                stop.leave_to(successor, registration, config.timeouts.handover, shutdown)
-                    .await;
-            }
-            None => {
-                stop.drain(config.timeouts.settle, registration, before_close)
-                    .await
-            }
-        }
-        if let Some(spans) = &log.spans {
-            spans.flush().await;
-        }
-        closing.abort();
-        ejections.abort();
-        end.cancel();
-        directory.shutdown().await;
-        admin_task.abort();
-        tracing::info!("sidecar stopped");
-        outcome
+        _ => Ok(None),
     }
 }
 
@@ -446,52 +340,29 @@ fn service_name(config: &Config) -> &str {
         .map_or("callboard-sidecar", |service| &service.name)
 }
 
-/// Returns further handles to sockets, for a process that replaces this one.
-fn share_sockets<const N: usize>(
-    ports: [(&str, &Vec<BoundSocket>); N],
-) -> Result<Vec<(String, BoundSocket)>, Error> {
-    let sockets = ports
-        .into_iter()
-        .flat_map(|(name, sockets)| sockets.iter().map(move |socket| (name, socket)));
-    let cloned = sockets.map(|(name, socket)| Ok((name.to_owned(), socket.try_clone()?)));
-    cloned.collect::<io::Result<_>>().map_err(Error::Replace)
+/// Returns further handles to the sockets of named ports, for a process that replaces this one.
+fn clone_sockets(ports: &[(&str, &[BoundSocket])]) -> Result<Vec<(String, BoundSocket)>, Error> {
+    let mut clones = Vec::new();
+    for &(name, sockets) in ports {
+        for socket in sockets {
+            let clone = socket.try_clone().map_err(Error::Replace)?;
+            clones.push((name.to_owned(), clone));
+        }
+    }
+    Ok(clones)
 }
 
+/// Registers the socket of the admin port with the calling runtime.
 fn admin_listener(bound: Vec<BoundSocket>) -> Result<Listener, Error> {
-    let failed = |source| Error::Listen {
+    let listener = match bound.into_iter().next() {
+        Some(socket) => Listener::open(socket),
+        None => Err(io::ErrorKind::AddrNotAvailable.into()),
+    };
+    listener.map_err(|source| Error::Listen {
         what: ADMIN.to_owned(),
         address: String::new(),
         source,
-    };
-    let bound = bound
-        .into_iter()
-        .next()
-        .ok_or_else(|| failed(io::ErrorKind::AddrNotAvailable.into()))?;
-    Listener::open(bound).map_err(failed)
-}
-
-/// Gives the sockets of a port to the workers, of which each has a target. There may be more
-/// sockets than workers. Returns the token that closes the port.
-fn open(
-    bound: Vec<BoundSocket>,
-    targets: impl Iterator<Item = ListenerTarget>,
-    expects_header: bool,
-    workers: &[mpsc::UnboundedSender<OpenListener>],
-) -> CancellationToken {
-    let targets: Vec<_> = targets.map(Arc::new).collect();
-    let closed = CancellationToken::new();
-    for (bound, (target, worker)) in bound.into_iter().zip(targets.iter().zip(workers).cycle()) {
-        let target = Arc::clone(target);
-        let closed = closed.clone();
-        // A worker that has ended is noticed by the server.
-        let _ = worker.send(OpenListener {
-            bound,
-            target,
-            closed,
-            expects_header,
-        });
-    }
-    closed
+    })
 }
 
 /// Accepts connections in place of another process, once every service is known.
@@ -499,195 +370,43 @@ async fn take_over(
     predecessor: Predecessor,
     ports: &Ports,
     phase: &watch::Sender<ShutdownPhase>,
-) -> Result<Continued, Error> {
-    ports.discovered().await.map_err(|service| {
-        Error::Replace(io::Error::other(format!(
-            "no control node has responded to the query for service {service}"
-        )))
-    })?;
+) -> Result<InheritedRegistration, Error> {
+    ports
+        .wait_for_discovery()
+        .await
+        .map_err(|error| Error::Replace(io::Error::other(error)))?;
+
     phase.send_replace(ShutdownPhase::Serving);
     let instance = predecessor.take_over().await.unwrap_or_else(|error| {
         tracing::warn!(%error, "the replaced process has ended early");
         None
     });
-    Ok(Continued { instance })
+    Ok(InheritedRegistration { instance })
 }
 
-struct OpenInbound {
-    port: u16,
-    responder: Responder,
-    closed: CancellationToken,
-}
-
-/// Serves the port in front of the local application, and responds to load probes.
-async fn open_inbound(
-    config: &Config,
-    addresses: &Addresses,
-    directory: &Directory,
-    mesh: Option<Mesh>,
-    bound: Vec<BoundSocket>,
-    workers: &[mpsc::UnboundedSender<OpenListener>],
-) -> Result<Option<OpenInbound>, Error> {
-    let address = addresses.inbound.as_ref().and_then(ListenAddress::tcp);
-    let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address)
-    else {
-        return Ok(None);
-    };
-    let mesh = match (
-        mesh.filter(|_| inbound.mesh),
-        directory.client(None).map_err(Error::Client)?,
-    ) {
-        (Some(mesh), Some(client)) => {
-            mesh.intentions().await.map_err(Error::Mesh)?;
-            Some((
-                mesh,
-                Plaintext::new(client.declarations(), &service.name, &inbound.expose).await,
-            ))
-        }
-        _ => None,
-    };
-    if !inbound.mesh && inbound.send_proxy_protocol.is_none() && !address.ip().is_loopback() {
-        tracing::warn!(
-            %address,
-            "callers of the inbound port look local to the application; if it trusts local \
-             clients, set inbound.mesh, or let it read X-Forwarded-For or the PROXY protocol"
-        );
-    }
-    let reporter = LoadReporter::new();
-    let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
-    let locals = directory
-        .application(service, inbound)
-        .map_err(Error::Client)?;
-    let target = |local| {
-        ListenerTarget::Inbound(Inbound::new(
-            local,
-            reporter.clone(),
-            inbound.requests_max,
-            mesh.clone(),
-            limiter.clone(),
-        ))
-    };
-    let closed = open(
-        bound,
-        locals.into_iter().map(target),
-        inbound.accept_proxy_protocol,
-        workers,
-    );
-    let probed = SocketAddr::new(address.ip(), 0);
-    let responder = Responder::bind(reporter, probed)
-        .await
-        .map_err(|source| Error::Listen {
-            what: "load probes".to_owned(),
-            address: probed.to_string(),
-            source,
-        })?;
-    Ok(Some(OpenInbound {
-        port: address.port(),
-        responder,
-        closed,
-    }))
-}
-
-/// Applies all new settings that need no restart, or none of them.
-fn reload(config: &mut Config, new: Config, ports: &mut Ports) {
-    let restart = config.needs_restart(&new);
-    let Timeouts {
-        request_header,
-        idle,
-        discover,
-        ..
-    } = config.timeouts;
-    let timeouts = Timeouts {
-        request_header,
-        idle,
-        discover,
-        ..new.timeouts
-    };
-    let next = Config {
-        upstreams: new.upstreams,
-        timeouts,
-        ..config.clone()
-    };
-    // The new upstreams must also agree with the settings that stay until a restart.
-    if let Err(error) = check(&next).and_then(|()| ports.reload(&next.upstreams, timeouts)) {
-        let cause = std::error::Error::source(&error).map(tracing::field::display);
-        tracing::error!(
-            %error,
-            cause,
-            "could not apply the new settings; keeping the earlier ones"
-        );
-        return;
-    }
-    if restart.is_empty() {
-        tracing::info!("new settings applied");
-    } else {
-        tracing::warn!(
-            settings = restart.join(", "),
-            "new settings applied, except those that need a restart"
-        );
-    }
-    *config = next;
-}
-
-/// Closes services that were opened on the shared port and are unused.
+/// Closes services that were opened on the shared port and are unused. The sweeps of `worker`, one
+/// a second, are the clock.
 async fn close_unused(directory: Arc<Directory>, worker: Option<Arc<Worker>>, idle: Duration) {
     let Some(worker) = worker else { return };
-    let mut interval = tokio::time::interval(Duration::from_secs(15));
+    let mut interval = tokio::time::interval(CLOSE_UNUSED_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
-        directory.close_unused(
-            worker.ticks.load(std::sync::atomic::Ordering::Relaxed),
-            idle.as_secs(),
-        );
+        directory.close_unused(worker.ticks.load(Relaxed), idle.as_secs());
     }
 }
 
-/// Converts the settings to those of the SDK.
-fn client_builder(config: &Config) -> ClientBuilder {
-    let control = &config.control;
-    let ejection = &config.ejection;
-    let mut builder = ClientBuilder::default()
-        .watch_thread(false)
-        .servers(control.servers.iter())
-        .ejection(Ejection {
-            failures_max: ejection.failures_max,
-            pause_base: ejection.pause,
-            pause_max: ejection.pause_max,
-            share_max: ejection.share_max,
-            outliers: ejection.outliers.then(|| Outliers {
-                pause_base: ejection.pause.saturating_mul(5).min(ejection.pause_max),
-                pause_max: ejection.pause_max,
-                ..Outliers::default()
-            }),
-        });
-    if let Some(token) = &control.token {
-        builder = builder.token(token);
-    }
-    if let Some(path) = &control.token_file {
-        builder = builder.token_file(path);
-    }
-    if let Some(service) = &config.service {
-        builder = builder.caller(&service.name);
-    }
-    // Consul's environment variables supply the token and TLS, unless the settings do.
-    builder = builder.or_env();
-    if let Some((method, file)) = &control.login {
-        builder = builder.login(method, file);
-    }
-    if let Some(datacenter) = &control.datacenter {
-        builder = builder.datacenter(datacenter);
-    }
-    if let Some(directory) = &control.cache_dir {
-        builder = builder.cache_dir(directory);
-    }
-    let scope = config
-        .service
-        .as_ref()
-        .and_then(|service| Some((service, service.node.as_ref()?)));
-    if let Some((service, node)) = scope {
-        let address = service.node_address.as_ref().or(service.address.as_ref());
-        builder = builder.node(node, address.map_or("127.0.0.1", String::as_str));
-    }
-    builder
+fn log_started(addresses: &Addresses, threads: usize) {
+    let upstreams: Vec<_> = addresses
+        .upstreams
+        .iter()
+        .map(|(name, address)| format!("{name}={address}"))
+        .collect();
+    tracing::info!(
+        admin = %addresses.admin,
+        outbound = addresses.outbound.as_ref().map(tracing::field::display),
+        upstreams = upstreams.join(" "),
+        threads,
+        "sidecar started"
+    );
 }

@@ -5,7 +5,7 @@
 //! registry, and responses ask their clients to close the connection; after the settle time the
 //! inbound port closes and its requests finish; the application ends, if the sidecar has started
 //! it; the other ports close and their requests finish; the application is deregistered. Used by
-//! `server`.
+//! `running`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -29,6 +29,8 @@ use crate::worker::{ShutdownPhase, Worker};
 const ABORT_MAX: Duration = Duration::from_secs(5);
 /// How often the requests in flight at the application are counted.
 const POLL: Duration = Duration::from_millis(20);
+/// One part in this many of the drain time is reserved for the shutdown of the application.
+const APPLICATION_SHARE: u32 = 6;
 
 /// The workers to end.
 pub(crate) struct Stop<'a> {
@@ -51,39 +53,47 @@ impl Stop<'_> {
         end_application: Option<impl Future<Output = ()>>,
     ) {
         self.phase.send_replace(ShutdownPhase::Draining);
-        // `finish` enforces its own time limits; this one only has to be longer.
+
+        // `close_ports` enforces its own time limits; this one only has to be longer.
         let grace = self.drain + ABORT_MAX * 2;
-        let finish = async {
-            let deadline = Instant::now() + self.drain;
-            // A stream that never ends must leave the application some time for its own shutdown.
-            let reserve = if end_application.is_some() {
-                self.drain / 6
-            } else {
-                Duration::ZERO
-            };
-            if timeout_at(deadline - reserve, self.finish_inbound())
-                .await
-                .is_err()
-            {
-                let in_flight = self.directory.inbound_in_flight();
-                tracing::warn!(
-                    in_flight,
-                    "inbound requests did not finish in time; continuing the shutdown"
-                );
-                self.refuse_inbound();
-            }
-            if let Some(ended) = end_application
-                && timeout_at(deadline, ended).await.is_err()
-            {
+        registration
+            .leave(settle, grace, self.close_ports(end_application))
+            .await;
+    }
+
+    /// Ends the inbound port, then the application, then the other ports. The three steps share the
+    /// drain time.
+    async fn close_ports(&mut self, end_application: Option<impl Future<Output = ()>>) {
+        let deadline = Instant::now() + self.drain;
+
+        // A stream that never ends must leave the application some time for its own shutdown.
+        let inbound_deadline = match end_application {
+            Some(_) => deadline - self.drain / APPLICATION_SHARE,
+            None => deadline,
+        };
+        let inbound_finished = timeout_at(inbound_deadline, self.finish_inbound()).await;
+        if inbound_finished.is_err() {
+            let in_flight = self.directory.inbound_in_flight();
+            tracing::warn!(
+                in_flight,
+                "inbound requests did not finish in time; continuing the shutdown"
+            );
+            self.refuse_inbound();
+        }
+
+        // The application may call its upstreams until it has ended.
+        if let Some(end_application) = end_application {
+            let application_ended = timeout_at(deadline, end_application).await;
+            if application_ended.is_err() {
                 tracing::warn!(
                     after = ?self.drain,
                     "drain time exceeded by the application; killing it if it is a child process"
                 );
             }
-            self.phase.send_replace(ShutdownPhase::Closing);
-            self.finish(deadline).await;
-        };
-        registration.leave(settle, grace, finish).await;
+        }
+
+        self.phase.send_replace(ShutdownPhase::Closing);
+        self.finish(deadline).await;
     }
 
     /// Closes the inbound port, and waits for its requests. Open connections are served until none
@@ -91,9 +101,10 @@ impl Stop<'_> {
     async fn finish_inbound(&mut self) {
         let Some(port) = &self.inbound else { return };
         port.cancel();
-        self.workers
-            .iter()
-            .for_each(|worker| worker.connections.finish_http2());
+        for worker in self.workers {
+            worker.connections.finish_http2();
+        }
+
         self.inbound_idle().await;
         self.refuse_inbound();
         // Another thread may have admitted a request meanwhile.
@@ -108,15 +119,15 @@ impl Stop<'_> {
     }
 
     fn refuse_inbound(&self) {
-        self.workers
-            .iter()
-            .for_each(|worker| worker.application_ending.store(true, Relaxed));
+        for worker in self.workers {
+            worker.application_ending.store(true, Relaxed);
+        }
     }
 
     /// Leaves new connections to another process. The open ones end when their clients close them
     /// or have a response, or by the time limits of a shutdown once `handover` has passed or
     /// this process is told to stop.
-    pub(crate) async fn leave_to(
+    pub(crate) async fn hand_over(
         &mut self,
         successor: Successor,
         registration: Registration,
@@ -127,6 +138,8 @@ impl Stop<'_> {
             worker.replaced.store(true, Relaxed);
         }
         self.phase.send_replace(ShutdownPhase::Closing);
+
+        // The successor registers the instance only after this process has given it up.
         let instance = registration.hand_over().await;
         if let Some(pid) = successor.pid()
             && let Err(error) = sd_notify::notify(&[NotifyState::MainPid(pid)])
@@ -140,6 +153,7 @@ impl Stop<'_> {
         if let Err(error) = successor.release(&instance).await {
             tracing::error!(%error, "the new process has ended");
         }
+
         tokio::select! {
             () = ended(&mut self.running) => return,
             () = shutdown => {}
@@ -150,6 +164,7 @@ impl Stop<'_> {
                 );
             }
         }
+
         for worker in self.workers {
             worker.connections.send(ShutdownSignal::Finish);
         }
@@ -158,22 +173,21 @@ impl Stop<'_> {
 
     /// Waits for the requests in flight, and aborts those that take too long.
     async fn finish(&mut self, deadline: Instant) {
-        if timeout_at(deadline, ended(&mut self.running))
-            .await
-            .is_err()
-        {
-            tracing::warn!(after = ?self.drain, "drain time exceeded; aborting requests in flight");
-            self.phase.send_replace(ShutdownPhase::Aborting);
-            if tokio::time::timeout(ABORT_MAX, ended(&mut self.running))
-                .await
-                .is_err()
-            {
-                tracing::error!("a worker thread did not stop; exiting without it");
-            }
+        let drained = timeout_at(deadline, ended(&mut self.running)).await;
+        if drained.is_ok() {
+            return;
+        }
+
+        tracing::warn!(after = ?self.drain, "drain time exceeded; aborting requests in flight");
+        self.phase.send_replace(ShutdownPhase::Aborting);
+        let aborted = tokio::time::timeout(ABORT_MAX, ended(&mut self.running)).await;
+        if aborted.is_err() {
+            tracing::error!("a worker thread did not stop; exiting without it");
         }
     }
 }
 
+/// Resolves when every worker thread has ended.
 async fn ended(running: &mut RunningWorkers) {
     while running.next().await.is_some() {}
 }

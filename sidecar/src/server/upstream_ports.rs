@@ -2,7 +2,7 @@
 //! in flight when the settings are read again.
 //!
 //! A port whose settings changed keeps its listener and its client connections; their next requests
-//! follow the new settings. Owned by `server`.
+//! follow the new settings. Owned by `running`.
 
 use std::sync::Arc;
 
@@ -12,12 +12,20 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{ListenAddress, Timeouts, UpstreamConfig};
 use crate::error::Error;
-use crate::listeners::accept::{ListenerTarget, OpenListener};
+use crate::listeners::accept::OpenListener;
 use crate::ports::bind::bind;
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::BoundSocket;
-use crate::upstreams::directory::Directory;
+use crate::routing::listener_target::ListenerTarget;
+use crate::upstreams::directory::{Directory, Parts};
 use crate::upstreams::upstream::WorkerUpstream;
+
+/// The instances of a service are still unknown after the time that a first request would wait.
+#[derive(Debug, thiserror::Error)]
+#[error("no control node has responded to the query for service {service}")]
+pub(crate) struct Undiscovered {
+    service: String,
+}
 
 /// The open ports.
 pub(crate) struct Ports {
@@ -84,17 +92,19 @@ impl Ports {
 
     /// Closes the handles to the listening sockets, so that each closes with its worker.
     pub(crate) fn release_sockets(&mut self) {
-        self.open.iter_mut().for_each(|port| port.sockets.clear());
+        for port in &mut self.open {
+            port.sockets.clear();
+        }
     }
 
-    /// Waits until the catalog has reported every service, and the rules for it. Returns the name
-    /// of one that is unknown after the time that a first request would wait.
-    pub(crate) async fn discovered(&self) -> Result<(), String> {
+    /// Waits until the catalog has reported every service, and the rules for it.
+    pub(crate) async fn wait_for_discovery(&self) -> Result<(), Undiscovered> {
         for port in &self.open {
             for target in &port.targets {
-                let local = Arc::clone(&target.read());
-                if !local.discover().await {
-                    return Err(port.config.label());
+                let upstream = Arc::clone(&target.read());
+                if !upstream.discover().await {
+                    let service = port.config.label();
+                    return Err(Undiscovered { service });
                 }
             }
         }
@@ -112,7 +122,8 @@ impl Ports {
     ) -> Result<(), Error> {
         let workers = self.workers.len();
         self.apply(wanted, timeouts, |config| {
-            Ok(Ports::bind(config, workers, &mut Inherited::default())?.1)
+            let (_, sockets) = Ports::bind(config, workers, &mut Inherited::default())?;
+            Ok(sockets)
         })
     }
 
@@ -128,44 +139,23 @@ impl Ports {
         let mut added = Vec::new();
         for config in wanted {
             let port = self.open.iter().find(|port| port.serves(config));
-            let locals =
-                match port.filter(|port| port.config == *config && timeouts == self.timeouts) {
-                    Some(port) => port
-                        .targets
-                        .iter()
-                        .map(|target| Arc::clone(&target.read()))
-                        .collect(),
-                    None => self.directory.prepare(config, timeouts).map_err(|source| {
-                        Error::Upstream {
-                            name: config.label(),
-                            source,
-                        }
-                    })?,
-                };
+            let parts = self.reuse_or_open(port, config, timeouts)?;
             if port.is_none() {
                 let bound = bind(config)?;
-                added.push((Port::new(config, &locals, &bound)?, bound));
+                added.push((Port::new(config, &parts, &bound)?, bound));
             }
-            upstreams.push(locals);
+            upstreams.push(parts);
         }
 
+        // Nothing fails from here on. A port that stays keeps its listener and its clients.
         self.timeouts = timeouts;
         self.open.retain_mut(|port| {
-            let Some((config, locals)) = wanted
-                .iter()
-                .zip(&upstreams)
-                .find(|(config, _)| port.serves(config))
-            else {
-                tracing::info!(
-                    service = port.config.label(),
-                    address = %port.config.listen,
-                    "closing a port"
-                );
-                port.closed.cancel();
+            let Some(index) = wanted.iter().position(|config| port.serves(config)) else {
+                port.close();
                 return false;
             };
-            port.config = config.clone();
-            port.lead_to(locals);
+            port.config = wanted[index].clone();
+            port.set_targets(&upstreams[index]);
             true
         });
         for (port, bound) in added {
@@ -175,25 +165,49 @@ impl Ports {
         Ok(())
     }
 
+    /// Returns the upstream of `port` if its settings are unchanged, so that it keeps its
+    /// connections and counters. Otherwise opens a new one.
+    fn reuse_or_open(
+        &self,
+        port: Option<&Port>,
+        config: &UpstreamConfig,
+        timeouts: Timeouts,
+    ) -> Result<Parts, Error> {
+        if let Some(port) = port
+            && port.config == *config
+            && timeouts == self.timeouts
+        {
+            let parts = port.targets.iter().map(|target| Arc::clone(&target.read()));
+            return Ok(parts.collect());
+        }
+
+        self.directory
+            .prepare(config, timeouts)
+            .map_err(|source| Error::Upstream {
+                name: config.label(),
+                source,
+            })
+    }
+
     /// Gives the sockets of a port to the workers. There may be more sockets than workers.
     fn listen(&mut self, port: Port, bound: Vec<BoundSocket>) {
         let address = bound
             .first()
             .and_then(|socket| socket.address().ok())
             .map(tracing::field::display);
-        for (bound, (target, worker)) in bound
-            .into_iter()
-            .zip(port.targets.iter().zip(&self.workers).cycle())
-        {
+
+        let workers = port.targets.iter().zip(&self.workers).cycle();
+        for (bound, (target, worker)) in bound.into_iter().zip(workers) {
             let target = Arc::new(ListenerTarget::Upstream(Arc::clone(target)));
             // A worker that has ended ends the server as well.
             let _ = worker.send(OpenListener {
                 bound,
                 target,
                 closed: port.closed.clone(),
-                expects_header: false,
+                expects_proxy_header: false,
             });
         }
+
         tracing::info!(service = port.config.label(), address, "opened a port");
         self.open.push(port);
     }
@@ -202,29 +216,37 @@ impl Ports {
 impl Port {
     fn new(
         config: &UpstreamConfig,
-        locals: &[Arc<WorkerUpstream>],
+        parts: &[Arc<WorkerUpstream>],
         bound: &[BoundSocket],
     ) -> Result<Port, Error> {
-        let failed = |source| Error::Listen {
+        let sockets: Result<_, _> = bound.iter().map(BoundSocket::try_clone).collect();
+        let sockets = sockets.map_err(|source| Error::Listen {
             what: name(config),
             address: config.listen.to_string(),
             source,
-        };
+        })?;
+
+        let targets = parts
+            .iter()
+            .map(|part| Arc::new(RwLock::new(Arc::clone(part))));
         let port = Port {
             config: config.clone(),
-            targets: locals
-                .iter()
-                .map(|local| Arc::new(RwLock::new(Arc::clone(local))))
-                .collect(),
+            targets: targets.collect(),
             closed: CancellationToken::new(),
-            sockets: bound
-                .iter()
-                .map(BoundSocket::try_clone)
-                .collect::<Result<_, _>>()
-                .map_err(failed)?,
+            sockets,
         };
-        port.lead_to(locals);
+        // The targets are right already, but each part has to learn its port.
+        port.set_targets(parts);
         Ok(port)
+    }
+
+    fn close(&self) {
+        tracing::info!(
+            service = self.config.label(),
+            address = %self.config.listen,
+            "closing a port"
+        );
+        self.closed.cancel();
     }
 
     /// Returns whether this is the port of an upstream. Its address decides, so it can pass to
@@ -234,10 +256,11 @@ impl Port {
             && (!config.listen.is_any_port() || self.config.label() == config.label())
     }
 
-    fn lead_to(&self, locals: &[Arc<WorkerUpstream>]) {
-        for (target, local) in self.targets.iter().zip(locals) {
-            local.attach(target);
-            *target.write() = Arc::clone(local);
+    /// Sends the next requests of each worker to its part of an upstream.
+    fn set_targets(&self, parts: &[Arc<WorkerUpstream>]) {
+        for (target, part) in self.targets.iter().zip(parts) {
+            part.attach(target);
+            *target.write() = Arc::clone(part);
         }
     }
 }

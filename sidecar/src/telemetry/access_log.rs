@@ -3,6 +3,7 @@
 //! Requests never wait for it. When the writer cannot keep up, lines are dropped and counted.
 //! Workers fill in a [`Record`] per call, and send it at the end.
 
+use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -63,10 +64,14 @@ impl AccessLog {
     /// `service` is the sender of spans.
     pub(crate) fn start(config: &LogConfig, service: &str) -> Result<AccessLog, Error> {
         let shared = Arc::<Shared>::default();
-        let collector = config.otlp.clone().map(Collector::new).transpose();
-        let collector =
-            collector.map_err(|error| Error::usage(format!("access_log.otlp: {error}")))?;
-        let spans = collector.map(|collector| Spans::start(collector, service));
+        let mut spans = None;
+        if let Some(uri) = &config.otlp {
+            let collector = Collector::new(uri.clone())
+                .map_err(|error| Error::usage(format!("access_log.otlp: {error}")))?;
+            spans = Some(Spans::start(collector, service));
+        }
+
+        // Spans are sent even if no lines are written.
         let mut log = AccessLog {
             requests: config.requests,
             sample: config.sample,
@@ -77,22 +82,12 @@ impl AccessLog {
         if config.requests == LoggedRequests::None {
             return Ok(log);
         }
-        let output = Output::open(config.file.as_deref()).map_err(|source| Error::OpenLog {
+
+        let writer = start_writer(config, Arc::clone(&log.shared));
+        log.sender = Some(writer.map_err(|source| Error::OpenLog {
             path: config.file.clone().unwrap_or_default(),
             source,
-        })?;
-        let (sender, lines) = sync_channel(WAITING_MAX);
-        let shared = Arc::clone(&log.shared);
-        let format = config.format;
-        let file = config.file.clone();
-        thread::Builder::new()
-            .name("access-log".to_owned())
-            .spawn(move || write_lines(&lines, output, format, file, &shared))
-            .map_err(|source| Error::OpenLog {
-                path: config.file.clone().unwrap_or_default(),
-                source,
-            })?;
-        log.sender = Some(sender);
+        })?);
         Ok(log)
     }
 
@@ -118,14 +113,23 @@ impl AccessLog {
         if let (Some(spans), Some(span)) = (&self.spans, &record.span) {
             spans.end(span, &record, ending);
         }
-        let wanted = ending.is_error()
-            || self.requests == LoggedRequests::All
-                && self.sample.is_none_or(|share| fastrand::u8(..100) < share);
-        if wanted {
+
+        // Errors are never sampled out.
+        if ending.is_error() || self.samples_success() {
             self.send(record, ending);
         }
     }
 
+    /// Decides whether one successful call is logged.
+    #[inline]
+    fn samples_success(&self) -> bool {
+        self.requests == LoggedRequests::All
+            && self
+                .sample
+                .is_none_or(|percent| fastrand::u8(..100) < percent)
+    }
+
+    /// Queues a line for the writer, or counts it as dropped.
     #[cold]
     fn send(&self, record: Record, ending: &Ending<'_>) {
         let Some(sender) = &self.sender else { return };
@@ -147,6 +151,7 @@ impl AccessLog {
             bytes_out: ending.bytes_out,
             complete: ending.complete,
         };
+
         if sender.try_send(line).is_err() {
             self.shared.dropped.fetch_add(1, Relaxed);
         }
@@ -177,6 +182,19 @@ impl Output {
     }
 }
 
+/// Opens the output, and starts the thread that writes to it. Returns the queue of that thread.
+fn start_writer(config: &LogConfig, shared: Arc<Shared>) -> io::Result<SyncSender<Line>> {
+    let output = Output::open(config.file.as_deref())?;
+    let (sender, lines) = sync_channel(WAITING_MAX);
+    let format = config.format;
+    let file = config.file.clone();
+    thread::Builder::new()
+        .name("access-log".to_owned())
+        .spawn(move || write_lines(&lines, output, format, file, &shared))?;
+    Ok(sender)
+}
+
+/// Writes the queued lines until the log is dropped.
 fn write_lines(
     lines: &Receiver<Line>,
     mut output: Output,
@@ -193,21 +211,16 @@ fn write_lines(
                     tracing::error!(
                         %error,
                         "could not open the access log again; using the earlier file"
-                    )
+                    );
                 }
             }
         }
+
         // All waiting lines share one flush.
-        let written = std::iter::once(first)
-            .chain(lines.try_iter())
-            .try_for_each(|line| {
-                let text = match format {
-                    LogFormat::Text => line.text(),
-                    LogFormat::Json => line.json(),
-                };
-                output.writer().write_all(text.as_bytes())
-            });
-        let written = written.and_then(|()| output.writer().flush());
+        let batch = std::iter::once(first).chain(lines.try_iter());
+        let written = write_batch(output.writer(), batch, format);
+
+        // Only the first of several failures in a row is logged.
         if let Err(error) = &written {
             shared.dropped.fetch_add(1, Relaxed);
             if !failing {
@@ -218,57 +231,75 @@ fn write_lines(
     }
 }
 
+fn write_batch(
+    writer: &mut dyn Write,
+    lines: impl Iterator<Item = Line>,
+    format: LogFormat,
+) -> io::Result<()> {
+    for line in lines {
+        let text = match format {
+            LogFormat::Text => line.text(),
+            LogFormat::Json => line.json(),
+        };
+        writer.write_all(text.as_bytes())?;
+    }
+    writer.flush()
+}
+
 impl Line {
     fn target(&self) -> &str {
         self.record.target().map_or("-", PathAndQuery::as_str)
     }
 
+    /// Returns the second field of the request's `traceparent`.
     fn trace_id(&self) -> Option<&str> {
-        str::from_utf8(self.record.trace.as_ref()?.as_bytes())
-            .ok()
-            .filter(|text| text.is_ascii())?
-            .split('-')
-            .nth(1)
+        let parent = str::from_utf8(self.record.trace.as_ref()?.as_bytes()).ok()?;
+        if !parent.is_ascii() {
+            return None;
+        }
+        parent.split('-').nth(1)
     }
 
+    /// Formats the line as text: the request, and then `key=value` for each field that applies.
     fn text(&self) -> String {
         let time = humantime::format_rfc3339_millis(self.time);
         let method = self.record.method();
         let target = self.target();
-        let status = self.status;
-        let mut text = format!(
-            "{time} {method} {target:?} {status} took={:.1?} bytes={}",
-            self.took, self.bytes
-        );
-        text.push_str(&format!(
+        let mut text = format!("{time} {method} {target:?} {}", self.status);
+        _ = write!(text, " took={:.1?} bytes={}", self.took, self.bytes);
+        _ = write!(
+            text,
             " client={} service={}",
             self.record.client, self.service
-        ));
+        );
+
         if let Some(caller) = &self.record.caller {
-            text.push_str(&format!(" caller={caller}"));
+            _ = write!(text, " caller={caller}");
         }
         if let Some((id, address)) = &self.instance {
-            text.push_str(&format!(" instance={id} address={address}"));
+            _ = write!(text, " instance={id} address={address}");
         }
         if let Some(trace) = self.trace_id() {
-            text.push_str(&format!(" trace={trace}"));
+            _ = write!(text, " trace={trace}");
         }
+
         if !self.complete {
             text.push_str(" cut_off=true");
         }
-        if let Some((kind, why)) = &self.failure {
-            text.push_str(&format!(" error={kind} reason={why:?}"));
+        if let Some((kind, reason)) = &self.failure {
+            _ = write!(text, " error={kind} reason={reason:?}");
         }
         if let Some(bytes) = self.bytes_out {
-            text.push_str(&format!(" bytes_out={bytes}"));
+            _ = write!(text, " bytes_out={bytes}");
         }
         if let Some(status) = self.grpc_status {
-            text.push_str(&format!(" grpc_status={status}"));
+            _ = write!(text, " grpc_status={status}");
         }
-        text.push_str(&format!(" outcome={}\n", self.outcome.name()));
+        _ = writeln!(text, " outcome={}", self.outcome.name());
         text
     }
 
+    /// Formats the line as a JSON object. Fields that do not apply are left out.
     fn json(&self) -> String {
         let mut line = json!({
             "time": humantime::format_rfc3339_millis(self.time).to_string(),
@@ -282,6 +313,7 @@ impl Line {
             "bytes": self.bytes,
             "cut_off": !self.complete,
         });
+
         if let Some(caller) = &self.record.caller {
             line["caller"] = json!(caller);
         }
@@ -292,9 +324,10 @@ impl Line {
         if let Some(trace) = self.trace_id() {
             line["trace"] = json!(trace);
         }
-        if let Some((kind, why)) = &self.failure {
+
+        if let Some((kind, reason)) = &self.failure {
             line["error"] = json!(kind);
-            line["reason"] = json!(why);
+            line["reason"] = json!(reason);
         }
         if let Some(bytes) = self.bytes_out {
             line["bytes_out"] = json!(bytes);

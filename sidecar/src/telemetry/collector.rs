@@ -7,7 +7,7 @@ use bytes::Bytes;
 use callboard::backoff::Backoff;
 use callboard::http::{Bounds, Dialer, Pool, PoolSettings, ReplayBody, Tls, TlsOptions};
 use http::header::{CONTENT_TYPE, HOST, RETRY_AFTER};
-use http::{HeaderMap, Request, Response, Uri};
+use http::{HeaderMap, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,6 +19,8 @@ pub(super) const SEND_MAX: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The maximum size of a response that is read.
 const RESPONSE_MAX: usize = 64 * 1024;
+/// How long the body of a response may take.
+const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(500),
     max: Duration::from_secs(5),
@@ -57,6 +59,16 @@ pub(super) struct Lost {
     pub(super) reason: String,
 }
 
+/// The result of one attempt to send a batch.
+enum Attempt {
+    /// The collector has taken or refused the batch, which must not be sent again.
+    Final(Result<(), Lost>),
+    Retryable {
+        reason: String,
+        retry_after: Option<Duration>,
+    },
+}
+
 /// Sends a batch with a number of spans. Once `ending` is cancelled, the next attempt is the last.
 pub(super) async fn deliver(
     collector: &Collector,
@@ -68,31 +80,22 @@ pub(super) async fn deliver(
     let mut failures = 0;
     loop {
         let is_last = ending.is_cancelled();
-        let (reason, asked) = match timeout(SEND_MAX, send(collector, batch.clone())).await {
-            Ok(Ok(response)) => {
-                let reason = format!("status {}", response.status());
-                match response.status().as_u16() {
-                    200..300 => return rejected(response.body(), spans).map_or(Ok(()), Err),
-                    429 | 502..=504 => (reason, retry_after(response.headers())),
-                    404 => {
-                        return Err(Lost {
-                            spans,
-                            reason: reason + ": is it the port for OTLP over HTTP, usually 4318?",
-                        });
-                    }
-                    _ => return Err(Lost { spans, reason }),
-                }
-            }
-            Ok(Err(error)) => (format!("{error:#}"), None),
-            Err(_) => (format!("no response within {SEND_MAX:?}"), None),
+        let (reason, retry_after) = match attempt(collector, batch.clone(), spans).await {
+            Attempt::Final(result) => return result,
+            Attempt::Retryable {
+                reason,
+                retry_after,
+            } => (reason, retry_after),
         };
+
+        // `Retry-After` can only lengthen the wait.
         failures += 1;
-        let wait = BACKOFF
-            .delay(failures, fastrand::u32(..))
-            .max(asked.unwrap_or_default());
+        let backoff = BACKOFF.delay(failures, fastrand::u32(..));
+        let wait = backoff.max(retry_after.unwrap_or_default());
         if is_last || begun.elapsed().saturating_add(wait) > RETRY_MAX {
             return Err(Lost { spans, reason });
         }
+
         tracing::debug!(
             collector = %collector.uri,
             error = reason,
@@ -103,12 +106,50 @@ pub(super) async fn deliver(
     }
 }
 
+/// Sends a batch once, and decides whether OTLP allows a retry.
+async fn attempt(collector: &Collector, batch: Bytes, spans: u64) -> Attempt {
+    let response = match timeout(SEND_MAX, send(collector, batch)).await {
+        Ok(sent) => sent,
+        Err(_elapsed) => Err(anyhow::anyhow!("no response within {SEND_MAX:?}")),
+    };
+    let response = match response {
+        Ok(response) => response,
+        Err(error) => {
+            return Attempt::Retryable {
+                reason: format!("{error:#}"),
+                retry_after: None,
+            };
+        }
+    };
+
+    // A successful response can still reject some of the spans.
+    let status = response.status();
+    if status.is_success() {
+        return Attempt::Final(rejected(response.body(), spans).map_or(Ok(()), Err));
+    }
+
+    let mut reason = format!("status {status}");
+    if matches!(status.as_u16(), 429 | 502..=504) {
+        let retry_after = retry_after(response.headers());
+        return Attempt::Retryable {
+            reason,
+            retry_after,
+        };
+    }
+    if status == StatusCode::NOT_FOUND {
+        reason.push_str(": is it the port for OTLP over HTTP, usually 4318?");
+    }
+    Attempt::Final(Err(Lost { spans, reason }))
+}
+
+/// Posts a batch to the collector, and returns its response.
 async fn send(collector: &Collector, batch: Bytes) -> anyhow::Result<Response<Bytes>> {
     let Collector { uri, port, pool } = collector;
     let host = uri.host().unwrap_or_default();
     let mut connection = pool
         .lease_fresh((), &format!("{host}:{port}"), None, Bounds::NONE)
         .await?;
+
     let path = format!("{}/v1/traces", uri.path().trim_end_matches('/'));
     let authority = uri
         .port()
@@ -122,48 +163,43 @@ async fn send(collector: &Collector, batch: Bytes) -> anyhow::Result<Response<By
         .await
         .map_err(|error| error.cause)?
         .into_parts();
+
     // The status counts even if the body cannot be read: an accepted batch must not be sent twice.
-    let body = timeout(SEND_MAX / 5, Limited::new(body, RESPONSE_MAX).collect()).await;
-    Ok(Response::from_parts(
-        head,
-        if let Ok(Ok(body)) = body {
-            body.to_bytes()
-        } else {
-            Bytes::new()
-        },
-    ))
+    let body = match timeout(BODY_TIMEOUT, Limited::new(body, RESPONSE_MAX).collect()).await {
+        Ok(Ok(body)) => body.to_bytes(),
+        Ok(Err(_)) | Err(_) => Bytes::new(),
+    };
+    Ok(Response::from_parts(head, body))
 }
 
-/// Reads a partial success, which is never retried.
+/// Returns the spans that a partial success rejects, if any. They are never retried.
 fn rejected(body: &[u8], sent: u64) -> Option<Lost> {
     let response: Value = serde_json::from_slice(body).ok()?;
     let partial = &response["partialSuccess"];
+
     // A 64-bit integer is a string or a number.
     let count = &partial["rejectedSpans"];
     let spans = count
         .as_u64()
         .or_else(|| count.as_str()?.parse().ok())?
         .min(sent);
-    (spans > 0).then(|| Lost {
-        spans,
-        reason: partial["errorMessage"]
-            .as_str()
-            .unwrap_or("rejected")
-            .to_owned(),
-    })
+    if spans == 0 {
+        return None;
+    }
+
+    let reason = partial["errorMessage"]
+        .as_str()
+        .unwrap_or("rejected")
+        .to_owned();
+    Some(Lost { spans, reason })
 }
 
 /// Reads seconds or a date (RFC 9110 section 10.2.3).
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    let until_date = || {
-        httpdate::parse_http_date(text)
-            .ok()?
-            .duration_since(SystemTime::now())
-            .ok()
-    };
-    text.parse()
-        .ok()
-        .map(Duration::from_secs)
-        .or_else(until_date)
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = httpdate::parse_http_date(text).ok()?;
+    date.duration_since(SystemTime::now()).ok()
 }

@@ -132,7 +132,7 @@ pub(crate) struct UpstreamView {
     /// Endpoints in the registry that may not be called.
     pub(crate) unhealthy: u64,
     /// Endpoints ejected by this process.
-    pub(crate) aside: u64,
+    pub(crate) ejected: u64,
     /// The number of ejections.
     pub(crate) ejections: u64,
     /// The state of each instance.

@@ -39,6 +39,7 @@ impl Collector for Scrape {
     fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
         self.process(&mut page)?;
         self.requests(&mut page)?;
+        self.retries(&mut page)?;
         self.services(&mut page)?;
         self.instances(&mut page)
     }
@@ -51,55 +52,44 @@ impl Scrape {
         let mut text = String::new();
         registry.register_collector(Box::new(self));
         encode_registry(&mut text, &registry)?;
+
         // The library writes `le="1.0"`. Prometheus 2 compares labels as text, and users' queries
         // select `le="1"`.
-        for bound in BOUNDS_US
-            .map(seconds)
-            .into_iter()
-            .filter(|bound| bound.fract() == 0.0)
-        {
-            text = text.replace(&format!("{{le=\"{bound}.0\""), &format!("{{le=\"{bound}\""));
+        for bound in BOUNDS_US.map(seconds) {
+            if bound.fract() == 0.0 {
+                text = text.replace(&format!("{{le=\"{bound}.0\""), &format!("{{le=\"{bound}\""));
+            }
         }
         Ok(text)
     }
 
+    /// Encodes the metrics of the whole process.
     fn process(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let total = |of: &dyn Fn(&WorkerCounters) -> &AtomicU64| -> u64 {
-            self.workers
-                .iter()
-                .map(|worker| of(worker).load(Relaxed))
-                .sum()
-        };
         self.family(page, "callboard_build_info", "Version of the sidecar.")?
             .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1_u64)?;
-        self.family(
-            page,
-            "callboard_sidecar_ready",
-            "1 when /ready reports success.",
-        )?
-        .single(self.ready.into())?;
-        self.family(
-            page,
-            "callboard_sidecar_connections",
-            "Client connections open.",
-        )?
-        .single(total(&|worker| &worker.open))?;
-        self.family(
-            page,
-            "callboard_sidecar_connections_total",
-            "Client connections accepted.",
-        )?
-        .single(total(&|worker| &worker.accepted))?;
-        self.family(
-            page,
-            "callboard_sidecar_accept_errors_total",
-            "Failed accept calls.",
-        )?
-        .single(total(&|worker| &worker.accept_errors))?;
+
+        let help = "1 when /ready reports success.";
+        self.family(page, "callboard_sidecar_ready", help)?
+            .single(self.ready.into())?;
+
+        let help = "Client connections open.";
+        self.family(page, "callboard_sidecar_connections", help)?
+            .single(self.sum_of_workers(|worker| &worker.open))?;
+
+        let help = "Client connections accepted.";
+        self.family(page, "callboard_sidecar_connections_total", help)?
+            .single(self.sum_of_workers(|worker| &worker.accepted))?;
+
+        let help = "Failed accept calls.";
+        self.family(page, "callboard_sidecar_accept_errors_total", help)?
+            .single(self.sum_of_workers(|worker| &worker.accept_errors))?;
+
         let help = "Requests and TCP connections without a certificate that only permissive mode \
                     has admitted.";
         self.family(page, "callboard_sidecar_plaintext_total", help)?
-            .single(total(&|worker| &worker.plaintext))?;
+            .single(self.sum_of_workers(|worker| &worker.plaintext))?;
+
+        // Only these kinds of failure occur before a request has an upstream.
         let help = "Requests refused because they named no available service.";
         let mut unrouted = self.family(page, "callboard_sidecar_unrouted_total", help)?;
         for failure in [
@@ -107,104 +97,104 @@ impl Scrape {
             Failure::NoRoute,
             Failure::TooManyServices,
         ] {
-            unrouted.sample(
-                &[("reason", failure.name())],
-                total(&|worker| &worker.failures[failure as usize]),
-            )?;
+            let count = self.sum_of_workers(|worker| &worker.failures[failure as usize]);
+            unrouted.sample(&[("reason", failure.name())], count)?;
         }
+
         let help = "Lines of the access log and spans that could not be written in time.";
         self.family(page, "callboard_sidecar_log_dropped_total", help)?
             .single(self.log_dropped)
     }
 
+    /// Encodes how the requests to each service ended, and how long they took.
     fn requests(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let help = "Requests by status class; error: no response from an instance.";
         self.family(page, "callboard_client_requests_total", help)?
             .by_service_and("class", |view| {
-                CLASSES
-                    .into_iter()
-                    .enumerate()
-                    .map(move |(class, name)| (name, sum(view, |set| &set.classes[class])))
+                let classes = CLASSES.into_iter().enumerate();
+                classes.map(move |(class, name)| (name, sum(view, |set| &set.classes[class])))
             })?;
+
         let help = "Ended requests and raw connections by outcome: success, failure or unanswered.";
         self.family(page, "callboard_client_outcomes_total", help)?
             .by_service_and("outcome", |view| {
                 CallOutcome::ALL.map(|outcome| {
-                    (
-                        outcome.name(),
-                        sum(view, |set| &set.outcomes[outcome as usize]),
-                    )
+                    let count = sum(view, |set| &set.outcomes[outcome as usize]);
+                    (outcome.name(), count)
                 })
             })?;
-        let name = "callboard_client_request_duration_seconds";
-        let help = "Time from a request to its response head.";
-        let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        for view in &self.upstreams {
-            let counts = durations(&view.counters);
-            let time = seconds(sum(view, |set| &set.duration_us));
-            let buckets: Vec<_> = BOUNDS_US
-                .map(seconds)
-                .into_iter()
-                .chain([f64::INFINITY])
-                .zip(counts)
-                .collect();
-            let labels = [("service", view.service.as_str())];
-            let mut series = histogram.encode_family(&labels)?;
-            series.encode_histogram::<NoLabelSet>(time, counts.iter().sum(), &buckets, None)?;
-        }
+
+        self.duration_histogram(page)?;
+
         let help = "Requests without a response from an instance, by reason.";
         self.family(page, "callboard_client_failures_total", help)?
             .by_service_and("reason", |view| {
                 Failure::ALL.map(|failure| (failure.name(), failures(&view.counters, failure)))
-            })?;
-        self.family(
-            page,
-            "callboard_client_retries_total",
-            "Attempts after the first.",
-        )?
-        .of_calls(|calls| calls.retries)?;
+            })
+    }
+
+    fn duration_histogram(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let name = "callboard_client_request_duration_seconds";
+        let help = "Time from a request to its response head.";
+        let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
+
+        for view in &self.upstreams {
+            // The last counter is for the durations above every bound.
+            let counts = durations(&view.counters);
+            let bounds = BOUNDS_US.map(seconds).into_iter().chain([f64::INFINITY]);
+            let buckets: Vec<_> = bounds.zip(counts).collect();
+            let time = seconds(sum(view, |set| &set.duration_us));
+
+            let labels = [("service", view.service.as_str())];
+            let mut series = histogram.encode_family(&labels)?;
+            series.encode_histogram::<NoLabelSet>(time, counts.iter().sum(), &buckets, None)?;
+        }
+        Ok(())
+    }
+
+    /// Encodes the further attempts that the SDK has counted for each service.
+    fn retries(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let help = "Attempts after the first.";
+        self.family(page, "callboard_client_retries_total", help)?
+            .of_calls(|calls| calls.retries)?;
+
         let help = "Additional requests sent to a second instance because the first was slow.";
         self.family(page, "callboard_client_hedges_total", help)?
             .of_calls(|calls| calls.hedges)?;
+
         let help = "Hedged requests that got a response before the original.";
         self.family(page, "callboard_client_hedges_won_total", help)?
             .of_calls(|calls| calls.hedges_won)?;
-        self.family(
-            page,
-            "callboard_client_retries_refused_total",
-            "Retries refused by the retry budget.",
-        )?
-        .of_calls(|calls| calls.refused_by_budget)
+
+        let help = "Retries refused by the retry budget.";
+        self.family(page, "callboard_client_retries_refused_total", help)?
+            .of_calls(|calls| calls.refused_by_budget)
     }
 
+    /// Encodes the endpoints and the tunnels of each service.
     fn services(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        self.family(
-            page,
-            "callboard_client_ejections_total",
-            "Ejections of endpoints by this process.",
-        )?
-        .by_service(|view| view.ejections)?;
+        let help = "Ejections of endpoints by this process.";
+        self.family(page, "callboard_client_ejections_total", help)?
+            .by_service(|view| view.ejections)?;
+
         let help = "Endpoints of a service by state; aside: ejected by this process.";
         self.family(page, "callboard_client_endpoints", help)?
             .by_service_and("state", |view| {
                 [
                     ("healthy", view.healthy),
                     ("unhealthy", view.unhealthy),
-                    ("aside", view.aside),
+                    ("aside", view.ejected),
                 ]
             })?;
-        self.family(
-            page,
-            "callboard_client_snapshot_age_seconds",
-            "Time since the catalog was last confirmed.",
-        )?
-        .by_service(|view| view.age.as_secs_f64())?;
-        self.family(
-            page,
-            "callboard_sidecar_tunnels_total",
-            "Raw connections and tunnels opened.",
-        )?
-        .by_service(|view| sum(view, |set| &set.tunnels))?;
+
+        let help = "Time since the catalog was last confirmed.";
+        self.family(page, "callboard_client_snapshot_age_seconds", help)?
+            .by_service(|view| view.age.as_secs_f64())?;
+
+        let help = "Raw connections and tunnels opened.";
+        self.family(page, "callboard_sidecar_tunnels_total", help)?
+            .by_service(|view| sum(view, |set| &set.tunnels))?;
+
         let help = "Bytes of raw connections and tunnels; out: to instances.";
         self.family(page, "callboard_sidecar_tunnel_bytes_total", help)?
             .by_service_and("direction", |view| {
@@ -215,41 +205,40 @@ impl Scrape {
             })
     }
 
+    /// Encodes the metrics that have a sample for each instance.
     fn instances(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        self.family(
-            page,
-            "callboard_client_instance_requests_total",
-            "Requests sent to an instance.",
-        )?
-        .by_instance(|instance| instance.requests)?;
-        self.family(
-            page,
-            "callboard_client_instance_failures_total",
-            "Failures of an instance.",
-        )?
-        .by_instance(|instance| instance.failures)?;
-        self.family(
-            page,
-            "callboard_client_instance_unanswered_total",
-            "Requests that an instance left unanswered.",
-        )?
-        .by_instance(|instance| instance.unanswered)?;
-        self.family(
-            page,
-            "callboard_client_instance_in_flight",
-            "Requests in flight to an instance.",
-        )?
-        .by_instance(|instance| instance.in_flight)?;
+        let help = "Requests sent to an instance.";
+        self.family(page, "callboard_client_instance_requests_total", help)?
+            .by_instance(|instance| instance.requests)?;
+
+        let help = "Failures of an instance.";
+        self.family(page, "callboard_client_instance_failures_total", help)?
+            .by_instance(|instance| instance.failures)?;
+
+        let help = "Requests that an instance left unanswered.";
+        self.family(page, "callboard_client_instance_unanswered_total", help)?
+            .by_instance(|instance| instance.unanswered)?;
+
+        let help = "Requests in flight to an instance.";
+        self.family(page, "callboard_client_instance_in_flight", help)?
+            .by_instance(|instance| instance.in_flight)?;
+
         let help =
             "Moving average of an instance's latency; 0 where the policy does not measure it.";
         self.family(page, "callboard_client_instance_latency_seconds", help)?
             .by_instance(|instance| instance.latency_ms / 1e3)?;
-        self.family(
-            page,
-            "callboard_client_instance_ejected",
-            "1 while an instance is not called after failures.",
-        )?
-        .by_instance(|instance| u64::from(instance.ejected))
+
+        let help = "1 while an instance is not called after failures.";
+        self.family(page, "callboard_client_instance_ejected", help)?
+            .by_instance(|instance| u64::from(instance.ejected))
+    }
+
+    /// Adds up one counter for the connections of all workers.
+    fn sum_of_workers(&self, counter: impl Fn(&WorkerCounters) -> &AtomicU64) -> u64 {
+        self.workers
+            .iter()
+            .map(|worker| counter(worker).load(Relaxed))
+            .sum()
     }
 
     /// Begins a counter if the name ends with `_total`, and a gauge otherwise.
@@ -291,9 +280,10 @@ impl<'a> Family<'a> {
         mut self,
         value: impl Fn(&UpstreamView) -> V,
     ) -> fmt::Result {
-        self.upstreams
-            .iter()
-            .try_for_each(|view| self.sample(&[("service", &view.service)], value(view)))
+        for view in self.upstreams {
+            self.sample(&[("service", &view.service)], value(view))?;
+        }
+        Ok(())
     }
 
     /// `samples` returns each value of `label` with its sample.
@@ -327,7 +317,7 @@ impl<'a> Family<'a> {
     }
 }
 
-/// Adds up one counter of all workers.
+/// Adds up one counter of an upstream over all workers.
 fn sum(view: &UpstreamView, of: impl Fn(&Counters) -> &AtomicU64) -> u64 {
     view.counters.iter().map(|set| of(set).load(Relaxed)).sum()
 }
@@ -352,7 +342,7 @@ mod tests {
             counters: counters.into(),
             healthy: 2,
             unhealthy: 1,
-            aside: 0,
+            ejected: 0,
             ejections: 3,
             instances: Vec::new(),
             calls: vec![CallCounts::default(), CallCounts::default()],

@@ -1,7 +1,7 @@
 //! Sends a span for each sampled request to an OpenTelemetry collector: OTLP over HTTP, as JSON.
 //!
 //! Requests never wait for it: when the collector cannot keep up, spans are dropped and counted.
-//! `accept` begins a span, and the access log ends it with the response.
+//! The report of a request begins a span, and the access log ends it with the response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -22,6 +22,11 @@ const WAITING_MAX: usize = 4_096;
 const BATCH_MAX: usize = 512;
 /// How long a batch is collected.
 const COLLECT: Duration = Duration::from_secs(1);
+
+// Values of OTLP's enums.
+const SPAN_KIND_SERVER: u8 = 2;
+const SPAN_KIND_CLIENT: u8 = 3;
+const STATUS_CODE_ERROR: u8 = 2;
 
 /// Accepts the spans of all workers.
 pub(crate) struct Spans {
@@ -56,11 +61,8 @@ impl Spans {
 
     /// Ends a span. Never waits.
     pub(crate) fn end(&self, span: &Span, record: &Record, ending: &Ending<'_>) {
-        if self
-            .sender
-            .try_send(Message::Span(describe(span, record, ending)))
-            .is_err()
-        {
+        let message = Message::Span(describe(span, record, ending));
+        if self.sender.try_send(message).is_err() {
             self.shared.dropped.fetch_add(1, Relaxed);
         }
     }
@@ -73,10 +75,11 @@ impl Spans {
     /// Sends the last spans, in a shutdown.
     pub(crate) async fn flush(&self) {
         self.shared.ending.cancel();
-        let (sent, told) = oneshot::channel();
+        let (ack, acknowledged) = oneshot::channel();
         let flushing = async {
-            if self.sender.send(Message::Flush(sent)).await.is_ok() {
-                let _ = told.await;
+            if self.sender.send(Message::Flush(ack)).await.is_ok() {
+                // A task that has ended has nothing left to send either.
+                let _ = acknowledged.await;
             }
         };
         if tokio::time::timeout(SEND_MAX, flushing).await.is_err() {
@@ -85,6 +88,7 @@ impl Spans {
     }
 }
 
+/// Sends the queued spans in batches, until [`Spans`] is dropped.
 async fn send_all(
     mut receiver: mpsc::Receiver<Message>,
     collector: Collector,
@@ -93,31 +97,15 @@ async fn send_all(
 ) {
     let mut failing = false;
     while let Some(first) = receiver.recv().await {
-        let mut spans = Vec::new();
-        let mut flushed = None;
-        let mut next = Some(first);
-        let until = tokio::time::Instant::now() + COLLECT;
-        while let Some(message) = next {
-            match message {
-                Message::Span(span) => spans.push(span),
-                Message::Flush(sent) => {
-                    flushed = Some(sent);
-                    break;
-                }
-            }
-            if spans.len() >= BATCH_MAX {
-                break;
-            }
-            next = tokio::time::timeout_at(until, receiver.recv())
-                .await
-                .ok()
-                .flatten();
-        }
+        let Batch { spans, flush_ack } = collect_batch(first, &mut receiver).await;
+
         if !spans.is_empty() {
             let count = spans.len() as u64;
             let scope = json!({"scope": {"name": "callboard-sidecar"}, "spans": spans});
             let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [scope]}]});
             let sent = deliver(&collector, body.to_string().into(), count, &shared.ending).await;
+
+            // Only the first of several failures in a row is logged.
             if let Err(Lost { spans, reason }) = &sent {
                 shared.dropped.fetch_add(*spans, Relaxed);
                 if !failing {
@@ -131,85 +119,156 @@ async fn send_all(
             }
             failing = sent.is_err();
         }
-        if let Some(flushed) = flushed {
+
+        if let Some(ack) = flush_ack {
             // The caller may have stopped waiting.
-            let _ = flushed.send(());
+            let _ = ack.send(());
         }
+    }
+}
+
+/// The spans for one request to the collector.
+#[derive(Default)]
+struct Batch {
+    spans: Vec<Value>,
+    /// Set if a flush has ended the batch.
+    flush_ack: Option<oneshot::Sender<()>>,
+}
+
+/// Collects spans until the batch is full, `COLLECT` has passed, or a flush is requested.
+async fn collect_batch(first: Message, receiver: &mut mpsc::Receiver<Message>) -> Batch {
+    let deadline = tokio::time::Instant::now() + COLLECT;
+    let mut batch = Batch::default();
+    let mut message = first;
+
+    loop {
+        match message {
+            Message::Span(span) => batch.spans.push(span),
+            Message::Flush(ack) => {
+                batch.flush_ack = Some(ack);
+                return batch;
+            }
+        }
+        if batch.spans.len() >= BATCH_MAX {
+            return batch;
+        }
+
+        let Ok(Some(next)) = tokio::time::timeout_at(deadline, receiver.recv()).await else {
+            return batch;
+        };
+        message = next;
     }
 }
 
 /// Describes a span as OTLP does.
 fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
-    let now = SystemTime::now();
-    let nanoseconds = |time: SystemTime| {
-        time.duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_nanos()
-            .to_string()
-    };
-    let text = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
-    let number =
-        |key: &str, value: u16| json!({"key": key, "value": {"intValue": value.to_string()}});
-    let path = record.target().map_or("", |target| target.path());
+    // The record has only a monotonic start, so the wall time is counted back from the end.
+    let end = SystemTime::now();
+    let start = end.checked_sub(record.begun.elapsed()).unwrap_or(end);
+
+    // At the inbound port, the sidecar stands for the server.
     let is_server = ending.service.starts_with(INBOUND_PREFIX);
+    let kind = if is_server {
+        SPAN_KIND_SERVER
+    } else {
+        SPAN_KIND_CLIENT
+    };
+    let status = if ending.is_error() {
+        json!({"code": STATUS_CODE_ERROR})
+    } else {
+        json!({})
+    };
+
+    let mut described = json!({
+        "traceId": format!("{:032x}", span.trace),
+        "spanId": format!("{:016x}", span.id),
+        "kind": kind,
+        "name": record.method(),
+        "startTimeUnixNano": unix_nanos(start),
+        "endTimeUnixNano": unix_nanos(end),
+        "attributes": attributes(record, ending, is_server),
+        "status": status,
+    });
+    if let Some(parent) = span.parent {
+        described["parentSpanId"] = format!("{parent:016x}").into();
+    }
+    described
+}
+
+/// Returns the attributes of a span, with the names of OpenTelemetry's conventions for HTTP.
+fn attributes(record: &Record, ending: &Ending<'_>, is_server: bool) -> Vec<Value> {
+    // Without the query, which may contain secrets.
+    let path = record.target().map_or("", |target| target.path());
     let mut attributes = vec![
         text("http.request.method", record.method()),
         text("url.path", path),
         text("peer.service", ending.service),
         text("callboard.outcome", ending.outcome.name()),
     ];
-    attributes.extend(
-        ending
-            .status
-            .map(|status| number("http.response.status_code", status.as_u16())),
-    );
-    attributes.extend(
-        ending
-            .grpc_status
-            .map(|status| number("rpc.grpc.status_code", status)),
-    );
-    if let Some((id, address)) = ending.instance {
-        let socket = address
-            .rsplit_once(':')
-            .and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let host = socket.map_or(address, |(host, _)| host.trim_matches(['[', ']']));
-        attributes.extend([text("server.address", host), text("callboard.instance", id)]);
-        attributes.extend(socket.map(|(_, port)| number("server.port", port)));
+    if let Some(status) = ending.status {
+        attributes.push(number("http.response.status_code", status.as_u16()));
     }
+    if let Some(status) = ending.grpc_status {
+        attributes.push(number("rpc.grpc.status_code", status));
+    }
+
+    if let Some((id, address)) = ending.instance {
+        let (host, port) = split_address(address);
+        attributes.push(text("server.address", host));
+        attributes.push(text("callboard.instance", id));
+        if let Some(port) = port {
+            attributes.push(number("server.port", port));
+        }
+    }
+
     if !is_server {
-        // Without the query, which may contain secrets.
-        let address = ending
-            .instance
-            .map(|(_, address)| address)
-            .filter(|address| !address.contains('/'));
-        attributes.push(text(
-            "url.full",
-            &format!("http://{}{path}", address.unwrap_or(ending.service)),
-        ));
+        // The path of a Unix socket cannot be the authority of a URL.
+        let authority = match ending.instance {
+            Some((_, address)) if !address.contains('/') => address,
+            _ => ending.service,
+        };
+        attributes.push(text("url.full", &format!("http://{authority}{path}")));
     }
     if ending.is_error() {
-        let status = ending.status.filter(|status| status.as_u16() >= 400);
-        let kind = ending
-            .failure
-            .map(|(kind, _)| kind)
-            .or(status.as_ref().map(StatusCode::as_str));
+        attributes.push(text("error.type", error_type(ending)));
+    }
+    attributes
+}
+
+/// Splits an address into its host, without brackets, and its port. An address without a port stays
+/// as it is.
+fn split_address(address: &str) -> (&str, Option<u16>) {
+    if let Some((host, port)) = address.rsplit_once(':')
+        && let Ok(port) = port.parse()
+    {
+        return (host.trim_matches(['[', ']']), Some(port));
+    }
+    (address, None)
+}
+
+/// Returns the most specific name for the error of a call.
+fn error_type<'a>(ending: &'a Ending<'_>) -> &'a str {
+    if let Some((kind, _)) = ending.failure {
+        return kind;
+    }
+    match &ending.status {
+        Some(status) if *status >= StatusCode::BAD_REQUEST => status.as_str(),
         // OpenTelemetry's value for an error without a more specific name.
-        attributes.push(text("error.type", kind.unwrap_or("_OTHER")));
+        _ => "_OTHER",
     }
-    // OTLP span kinds: 2 is server, 3 is client.
-    let kind = if is_server { 2 } else { 3 };
-    let mut described = json!({
-        "traceId": format!("{:032x}", span.trace), "spanId": format!("{:016x}", span.id), "kind": kind,
-        "name": record.method(),
-        "startTimeUnixNano": nanoseconds(now.checked_sub(record.begun.elapsed()).unwrap_or(now)),
-        "endTimeUnixNano": nanoseconds(now),
-        "attributes": attributes,
-        "status": if ending.is_error() { json!({"code": 2}) } else { json!({}) },
-    });
-    if let Some(parent) = span.parent {
-        described["parentSpanId"] = format!("{parent:016x}").into();
-    }
-    described
+}
+
+fn text(key: &str, value: &str) -> Value {
+    json!({"key": key, "value": {"stringValue": value}})
+}
+
+fn number(key: &str, value: u16) -> Value {
+    json!({"key": key, "value": {"intValue": value.to_string()}})
+}
+
+fn unix_nanos(time: SystemTime) -> String {
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    since_epoch.as_nanos().to_string()
 }
 
 #[cfg(test)]

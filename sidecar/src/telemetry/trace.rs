@@ -9,55 +9,68 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 pub(crate) static PARENT: HeaderName = HeaderName::from_static("traceparent");
 static STATE: HeaderName = HeaderName::from_static("tracestate");
 
+/// A `traceparent` without ids: the version, the trace id, the parent id and the flags.
+const BLANK_PARENT: [u8; 55] = *b"00-00000000000000000000000000000000-0000000000000000-00";
+/// The offsets of its 32 digits of the trace id, its 16 digits of the parent id, and the digit with
+/// the flag "sampled".
+const TRACE_ID_AT: usize = 3;
+const PARENT_ID_AT: usize = 36;
+const SAMPLED_AT: usize = 54;
+
 /// The value of [`PARENT`].
 #[derive(Debug, Clone)]
 pub(crate) enum Parent {
     /// The header of the client's request.
-    Given(HeaderValue),
+    Header(HeaderValue),
     /// A new trace, whose header is added when the request is sent.
     Started([u8; 55]),
 }
 
 impl Parent {
-    /// The trace of a request. With a `share`, a missing or invalid one is replaced by a new one,
-    /// which is marked as sampled with that probability in percent.
-    pub(crate) fn of(headers: &mut HeaderMap, share: Option<u8>) -> Option<Parent> {
-        if let Some(given) = find_header(headers, &PARENT)
+    /// Returns the trace of a request. With `sample_percent`, a missing or invalid one is replaced
+    /// by a new one, which is marked as sampled with that probability.
+    pub(crate) fn of(headers: &mut HeaderMap, sample_percent: Option<u8>) -> Option<Parent> {
+        if let Some(header) = find_header(headers, &PARENT)
             && TraceParent::of(headers).is_some()
         {
-            return Some(Parent::Given(given.clone()));
+            return Some(Parent::Header(header.clone()));
         }
-        let share = share?;
-        let mut random = fastrand::Rng::new();
+        let sample_percent = sample_percent?;
+
         // The state belongs to the trace that is not continued.
         for name in [&PARENT, &STATE] {
             if find_header(headers, name).is_some() {
                 headers.remove(name);
             }
         }
-        let mut parent = *b"00-00000000000000000000000000000000-0000000000000000-00";
-        for start in [3, 11, 19, 27, 36, 44] {
+
+        let mut random = fastrand::Rng::new();
+        let mut parent = BLANK_PARENT;
+        // The two ids are written in groups of eight digits, at these offsets.
+        for start in [TRACE_ID_AT, 11, 19, 27, PARENT_ID_AT, 44] {
             // The first digit of an id is odd, because zero is not a valid id.
-            let odd = u64::from(matches!(start, 3 | 36));
+            let odd = u64::from(matches!(start, TRACE_ID_AT | PARENT_ID_AT));
             parent[start..start + 8].copy_from_slice(&hex_digits(random.u64(..) | odd));
         }
-        parent[54] += u8::from(random.u8(..100) < share);
+        let is_sampled = random.u8(..100) < sample_percent;
+        parent[SAMPLED_AT] += u8::from(is_sampled);
         Some(Parent::Started(parent))
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
         match self {
-            Parent::Given(value) => value.as_bytes(),
+            Parent::Header(value) => value.as_bytes(),
             Parent::Started(bytes) => bytes,
         }
     }
 }
 
-/// The digit for the lower half of each byte. Every request needs them, and `format!` takes many
-/// times as long.
+/// Returns the hexadecimal digit for the lower half of each byte, all eight at once. Every request
+/// needs them, and `format!` takes many times as long.
 fn hex_digits(bytes: u64) -> [u8; 8] {
     const ONES: u64 = 0x0101_0101_0101_0101;
     let values = bytes & (ONES * 15);
+    // Adding 6 carries into the upper half exactly for the values 10 to 15.
     let letters = ((values + ONES * 6) >> 4) & ONES;
     (values + ONES * u64::from(b'0') + letters * u64::from(b'a' - b'0' - 10)).to_le_bytes()
 }
@@ -74,23 +87,32 @@ pub(crate) struct Span {
 impl Span {
     /// Begins a span if the request belongs to a sampled trace, and makes it the parent of what
     /// follows.
-    pub(crate) fn begin(of: &mut Parent, headers: &mut HeaderMap) -> Option<Span> {
-        let given = TraceParent::parse(of.as_bytes()).filter(|given| given.is_sampled())?;
-        let parent = matches!(of, Parent::Given(_)).then_some(given.parent_id);
+    pub(crate) fn begin(trace: &mut Parent, headers: &mut HeaderMap) -> Option<Span> {
+        let incoming = TraceParent::parse(trace.as_bytes())?;
+        if !incoming.is_sampled() {
+            return None;
+        }
+
+        // In a trace that this process has started, the parent id names no span.
+        let parent = match trace {
+            Parent::Header(_) => Some(incoming.parent_id),
+            Parent::Started(_) => None,
+        };
         let span = Span {
-            trace: given.trace_id,
+            trace: incoming.trace_id,
             parent,
             id: fastrand::u64(1..),
         };
+
         // Flags other than "sampled" and "random" are undefined, and must be cleared.
-        let next = TraceParent {
+        let outgoing = TraceParent {
             parent_id: span.id,
-            flags: given.flags & 0b11,
-            ..given
+            flags: incoming.flags & 0b11,
+            ..incoming
         };
-        let next = HeaderValue::try_from(next.to_string()).ok()?;
-        headers.insert(&PARENT, next.clone());
-        *of = Parent::Given(next);
+        let header = HeaderValue::try_from(outgoing.to_string()).ok()?;
+        headers.insert(&PARENT, header.clone());
+        *trace = Parent::Header(header);
         Some(span)
     }
 }
@@ -144,7 +166,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         let trace = "0af7651916cd43dd8448eb211c80319c";
         let parent = "b7ad6b7169203331";
-        let given = |flags| Parent::Given(format!("00-{trace}-{parent}-{flags}").parse().unwrap());
+        let given = |flags| Parent::Header(format!("00-{trace}-{parent}-{flags}").parse().unwrap());
         assert!(Span::begin(&mut given("00"), &mut headers).is_none());
         let span = Span::begin(&mut given("01"), &mut headers).unwrap();
         assert_eq!(

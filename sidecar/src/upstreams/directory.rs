@@ -12,8 +12,10 @@ use callboard::call::{HttpService, HttpSettings};
 use callboard::catalog::{Catalog, Snapshot};
 use callboard::config::ClientBuilder;
 use callboard::endpoint::{Clock, Ejection, Endpoint};
+use callboard::http::Tls;
 use callboard::mesh::Mesh;
 use callboard::name::{Host, Selector};
+use callboard::watch::Watch;
 use callboard::{Client, Error as SdkError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -59,6 +61,8 @@ pub(crate) enum OpenError {
 
 /// The maximum number of datacenters, each of which needs a client.
 const DATACENTERS_MAX: usize = 16;
+/// The maximum idle time of an upstream without instances.
+const EMPTY_IDLE_TICKS: u64 = 60;
 
 /// All open services.
 pub(crate) struct Directory {
@@ -123,11 +127,13 @@ impl Directory {
         Ok(self.mesh.get_or_init(|| mesh).clone())
     }
 
-    /// The client of a datacenter; without a name, the client of the control node's datacenter.
+    /// Returns the client of a datacenter, which is built on first use. Without a name, that is the
+    /// control node's datacenter. A fixed catalog has no client.
     pub(crate) fn client(&self, datacenter: Option<&str>) -> Result<Option<Client>, SdkError> {
         let Source::Control(builder) = &self.source else {
             return Ok(None);
         };
+
         let mut clients = self.clients.lock();
         let key = datacenter.map(str::to_owned);
         if let Some(client) = clients.get(&key) {
@@ -139,11 +145,12 @@ impl Directory {
                 max: DATACENTERS_MAX,
             });
         }
-        let builder = ClientBuilder::clone(builder).discover_timeout(self.discover);
-        let builder = match datacenter {
-            Some(datacenter) => builder.datacenter(datacenter),
-            None => builder,
-        };
+
+        let mut builder = ClientBuilder::clone(builder).discover_timeout(self.discover);
+        if let Some(datacenter) = datacenter {
+            builder = builder.datacenter(datacenter);
+        }
+        // The caller may be a worker, whose runtime must not get the client's tasks.
         let _inside = self.runtime.enter();
         let client = builder.build()?;
         clients.insert(key, client.clone());
@@ -176,33 +183,38 @@ impl Directory {
     /// their next use.
     pub(crate) fn configure(&self, configured: Vec<Parts>, timeouts: Timeouts) {
         let open = &mut *self.open.lock();
-        let is_outdated = |_: &Host, parts: &mut Parts| {
-            timeouts != open.timeouts || find(&configured, &parts[0].upstream.label).is_some()
-        };
-        open.named
-            .extract_if(is_outdated)
-            .for_each(|(_, parts)| parts[0].upstream.retire());
-        for old in open
-            .configured
-            .iter()
-            .filter(|old| !configured.iter().any(|new| Arc::ptr_eq(&old[0], &new[0])))
-        {
-            old[0].upstream.retire();
+
+        // A configured upstream takes the place of one that was opened under the same name.
+        let timeouts_changed = timeouts != open.timeouts;
+        open.named.retain(|_, parts| {
+            let shared = &parts[0].shared;
+            let is_outdated = timeouts_changed || find(&configured, &shared.label).is_some();
+            if is_outdated {
+                shared.retire();
+            }
+            !is_outdated
+        });
+
+        for old in &open.configured {
+            let is_reused = configured.iter().any(|new| Arc::ptr_eq(&old[0], &new[0]));
+            if !is_reused {
+                old[0].shared.retire();
+            }
         }
         open.configured = configured;
         open.timeouts = timeouts;
     }
 
     /// Opens the local application behind the inbound port. Returns its parts, one for each worker.
-    pub(crate) fn application(
+    pub(crate) fn open_application(
         &self,
         service: &ServiceConfig,
         inbound: &InboundConfig,
     ) -> Result<Parts, SdkError> {
-        let send_proxy_protocol = inbound.send_proxy_protocol;
         let calls = CallConfig {
+            // Only the caller retries, so that its `attempts` bounds the deliveries.
             attempts: 1,
-            send_proxy_protocol,
+            send_proxy_protocol: inbound.send_proxy_protocol,
             ..CallConfig::default()
         };
         let settings = Settings {
@@ -211,6 +223,7 @@ impl Directory {
             start_empty: true,
             calls,
         };
+
         // There is no other instance to call, so the application is tried again at once.
         let pause = Duration::from_millis(1);
         let ejection = Ejection {
@@ -219,22 +232,16 @@ impl Directory {
             outliers: None,
             ..Ejection::default()
         };
+
+        // The only endpoint comes from the settings, not from the registry.
         let label = format!("{INBOUND_PREFIX}{}", service.name);
-        let endpoint = match &inbound.application {
-            None => Endpoint::new(&service.name, "127.0.0.1", service.port),
-            Some(ListenAddress::Tcp(address)) => {
-                Endpoint::new(&service.name, &address.ip().to_string(), address.port())
-            }
-            Some(ListenAddress::Unix(path)) => {
-                Endpoint::new(&service.name, "127.0.0.1", 0).at_path(&path.to_string_lossy())
-            }
-        };
-        let endpoint = endpoint.with_meta(service.meta.clone());
+        let endpoint = application_endpoint(service, inbound);
         let _inside = self.runtime.enter();
         let watch = Catalog::fixed([(&*service.name, [endpoint.clone()])]).watch(&service.name);
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
-        let make = |settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget));
+
+        // The registry may still declare the protocol, in `service-defaults`.
         let declarations = self.client(None)?.as_ref().map(Client::declarations);
         let timeouts = self.open.lock().timeouts;
         let upstream = Upstream::new(
@@ -244,7 +251,7 @@ impl Directory {
             settings,
             timeouts,
             self.workers,
-            &make,
+            &|settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget)),
         )?;
         let upstream = Arc::new(upstream.into_application());
         *self.application.lock() = Some(Arc::clone(&upstream));
@@ -261,37 +268,38 @@ impl Directory {
     }
 
     /// Returns one worker's part of the upstream for a host, and opens the upstream if needed.
-    pub(crate) fn local(
+    pub(crate) fn get_or_open(
         &self,
         host: &Host,
         worker: usize,
     ) -> Result<Arc<WorkerUpstream>, OpenError> {
+        // The lock is held to the end, so that two workers cannot both open the upstream.
         let mut open = self.open.lock();
         let label = label(host);
-        if let Some(parts) = open
+        let existing = open
             .named
             .get(host)
-            .or_else(|| find(&open.configured, &label))
-        {
+            .or_else(|| find(&open.configured, &label));
+        if let Some(parts) = existing {
             return Ok(Arc::clone(&parts[worker]));
         }
+
         if open.named.len() >= self.on_demand_max {
             return Err(OpenError::Services {
                 max: self.on_demand_max,
                 service: label,
             });
         }
-        let service = host.service.as_str();
-        let datacenter = host.datacenter.as_deref();
+
         let selection = Selection {
             tag: host.tag.clone(),
             ..Selection::default()
         };
         let parts = self
             .open_upstream(
-                service,
+                host.service.as_str(),
                 &selection,
-                datacenter,
+                host.datacenter.as_deref(),
                 label.clone(),
                 self.on_demand.clone(),
                 open.timeouts,
@@ -300,11 +308,12 @@ impl Directory {
                 service: label,
                 error,
             })?;
-        Ok(Arc::clone(
-            &open.named.entry(host.clone()).or_insert(parts)[worker],
-        ))
+        let parts = open.named.entry(host.clone()).or_insert(parts);
+        Ok(Arc::clone(&parts[worker]))
     }
 
+    /// Starts to watch a service, and builds the upstream that calls its selected instances.
+    /// Returns its parts, one for each worker.
     fn open_upstream(
         &self,
         service: &str,
@@ -314,68 +323,26 @@ impl Directory {
         settings: Settings,
         timeouts: Timeouts,
     ) -> Result<Parts, SdkError> {
-        let only = selection
+        // Both the selection and the name, such as `primary.pg`, can narrow the instances.
+        let filter = selection
             .condition(service)
-            .map_err(|reason| SdkError::Config {
+            .map_err(|error| SdkError::Config {
                 setting: "filter",
-                reason,
+                reason: error.to_string(),
             })?;
         let selector = Selector::parse(&service.to_ascii_lowercase())?;
-        let balancing = selector.narrow(settings.balancing(only));
-        let service = selector.service;
-        let in_mesh = settings.calls.mesh;
-        let tls = match (in_mesh == Some(true), self.mesh.get()) {
-            (false, _) => None,
-            (true, Some(mesh)) => Some(mesh.calls_to(&service)?),
-            (true, None) => {
-                let reason = "needs a restart of the sidecar, and a control node".to_owned();
-                return Err(SdkError::Config {
-                    setting: "mesh",
-                    reason,
-                });
-            }
+        let balancing = selector.narrow(settings.balancing(filter));
+
+        // Certificates name the service, even if a prepared query or a named port is watched.
+        let mesh = settings.calls.mesh;
+        let tls = match mesh {
+            Some(true) => Some(self.mesh_tls(&selector.service)?),
+            Some(false) | None => None,
         };
-        let service = &*selection.source(&service);
+        let service = &*selection.source(&selector.service);
         let _inside = self.runtime.enter();
-        let (watch, client) = match &self.source {
-            Source::Fixed(catalog) => {
-                let watch = catalog.watch(service);
-                if watch.snapshot().generation() == 0 {
-                    // A fixed catalog does not report unknown services, so an empty list is
-                    // published.
-                    catalog.set(service, []);
-                }
-                (watch, None)
-            }
-            Source::Control(_) => {
-                let client = self.client(datacenter)?.ok_or(SdkError::Closed)?;
-                let watch = if tls.is_some() {
-                    client.watch_mesh(service)
-                } else {
-                    client.watch(service)
-                };
-                (watch?, Some(client))
-            }
-        };
-        let make = |settings: HttpSettings, budget| match (&client, &tls) {
-            (Some(client), Some(tls)) => client.http_with(
-                service,
-                balancing.clone(),
-                settings.tls(tls.clone()),
-                budget,
-            ),
-            (Some(client), None) if in_mesh == Some(false) => Ok(HttpService::with(
-                client.plaintext_balancer(service, balancing.clone())?,
-                settings,
-                budget,
-            )),
-            (Some(client), None) => client.http_with(service, balancing.clone(), settings, budget),
-            (None, _) => Ok(HttpService::with(
-                watch.balancer(balancing.clone()),
-                settings,
-                budget,
-            )),
-        };
+        let (watch, client) = self.watch(service, datacenter, tls.is_some())?;
+
         let declarations = client.as_ref().map(Client::declarations);
         let upstream = Arc::new(Upstream::new(
             label,
@@ -384,8 +351,23 @@ impl Directory {
             settings,
             timeouts,
             self.workers,
-            &make,
+            &|http: HttpSettings, budget| {
+                let balancing = balancing.clone();
+                let Some(client) = &client else {
+                    return Ok(HttpService::with(watch.balancer(balancing), http, budget));
+                };
+                if let Some(tls) = &tls {
+                    client.http_with(service, balancing, http.tls(tls.clone()), budget)
+                } else if mesh == Some(false) {
+                    let balancer = client.plaintext_balancer(service, balancing)?;
+                    Ok(HttpService::with(balancer, http, budget))
+                } else {
+                    // Without the setting, each instance declares whether it needs mutual TLS.
+                    client.http_with(service, balancing, http, budget)
+                }
+            },
         )?);
+
         if let Some(client) = &client {
             client.summarize(service, Arc::downgrade(&upstream) as _);
             // From here on the service is watched as long as the upstream exists, not as long as
@@ -395,28 +377,67 @@ impl Directory {
         Ok(upstream.parts())
     }
 
+    /// Returns the TLS settings for calls to a service in the mesh.
+    fn mesh_tls(&self, service: &str) -> Result<Tls, SdkError> {
+        // The identity is obtained only at the start, so a reload cannot add the first use of it.
+        let Some(mesh) = self.mesh.get() else {
+            return Err(SdkError::Config {
+                setting: "mesh",
+                reason: "needs a restart of the sidecar, and a control node".to_owned(),
+            });
+        };
+        mesh.calls_to(service)
+    }
+
+    /// Starts to watch the instances of a service. Also returns the client that watches them; none
+    /// for a fixed catalog.
+    fn watch(
+        &self,
+        service: &str,
+        datacenter: Option<&str>,
+        is_in_mesh: bool,
+    ) -> Result<(Watch, Option<Client>), SdkError> {
+        if let Source::Fixed(catalog) = &self.source {
+            let watch = catalog.watch(service);
+            // A fixed catalog does not report unknown services, so an empty list is published.
+            if watch.snapshot().generation() == 0 {
+                catalog.set(service, []);
+            }
+            return Ok((watch, None));
+        }
+
+        let client = self.client(datacenter)?.ok_or(SdkError::Closed)?;
+        let watch = if is_in_mesh {
+            client.watch_mesh(service)?
+        } else {
+            client.watch(service)?
+        };
+        Ok((watch, Some(client)))
+    }
+
     /// All open upstreams, by name.
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
         let open = self.open.lock();
         let parts = open.configured.iter().chain(open.named.values());
-        let mut all: Vec<_> = parts.map(|parts| Arc::clone(&parts[0].upstream)).collect();
+        let mut all: Vec<_> = parts.map(|parts| Arc::clone(&parts[0].shared)).collect();
         all.extend(self.application.lock().clone());
         all.sort_by(|a, b| a.label.cmp(&b.label));
         all
     }
 
-    /// Closes upstreams that were unused for `idle` ticks. Those without instances close earlier,
+    /// Closes upstreams that were unused for `idle_ticks`. Those without instances close earlier,
     /// so that misspelt names do not fill the directory.
-    pub(crate) fn close_unused(&self, now: u64, idle: u64) {
-        const EMPTY_IDLE: u64 = 60;
+    pub(crate) fn close_unused(&self, now_ticks: u64, idle_ticks: u64) {
         self.open.lock().named.retain(|_, parts| {
-            let upstream = &parts[0].upstream;
-            let idle_max = if upstream.targets().members().next().is_none() {
-                idle.min(EMPTY_IDLE)
+            let upstream = &parts[0].shared;
+            let is_empty = upstream.targets().members().next().is_none();
+            let idle_max = if is_empty {
+                idle_ticks.min(EMPTY_IDLE_TICKS)
             } else {
-                idle
+                idle_ticks
             };
-            let keep = now.saturating_sub(upstream.used()) <= idle_max;
+
+            let keep = now_ticks.saturating_sub(upstream.last_used_tick()) <= idle_max;
             if !keep {
                 upstream.retire();
             }
@@ -426,9 +447,11 @@ impl Directory {
 
     /// Ends every watch and its task.
     pub(crate) async fn shutdown(&self) {
-        self.upstreams()
-            .iter()
-            .for_each(|upstream| upstream.retire());
+        for upstream in &self.upstreams() {
+            upstream.retire();
+        }
+
+        // Collected first, so that the lock is not held while a client shuts down.
         let clients: Vec<Client> = self
             .clients
             .lock()
@@ -441,12 +464,28 @@ impl Directory {
     }
 }
 
+/// Returns where the inbound port reaches the local application.
+fn application_endpoint(service: &ServiceConfig, inbound: &InboundConfig) -> Endpoint {
+    let endpoint = match &inbound.application {
+        None => Endpoint::new(&service.name, "127.0.0.1", service.port),
+        Some(ListenAddress::Tcp(address)) => {
+            Endpoint::new(&service.name, &address.ip().to_string(), address.port())
+        }
+        Some(ListenAddress::Unix(path)) => {
+            Endpoint::new(&service.name, "127.0.0.1", 0).at_path(&path.to_string_lossy())
+        }
+    };
+    endpoint.with_meta(service.meta.clone())
+}
+
+/// Finds an upstream by its name, in any case.
 fn find<'a>(upstreams: &'a [Parts], label: &str) -> Option<&'a Parts> {
     upstreams
         .iter()
-        .find(|parts| parts[0].upstream.label.eq_ignore_ascii_case(label))
+        .find(|parts| parts[0].shared.label.eq_ignore_ascii_case(label))
 }
 
+/// Returns the name of a host's upstream: `[TAG.]SERVICE[@DATACENTER]`.
 fn label(host: &Host) -> String {
     let mut label = host.service.as_str().to_owned();
     if let Some(tag) = &host.tag {

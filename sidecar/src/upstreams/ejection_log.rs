@@ -10,55 +10,77 @@ use std::time::Duration;
 use callboard::endpoint::EndpointKey;
 
 use super::directory::Directory;
+use super::upstream::Upstream;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs until it is dropped.
+/// An instance as one upstream calls it.
+#[derive(PartialEq, Eq, Hash)]
+struct InstanceKey {
+    upstream_label: String,
+    /// It differs from the upstream's service after a redirect or a failover.
+    service: Arc<str>,
+    endpoint: EndpointKey,
+}
+
+/// The ejected instances, with their ids.
+type Ejected = HashMap<InstanceKey, String>;
+
+/// Logs each change of the ejected instances, until it is dropped.
 pub(crate) async fn run(directory: Arc<Directory>) {
-    let mut ejected: HashMap<(String, Arc<str>, EndpointKey), String> = HashMap::new();
-    let mut looks = tokio::time::interval(LOOK_EVERY);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut previous = Ejected::new();
+    let mut interval = tokio::time::interval(CHECK_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     loop {
-        looks.tick().await;
-        let mut still = HashMap::new();
+        interval.tick().await;
+        let mut current = Ejected::new();
         for upstream in directory.upstreams() {
-            let targets = upstream.targets();
-            if !targets
-                .snapshots()
-                .any(|snapshot| snapshot.ejections().any())
-            {
-                continue;
-            }
-            for (target, snapshot, member) in targets.members() {
-                if !member
-                    .stats()
-                    .is_ejected(snapshot.ejections().clock().coarse())
-                {
-                    continue;
-                }
-                let stats = member.stats();
-                let endpoint = member.endpoint();
-                let key = (
-                    upstream.label.clone(),
-                    Arc::clone(&target.service),
-                    stats.key(),
-                );
-                if !ejected.contains_key(&key) {
-                    tracing::warn!(
-                        service = upstream.label,
-                        instance = endpoint.id(),
-                        address = endpoint.authority(),
-                        failures_in_row = stats.failures_in_row(),
-                        "instance ejected after failed calls"
-                    );
-                }
-                still.insert(key, endpoint.id().to_owned());
+            collect_ejected(&upstream, &previous, &mut current);
+        }
+
+        for (key, instance) in &previous {
+            if !current.contains_key(key) {
+                let service = &key.upstream_label;
+                tracing::info!(service, instance, "instance no longer ejected");
             }
         }
-        for ((service, ..), instance) in ejected.iter().filter(|(key, _)| !still.contains_key(*key))
-        {
-            tracing::info!(service, instance, "instance no longer ejected");
+        previous = current;
+    }
+}
+
+/// Adds the ejected instances of an upstream to `current`, and logs those that `previous` lacks.
+fn collect_ejected(upstream: &Upstream, previous: &Ejected, current: &mut Ejected) {
+    // Usually no instance is ejected, which is known without visiting each.
+    let targets = upstream.targets();
+    let has_ejections = targets
+        .snapshots()
+        .any(|snapshot| snapshot.ejections().any());
+    if !has_ejections {
+        return;
+    }
+
+    for (target, snapshot, member) in targets.members() {
+        let stats = member.stats();
+        if !stats.is_ejected(snapshot.ejections().clock().coarse()) {
+            continue;
         }
-        ejected = still;
+
+        let endpoint = member.endpoint();
+        let key = InstanceKey {
+            upstream_label: upstream.label.clone(),
+            service: Arc::clone(&target.service),
+            endpoint: stats.key(),
+        };
+        if !previous.contains_key(&key) {
+            tracing::warn!(
+                service = upstream.label,
+                instance = endpoint.id(),
+                address = endpoint.authority(),
+                failures_in_row = stats.failures_in_row(),
+                "instance ejected after failed calls"
+            );
+        }
+        current.insert(key, endpoint.id().to_owned());
     }
 }

@@ -1,7 +1,7 @@
 //! The instances of an upstream at one moment: those that its selection and the registry's rules
 //! lead to.
 //!
-//! Status pages, metrics and the choice of the protocol go by them.
+//! Status pages, metrics and the choice of the protocol are based on them.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -39,10 +39,10 @@ impl Targets {
         views.sort_by_key(|view| !view.is_active);
         let snapshots: Vec<_> = views.iter().map(|view| view.balancer.snapshot()).collect();
         let all: Vec<_> = views.into_iter().zip(snapshots).collect();
-        let is_known = has_rules
-            && all
-                .iter()
-                .all(|(view, snapshot)| !view.is_active || snapshot.generation() > 0);
+
+        // Generation 0 is the empty snapshot before the first response of the registry.
+        let mut active = all.iter().filter(|(view, _)| view.is_active);
+        let is_known = has_rules && active.all(|(_, snapshot)| snapshot.generation() > 0);
         Targets { all, is_known }
     }
 
@@ -55,10 +55,13 @@ impl Targets {
                 .iter()
                 .map(move |member| (view, &**snapshot, member))
         });
-        listed.filter(move |&(view, _, member)| {
-            view.contains(member.endpoint())
-                && seen.insert((&view.service, member.endpoint().identity()))
-        })
+
+        listed
+            .filter(|(view, _, member)| view.contains(member.endpoint()))
+            // Two subsets of one service can have the same instance.
+            .filter(move |&(view, _, member)| {
+                seen.insert((&view.service, member.endpoint().identity()))
+            })
     }
 
     /// Returns the instances of the targets that get calls now.
@@ -88,25 +91,15 @@ impl Targets {
     /// Returns the protocol that every instance declares, by its metadata or else by its service;
     /// otherwise HTTP/1.1.
     pub(super) fn protocol(&self, declarations: Option<&Declarations>) -> Protocol {
-        let mut declared =
-            self.members()
-                .filter(|(view, ..)| view.is_active)
-                .map(|(view, _, member)| {
-                    let service = view
-                        .service
-                        .strip_prefix(INBOUND_PREFIX)
-                        .unwrap_or(&view.service);
-                    let own = member.endpoint().meta().get("protocol").cloned();
-                    match own.or_else(|| declarations?.protocol(service)).as_deref() {
-                        Some("h2" | "http2" | "h2c" | "grpc") => Protocol::Http2,
-                        Some("tcp") => Protocol::Tcp,
-                        _ => Protocol::Http1,
-                    }
-                });
-        declared
-            .next()
-            .filter(|first| declared.all(|other| other == *first))
-            .unwrap_or(Protocol::Http1)
+        let mut protocols = self
+            .members()
+            .filter(|(view, ..)| view.is_active)
+            .map(|(view, _, member)| declared_protocol(view, member, declarations));
+
+        match protocols.next() {
+            Some(first) if protocols.all(|other| other == first) => first,
+            _ => Protocol::Http1,
+        }
     }
 
     /// Describes every target.
@@ -145,5 +138,26 @@ impl Targets {
             }
         });
         instances.collect()
+    }
+}
+
+/// Returns the protocol that one instance declares, by its metadata or else by its service.
+fn declared_protocol(
+    target: &TargetView,
+    member: &Member,
+    declarations: Option<&Declarations>,
+) -> Protocol {
+    // The registry knows the local application by its name without the prefix.
+    let service = target
+        .service
+        .strip_prefix(INBOUND_PREFIX)
+        .unwrap_or(&target.service);
+    let by_instance = member.endpoint().meta().get("protocol").cloned();
+    let name = by_instance.or_else(|| declarations?.protocol(service));
+
+    match name.as_deref() {
+        Some("h2" | "http2" | "h2c" | "grpc") => Protocol::Http2,
+        Some("tcp") => Protocol::Tcp,
+        _ => Protocol::Http1,
     }
 }

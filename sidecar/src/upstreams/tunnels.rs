@@ -18,7 +18,7 @@ use crate::config::Timeouts;
 
 /// Why the sidecar closes a tunnel.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-pub(crate) enum Cut {
+pub(crate) enum CloseReason {
     #[error("idle for {0:?}")]
     Idle(Duration),
     #[error("the instance left the upstream {0:?} ago")]
@@ -31,12 +31,12 @@ pub(crate) enum Cut {
 
 /// An open tunnel.
 pub(crate) struct Tunnel {
-    local: Arc<WorkerUpstream>,
-    /// The id and the address of the instance.
-    instance: [Box<str>; 2],
+    upstream: Arc<WorkerUpstream>,
+    instance_id: Box<str>,
+    instance_address: Box<str>,
     state: Arc<ConnectionState>,
     is_half_closed: AtomicBool,
-    cut: OnceLock<Cut>,
+    close_reason: OnceLock<CloseReason>,
 }
 
 impl Tunnel {
@@ -46,22 +46,30 @@ impl Tunnel {
     }
 
     /// Returns why the tunnel was signalled to close.
-    pub(crate) fn cut(&self) -> Cut {
-        self.cut.get().copied().unwrap_or(Cut::Stopping)
+    pub(crate) fn close_reason(&self) -> CloseReason {
+        self.close_reason
+            .get()
+            .copied()
+            .unwrap_or(CloseReason::Stopping)
     }
 
-    pub(crate) fn log(&self, reason: Cut) {
-        let [instance, address] = self.instance.each_ref().map(|text| &**text);
-        let service = &self.local.upstream.label;
+    /// Logs that the sidecar has closed the tunnel.
+    pub(crate) fn log(&self, reason: CloseReason) {
+        let instance = &*self.instance_id;
+        let address = &*self.instance_address;
+        let service = &self.upstream.shared.label;
         let reason = reason.to_string();
         tracing::warn!(service, instance, address, reason, "closed a connection");
     }
 
-    /// A tunnel that one side has closed always has a limit, or a forgetful client could hold it
-    /// for ever.
+    /// Returns how long the tunnel may be idle; none for no limit.
     fn idle_max(&self, timeouts: &Timeouts) -> Option<Duration> {
-        let set = Some(timeouts.tunnel_idle).filter(|time| !time.is_zero());
-        set.or_else(|| self.is_half_closed.load(Relaxed).then_some(timeouts.idle))
+        if !timeouts.tunnel_idle.is_zero() {
+            return Some(timeouts.tunnel_idle);
+        }
+        // A tunnel that one side has closed always has a limit, or a forgetful client could hold it
+        // for ever.
+        self.is_half_closed.load(Relaxed).then_some(timeouts.idle)
     }
 }
 
@@ -80,17 +88,19 @@ impl Tunnels {
     /// Watches a tunnel until it is dropped.
     pub(crate) fn add(
         &self,
-        local: &Arc<WorkerUpstream>,
+        upstream: &Arc<WorkerUpstream>,
         instance: &Endpoint,
         state: &Arc<ConnectionState>,
     ) -> Arc<Tunnel> {
         let tunnel = Arc::new(Tunnel {
-            local: Arc::clone(local),
-            instance: [instance.id(), instance.authority()].map(Box::from),
+            upstream: Arc::clone(upstream),
+            instance_id: instance.id().into(),
+            instance_address: instance.authority().into(),
             state: Arc::clone(state),
             is_half_closed: AtomicBool::new(false),
-            cut: OnceLock::new(),
+            close_reason: OnceLock::new(),
         });
+
         let row = Row {
             tunnel: Arc::downgrade(&tunnel),
             activity: 0,
@@ -101,36 +111,41 @@ impl Tunnels {
         tunnel
     }
 
-    /// Signals the tunnels that have to close.
+    /// Signals the tunnels that have to close, and forgets them and those that have ended.
     pub(crate) fn sweep(&self) {
         let now = Instant::now();
+        // Many tunnels share an upstream, whose time limits and targets are read once per sweep.
         let mut upstreams = HashMap::new();
+
         self.0.lock().retain_mut(|row| {
             let Some(tunnel) = row.tunnel.upgrade() else {
                 return false;
             };
-            let (timeouts, targets) =
-                upstreams
-                    .entry(Arc::as_ptr(&tunnel.local))
-                    .or_insert_with(|| {
-                        let upstream = tunnel.local.current();
-                        (upstream.timeouts, upstream.connector.known_targets())
-                    });
+            let entry = upstreams.entry(Arc::as_ptr(&tunnel.upstream));
+            let (timeouts, targets) = entry.or_insert_with(|| {
+                // A reload may have given the port another upstream since the tunnel was opened.
+                let current = tunnel.upstream.current();
+                (current.timeouts, current.connector.known_targets())
+            });
+
             if row.activity != tunnel.state.activity() {
                 row.activity = tunnel.state.activity();
                 row.idle_since = now;
             }
-            let cut = match tunnel.idle_max(timeouts) {
-                _ if row
-                    .removal
-                    .is_due(targets.as_deref(), timeouts.removed_grace) =>
-                {
-                    Cut::Removed(timeouts.removed_grace)
-                }
-                Some(max) if now - row.idle_since >= max => Cut::Idle(max),
-                _ => return true,
+
+            let reason = if row
+                .removal
+                .is_due(targets.as_deref(), timeouts.removed_grace)
+            {
+                CloseReason::Removed(timeouts.removed_grace)
+            } else if let Some(idle_max) = tunnel.idle_max(timeouts)
+                && now - row.idle_since >= idle_max
+            {
+                CloseReason::Idle(idle_max)
+            } else {
+                return true;
             };
-            tunnel.cut.get_or_init(|| cut);
+            tunnel.close_reason.get_or_init(|| reason);
             tunnel.state.send(ShutdownSignal::Drop);
             false
         });

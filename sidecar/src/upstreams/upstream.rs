@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use callboard::Error as SdkError;
 use callboard::balance::{self, BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
 use callboard::call::{
     BreakerSettings, CallTotals, Declarations, HedgeSettings, HttpService, HttpSettings,
@@ -46,11 +47,11 @@ pub(crate) struct Settings {
 impl Settings {
     /// Converts the settings to those of the SDK's balancer. `only` selects the instances.
     pub(crate) fn balancing(&self, only: Option<EndpointFilter>) -> BalancerSettings {
-        let policy = sdk_policy(&self.policy);
-        let policy = match self.calls.load_max {
-            Some(share) => policy.bounded(share),
-            None => policy,
-        };
+        let mut policy = sdk_policy(&self.policy);
+        if let Some(percent) = self.calls.load_max {
+            policy = policy.bounded(percent);
+        }
+
         let mut settings =
             BalancerSettings::new(policy).panic_threshold(self.calls.panic_threshold.into());
         settings.zone.clone_from(&self.calls.zone);
@@ -68,16 +69,19 @@ impl Settings {
     }
 
     /// Converts the settings to those of the SDK's calls.
-    fn calling(&self, protocol: PoolProtocol, timeouts: &Timeouts) -> HttpSettings {
+    fn http_settings(&self, protocol: PoolProtocol, timeouts: &Timeouts) -> HttpSettings {
         let calls = &self.calls;
+        // Zero lifts the limit for tunnels only; pooled connections always have one.
+        let idle_timeout = match calls.idle_timeout {
+            Some(time) if !time.is_zero() => time.min(POOL_IDLE),
+            _ => POOL_IDLE,
+        };
+
         HttpSettings {
             pool: PoolSettings {
                 protocol,
                 connect_timeout: timeouts.connect,
-                idle_timeout: calls
-                    .idle_timeout
-                    .filter(|time| !time.is_zero())
-                    .map_or(POOL_IDLE, |time| time.min(POOL_IDLE)),
+                idle_timeout,
                 ..PoolSettings::default()
             },
             response_timeout: Some(timeouts.response_header),
@@ -101,8 +105,8 @@ impl Settings {
 }
 
 /// Makes the client of a service: one that follows the registry's rules, where there is a registry.
-pub(crate) type MakeService<'a> = dyn Fn(HttpSettings, Arc<RetryBudget>) -> Result<HttpService<RequestBody>, callboard::Error>
-    + 'a;
+pub(crate) type MakeService<'a> =
+    dyn Fn(HttpSettings, Arc<RetryBudget>) -> Result<HttpService<RequestBody>, SdkError> + 'a;
 
 /// One service, shared by all workers.
 pub(crate) struct Upstream {
@@ -121,12 +125,13 @@ pub(crate) struct Upstream {
     counters: Arc<[Counters]>,
     /// For each worker, the clients for HTTP/1.1 and HTTP/2. There is at least one worker.
     services: Vec<[HttpService<RequestBody>; 2]>,
-    used: AtomicU64,
+    last_used_tick: AtomicU64,
     retired: AtomicBool,
 }
 
 impl Upstream {
-    /// Makes the clients of all workers for a watched service.
+    /// Makes the clients of all workers for a watched service. `timeouts` are the general time
+    /// limits, which the settings of this upstream override.
     pub(crate) fn new(
         label: String,
         watch: Watch,
@@ -135,7 +140,7 @@ impl Upstream {
         timeouts: Timeouts,
         workers: usize,
         make: &MakeService<'_>,
-    ) -> Result<Upstream, callboard::Error> {
+    ) -> Result<Upstream, SdkError> {
         let calls = &settings.calls;
         let timeouts = Timeouts {
             connect: calls.connect_timeout.unwrap_or(timeouts.connect),
@@ -146,14 +151,22 @@ impl Upstream {
             removed_grace: calls.removed_grace.unwrap_or(timeouts.removed_grace),
             ..timeouts
         };
+
+        // Each worker has connections of its own, but all share one retry budget.
         let budget = Arc::new(RetryBudget::new(
             f64::from(calls.retry_share) / 100.0,
             calls.retries_per_second,
         ));
-        let service = |protocol| make(settings.calling(protocol, &timeouts), Arc::clone(&budget));
-        let services = (0..workers.max(1))
-            .map(|_| Ok([service(PoolProtocol::Http1)?, service(PoolProtocol::Http2)?]));
-        let services: Vec<_> = services.collect::<Result<_, callboard::Error>>()?;
+        let mut services = Vec::with_capacity(workers);
+        for _ in 0..workers.max(1) {
+            let http1 = settings.http_settings(PoolProtocol::Http1, &timeouts);
+            let http2 = settings.http_settings(PoolProtocol::Http2, &timeouts);
+            services.push([
+                make(http1, Arc::clone(&budget))?,
+                make(http2, Arc::clone(&budget))?,
+            ]);
+        }
+
         Ok(Upstream {
             label,
             connector: services[0][0].connector(),
@@ -164,21 +177,24 @@ impl Upstream {
             declarations,
             counters: services.iter().map(|_| Counters::default()).collect(),
             services,
-            used: AtomicU64::new(0),
+            last_used_tick: AtomicU64::new(0),
             retired: AtomicBool::new(false),
         })
     }
 
     /// Creates a part for each worker.
     pub(crate) fn parts(self: &Arc<Upstream>) -> Vec<Arc<WorkerUpstream>> {
-        let part = |worker| WorkerUpstream {
-            upstream: Arc::clone(self),
+        let parts = (0..self.services.len()).map(|worker| WorkerUpstream {
+            shared: Arc::clone(self),
             worker,
             port: OnceLock::new(),
-            declared: Mutex::new((u64::MAX, Protocol::Http1)),
+            declared: Mutex::new(DeclaredProtocol {
+                inputs_hash: u64::MAX,
+                protocol: Protocol::Http1,
+            }),
             knows_protocol: AtomicBool::new(!self.detects_tcp()),
-        };
-        (0..self.services.len()).map(part).map(Arc::new).collect()
+        });
+        parts.map(Arc::new).collect()
     }
 
     /// Declares that this is the local application behind the inbound port.
@@ -231,12 +247,18 @@ impl Upstream {
         if self.settings.start_empty {
             return None;
         }
+
         let targets = self.targets();
         let label = &self.label;
         if targets.active().any(|member| is_healthy(member)) {
-            return (!targets.is_known)
-                .then(|| format!("upstream {label}: waiting for the registry's rules"));
+            if targets.is_known {
+                return None;
+            }
+            return Some(format!(
+                "upstream {label}: waiting for the registry's rules"
+            ));
         }
+
         let known = targets.members().count();
         let index = targets.index();
         let cause = self
@@ -253,7 +275,11 @@ impl Upstream {
     pub(crate) fn view(&self) -> UpstreamView {
         let targets = self.targets();
         let instances = targets.instances();
-        let healthy = targets.members().filter(|(.., it)| is_healthy(it)).count();
+        let healthy = targets
+            .members()
+            .filter(|(.., member)| is_healthy(member))
+            .count();
+
         // The SDK may count the calls of one service together.
         let mut calls: Vec<_> = self
             .services
@@ -262,40 +288,43 @@ impl Upstream {
             .map(HttpService::stats)
             .collect();
         calls.dedup_by(|a, b| Arc::ptr_eq(a, b));
+
+        // The address of the application comes from the settings, so it is never out of date.
+        let age = if self.is_application {
+            Duration::ZERO
+        } else {
+            self.watch
+                .age()
+                .unwrap_or_else(|| self.connector.balancer().age())
+        };
+
         UpstreamView {
             service: self.label.clone(),
             counters: Arc::clone(&self.counters),
             healthy: healthy as u64,
             unhealthy: (instances.len() - healthy) as u64,
-            aside: instances.iter().filter(|instance| instance.ejected).count() as u64,
+            ejected: instances.iter().filter(|instance| instance.ejected).count() as u64,
             ejections: targets
                 .snapshots()
                 .map(|snapshot| snapshot.ejections().ejections())
                 .sum(),
             instances,
             calls: calls.iter().map(|calls| calls.counts()).collect(),
-            age: match self.is_application {
-                // Its address comes from the settings.
-                true => Duration::ZERO,
-                false => self
-                    .watch
-                    .age()
-                    .unwrap_or_else(|| self.connector.balancer().age()),
-            },
+            age,
         }
     }
 
-    /// Records a use at a time of the caller's clock.
-    pub(crate) fn touch(&self, now: u64) {
+    /// Records a use at a tick of the worker's coarse clock.
+    pub(crate) fn touch(&self, tick: u64) {
         // Every worker writes this cache line, so it is written once per tick only.
-        if self.used.load(Relaxed) != now {
-            self.used.store(now, Relaxed);
+        if self.last_used_tick.load(Relaxed) != tick {
+            self.last_used_tick.store(tick, Relaxed);
         }
     }
 
-    /// The time of the last use, by the caller's clock.
-    pub(crate) fn used(&self) -> u64 {
-        self.used.load(Relaxed)
+    /// Returns the tick of the last use.
+    pub(crate) fn last_used_tick(&self) -> u64 {
+        self.last_used_tick.load(Relaxed)
     }
 
     /// Closes the upstream. Workers drop their parts and ask the directory again.
@@ -372,15 +401,21 @@ fn is_healthy(member: &Member) -> bool {
 
 /// One worker's part of an upstream.
 pub(crate) struct WorkerUpstream {
-    /// The shared part.
-    pub(crate) upstream: Arc<Upstream>,
+    /// The part that all workers share.
+    pub(crate) shared: Arc<Upstream>,
     worker: usize,
     /// The target of its port, which a reload may replace.
     port: OnceLock<Weak<RwLock<Arc<WorkerUpstream>>>>,
-    /// A hash of the targets and declarations, and the protocol that was derived from them.
-    declared: Mutex<(u64, Protocol)>,
+    declared: Mutex<DeclaredProtocol>,
     /// Whether the protocol is set, or the instances that decide it are known.
     knows_protocol: AtomicBool,
+}
+
+/// The cached protocol that a service declares.
+struct DeclaredProtocol {
+    /// A hash of the targets and declarations from which it was derived.
+    inputs_hash: u64,
+    protocol: Protocol,
 }
 
 /// Idle connections are closed earlier than most servers would close them: usually after 60 s or
@@ -396,8 +431,8 @@ impl WorkerUpstream {
     /// Returns the upstream that the port leads to now; this one if it has no port.
     pub(super) fn current(&self) -> Arc<Upstream> {
         match self.port.get().and_then(Weak::upgrade) {
-            Some(port) => Arc::clone(&port.read().upstream),
-            None => Arc::clone(&self.upstream),
+            Some(port) => Arc::clone(&port.read().shared),
+            None => Arc::clone(&self.shared),
         }
     }
 
@@ -414,34 +449,39 @@ impl WorkerUpstream {
     /// Waits for the instances and the rules, at most for `timeouts.discover`. Returns whether the
     /// instances are known.
     pub(crate) async fn discover(&self) -> bool {
-        let [service, _] = &self.upstream.services[self.worker];
-        let rules = || service.rules_known(self.upstream.timeouts.discover);
+        let [service, _] = &self.shared.services[self.worker];
+        let rules = || service.rules_known(self.shared.timeouts.discover);
         tokio::select! {
             (is_known, _) = async { tokio::join!(service.balancer().ready(), rules()) } => is_known,
             // The rules may lead away from a service that the cache does not have.
-            true = async { rules().await && self.upstream.targets().is_known } => true,
+            true = async { rules().await && self.shared.targets().is_known } => true,
         }
     }
 
     /// The counters that only this worker writes.
     #[inline]
     pub(crate) fn counters(&self) -> &Counters {
-        &self.upstream.counters[self.worker]
+        &self.shared.counters[self.worker]
     }
 
-    /// The service to send a request with, and whether it speaks HTTP/2.
+    /// Returns the service to send a request with, and whether it speaks HTTP/2. The two flags
+    /// describe the request, and count only if the settings leave the protocol open.
     #[inline]
-    pub(crate) fn http(&self, upgrades: bool, is_grpc: bool) -> (&HttpService<RequestBody>, bool) {
-        let is_http2 = match self.upstream.settings.protocol {
+    pub(crate) fn http_service(
+        &self,
+        wants_upgrade: bool,
+        needs_http2: bool,
+    ) -> (&HttpService<RequestBody>, bool) {
+        let is_http2 = match self.shared.settings.protocol {
             Protocol::Http2 => true,
             // An upgrade needs HTTP/1.1; an instance with HTTP/2 only will refuse it.
             Protocol::Http1 | Protocol::Tcp => false,
             Protocol::Auto | Protocol::Http => {
-                is_grpc || (!upgrades && self.declared() == Protocol::Http2)
+                needs_http2 || (!wants_upgrade && self.declared() == Protocol::Http2)
             }
         };
         (
-            &self.upstream.services[self.worker][usize::from(is_http2)],
+            &self.shared.services[self.worker][usize::from(is_http2)],
             is_http2,
         )
     }
@@ -449,35 +489,38 @@ impl WorkerUpstream {
     /// Returns whether connections are forwarded as they are, by the settings or by the service's
     /// declaration.
     pub(crate) fn is_tcp(&self) -> bool {
-        self.upstream.is_tcp()
-            || (self.upstream.settings.protocol == Protocol::Auto
-                && self.declared() == Protocol::Tcp)
+        self.shared.is_tcp()
+            || (self.shared.settings.protocol == Protocol::Auto && self.declared() == Protocol::Tcp)
     }
 
     /// The protocol that the service declares; recomputed when the declarations, the targets or
     /// their snapshots change.
     fn declared(&self) -> Protocol {
-        let declarations = self.upstream.declarations.as_ref();
-        let mut seen = declarations.map_or(0, Declarations::version) << 32;
-        self.upstream.services[self.worker][0].visit_active(|balancer| {
+        let declarations = self.shared.declarations.as_ref();
+
+        // This runs for each request, so it hashes versions instead of visiting every instance.
+        let mut inputs_hash = declarations.map_or(0, Declarations::version) << 32;
+        self.shared.services[self.worker][0].visit_active(|balancer| {
             let snapshot = balancer.snapshot();
             let only = balancer.settings().only.as_ref();
             let selection = only.map_or(0, |only| hash::key(only.name().as_bytes()));
             let target =
                 hash::key(snapshot.service().as_bytes()) ^ selection ^ snapshot.generation();
-            seen = hash::key(&u64::to_le_bytes(seen ^ target));
+            inputs_hash = hash::key(&u64::to_le_bytes(inputs_hash ^ target));
         });
+
         let mut declared = self.declared.lock();
-        if declared.0 != seen {
-            *declared = (seen, self.upstream.targets().protocol(declarations));
+        if declared.inputs_hash != inputs_hash {
+            declared.protocol = self.shared.targets().protocol(declarations);
+            declared.inputs_hash = inputs_hash;
         }
-        declared.1
+        declared.protocol
     }
 
     /// Closes unused HTTP connections to removed instances.
     pub(crate) fn close_stale_connections(&self) {
-        self.upstream.services[self.worker]
-            .iter()
-            .for_each(HttpService::close_stale_connections);
+        for service in &self.shared.services[self.worker] {
+            service.close_stale_connections();
+        }
     }
 }

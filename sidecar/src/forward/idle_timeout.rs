@@ -16,15 +16,15 @@ use tokio::time::{Instant, Sleep};
 pub(crate) struct Stalled(Duration);
 
 /// The idle timeout of one body.
-pub(super) struct Pause {
+pub(super) struct IdleTimeout {
     max: Duration,
     timer: Option<Pin<Box<Sleep>>>,
     moved: bool,
 }
 
-impl Pause {
-    pub(super) fn new(max: Duration) -> Pause {
-        Pause {
+impl IdleTimeout {
+    pub(super) fn new(max: Duration) -> IdleTimeout {
+        IdleTimeout {
             max,
             timer: None,
             moved: false,
@@ -37,13 +37,14 @@ impl Pause {
         self.moved = true;
     }
 
-    /// Call while there is no frame. Returns an error when that lasts too long.
+    /// Call it while the body has no frame. Resolves when that has lasted too long.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Stalled> {
         let max = self.max;
         let timer = self.timer.get_or_insert_with(|| {
             self.moved = false;
             Box::pin(tokio::time::sleep(max))
         });
+
         while timer.as_mut().poll(cx).is_ready() {
             if !std::mem::take(&mut self.moved) {
                 return Poll::Ready(Stalled(max));
@@ -60,7 +61,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_body_that_stands_still_is_stopped() {
-        let mut pause = Pause::new(Duration::from_millis(5));
+        let mut pause = IdleTimeout::new(Duration::from_millis(5));
         for _ in 0..3 {
             pause.moved();
             assert!(

@@ -1,0 +1,250 @@
+//! Serves one client connection: as raw TCP, as HTTP/1.1 or as HTTP/2.
+//!
+//! The first bytes decide, unless the upstream is known to be raw TCP. Called by `accept`.
+
+use std::future::{Future, poll_fn};
+use std::io;
+use std::net::IpAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+
+use super::request;
+use crate::clients::client_io::{ClientIo, ClientProtocol, ClientStream};
+use crate::clients::connection::{ConnectionKind, ConnectionState, ShutdownSignal};
+use crate::clients::proxy_protocol;
+use crate::forward::link::Link;
+use crate::forward::report::Report;
+use crate::forward::response_body::ResponseBody;
+use crate::forward::tcp::{self, TcpClient};
+use crate::ports::socket::Socket;
+use crate::routing::listener_target::ListenerTarget;
+use crate::worker::{Client, Worker};
+
+/// How long a connection accepted during the shutdown may take to send its first bytes.
+const FIRST_BYTES_MAX: Duration = Duration::from_millis(500);
+/// Concurrent streams on one HTTP/2 connection.
+const STREAMS_MAX: u32 = 1_024;
+/// How much of a request body an HTTP/2 client may send before an instance reads it.
+const STREAM_WINDOW: u32 = 256 * 1024;
+/// How much of a response is buffered for an HTTP/2 client that does not read it.
+const SEND_BUFFER: usize = 128 * 1024;
+/// The maximum size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it.
+const HEADERS_MAX: u32 = 64 * 1024;
+/// The maximum number of headers of an HTTP/1 request.
+const HEADER_COUNT_MAX: usize = 1_024;
+
+/// Serves a connection until it ends.
+///
+/// Most connections are idle HTTP/1 connections. The futures of all other cases are boxed, to keep
+/// this one small.
+pub(super) async fn serve(
+    worker: Arc<Worker>,
+    mut socket: Socket,
+    address: IpAddr,
+    target: Arc<ListenerTarget>,
+    expects_proxy_header: bool,
+) -> io::Result<()> {
+    // Behind a load balancer, only the header has the address of the real client.
+    let proxy_addresses = if expects_proxy_header {
+        Box::pin(proxy_protocol::read(&mut socket)).await?
+    } else {
+        None
+    };
+    let address = proxy_addresses.map_or(address, |addresses| addresses.source.ip());
+
+    // With raw TCP the server may speak first, so the client's first bytes are not awaited.
+    let (stream, tcp_upstream) = Box::pin(target.open(socket, &worker)).await?;
+    let caller = stream.caller().cloned();
+    if let Some(upstream) = tcp_upstream {
+        let client = TcpClient {
+            link: Link::accepted(stream, Bytes::new()),
+            proxy_addresses,
+            address,
+            caller: caller.map(|caller| caller.service().into()),
+        };
+        Box::pin(tcp::serve(client, upstream, &worker)).await;
+        return Ok(());
+    }
+
+    let state = worker.connections.add(ConnectionKind::Http1);
+    let Some((protocol, io)) = detect_protocol(stream, &state).await? else {
+        log_silent_client(&target, &state);
+        return Ok(());
+    };
+
+    if protocol == ClientProtocol::Other
+        && let Some(upstream) = target.tcp_fallback()
+    {
+        let (stream, ahead) = io.into_stream(Bytes::new());
+        let client = TcpClient {
+            link: Link::accepted(stream, ahead),
+            proxy_addresses,
+            address,
+            caller: None,
+        };
+        Box::pin(tcp::serve(client, upstream, &worker)).await;
+        return Ok(());
+    }
+
+    // An HTTP/2 connection exchanges frames without any request, so only its idle time counts.
+    let state = match protocol {
+        ClientProtocol::Http1 | ClientProtocol::Other => state,
+        ClientProtocol::Http2 => worker.connections.add(ConnectionKind::Http2),
+    };
+    let client = Arc::new(Client {
+        address,
+        caller,
+        worker,
+        state: Arc::clone(&state),
+    });
+
+    let service = service_fn(|request| request::start(&client, &target, request));
+    let result = match protocol {
+        // hyper rejects any other protocol as a malformed request.
+        ClientProtocol::Http1 | ClientProtocol::Other => {
+            let connection = pin!(http1_server().serve_connection(io, service).with_upgrades());
+            drive(connection, &state).await
+        }
+        ClientProtocol::Http2 => {
+            let mut connection = Box::pin(http2_server().serve_connection(io, service));
+            drive(connection.as_mut(), &state).await
+        }
+    };
+
+    // hyper rejects a malformed head without calling the service, so no report exists for it.
+    if let Err(error) = &result
+        && error.is_parse()
+    {
+        Report::malformed(&client, target.only_upstream(), error);
+    }
+    result.map_err(io::Error::other)
+}
+
+/// Waits for the first bytes of a client. Returns `None` if the client closes the connection first,
+/// or if the shutdown signal ends the wait.
+async fn detect_protocol(
+    stream: ClientStream,
+    state: &Arc<ConnectionState>,
+) -> io::Result<Option<(ClientProtocol, ClientIo)>> {
+    let mut detecting = pin!(ClientIo::detect(stream, Arc::clone(state)));
+    let mut grace_timer = None;
+
+    poll_fn(|cx| {
+        state.register(cx.waker());
+        if let Poll::Ready(detected) = detecting.as_mut().poll(cx) {
+            return Poll::Ready(detected);
+        }
+
+        match state.signal() {
+            ShutdownSignal::Run => Poll::Pending,
+            ShutdownSignal::Drop => Poll::Ready(Ok(None)),
+            // The client connected just before the listeners closed; its first request may be on
+            // its way.
+            ShutdownSignal::Finish => {
+                let timer = grace_timer
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(FIRST_BYTES_MAX)));
+                timer.as_mut().poll(cx).map(|()| Ok(None))
+            }
+        }
+    })
+    .await
+}
+
+/// Warns if the sidecar itself closes a connection that has sent nothing, on a port that accepts
+/// raw TCP. It may be an unused connection in the pool of a database client.
+fn log_silent_client(target: &ListenerTarget, state: &ConnectionState) {
+    if let Some(upstream) = target.tcp_fallback()
+        && state.signal() != ShutdownSignal::Run
+    {
+        tracing::warn!(
+            service = upstream.shared.label,
+            reason = "the client sent nothing",
+            "closed a connection"
+        );
+    }
+}
+
+/// Returns hyper's settings for an HTTP/1 client. By default, hyper adds a date only where the
+/// instance has set none (RFC 9110 section 6.6.1).
+fn http1_server() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder
+        // `ConnectionTracker` enforces the time limits, instead of a timer for each connection.
+        .header_read_timeout(None)
+        .max_headers(HEADER_COUNT_MAX)
+        // `ClientIo` finds out whether a client that sends no more has left.
+        .half_close(true);
+    builder
+}
+
+/// Returns hyper's settings for an HTTP/2 client.
+fn http2_server() -> http2::Builder<TokioExecutor> {
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HEADERS_MAX)
+        .max_send_buf_size(SEND_BUFFER)
+        .initial_stream_window_size(STREAM_WINDOW)
+        // Uploads that an instance does not read cannot stop the others.
+        .initial_connection_window_size(STREAM_WINDOW * STREAMS_MAX);
+    builder
+}
+
+/// A hyper connection that can be shut down gracefully.
+trait Drain: Future<Output = Result<(), hyper::Error>> {
+    fn finish(self: Pin<&mut Self>);
+}
+
+impl<S> Drain for http1::UpgradeableConnection<ClientIo, S>
+where
+    S: hyper::service::HttpService<Incoming, ResBody = ResponseBody>,
+    S::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    fn finish(self: Pin<&mut Self>) {
+        self.graceful_shutdown();
+    }
+}
+
+impl<S, E> Drain for http2::Connection<ClientIo, S, E>
+where
+    S: hyper::service::HttpService<Incoming, ResBody = ResponseBody>,
+    S::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    E: hyper::rt::bounds::Http2ServerConnExec<S::Future, ResponseBody>,
+{
+    fn finish(self: Pin<&mut Self>) {
+        self.graceful_shutdown();
+    }
+}
+
+/// Polls a connection until it ends or its shutdown signal ends it.
+async fn drive<C: Drain>(
+    mut connection: Pin<&mut C>,
+    state: &ConnectionState,
+) -> Result<(), hyper::Error> {
+    let mut finishing = false;
+    poll_fn(move |cx: &mut Context<'_>| {
+        let signal = state.poll_signal(cx);
+        if signal == ShutdownSignal::Drop {
+            return Poll::Ready(Ok(()));
+        }
+
+        let polled = connection.as_mut().poll(cx);
+        if polled.is_pending() && signal == ShutdownSignal::Finish && !finishing {
+            // After the poll, so that a request that has already been received is served first.
+            finishing = true;
+            connection.as_mut().finish();
+            return connection.as_mut().poll(cx);
+        }
+        polled
+    })
+    .await
+}

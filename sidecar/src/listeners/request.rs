@@ -1,0 +1,122 @@
+//! Handles one HTTP request: routes it, has it forwarded, and ties the response to its connection.
+//!
+//! hyper calls [`start`] for each request that `connection` receives.
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use http::header::{CONNECTION, HeaderValue};
+use http::{Request, Response, Version};
+use hyper::body::Incoming;
+
+use crate::clients::connection::RequestGuard;
+use crate::clients::request_body::RequestBody;
+use crate::forward::http as forward_http;
+use crate::forward::local_reply::ReplyFormat;
+use crate::forward::report::Report;
+use crate::forward::response_body::ResponseBody;
+use crate::routing::listener_target::ListenerTarget;
+use crate::routing::outbound::{self, FindError};
+use crate::telemetry::record::Subject;
+use crate::upstreams::upstream::WorkerUpstream;
+use crate::worker::Client;
+
+/// Begins a request, and returns the future of its response. The future is boxed, because hyper
+/// keeps room for it as long as the connection is open.
+#[inline]
+pub(super) fn start(
+    client: &Arc<Client>,
+    target: &Arc<ListenerTarget>,
+    request: Request<Incoming>,
+) -> Pin<Box<impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<>>> {
+    let request = RequestBody::of(request, Some(&client.state));
+    let busy = RequestGuard::new(&client.state);
+    let client = Arc::clone(client);
+    let target = Arc::clone(target);
+    let request = Box::new(request);
+
+    // The report begins outside of the future, which is never polled if the client has closed
+    // already.
+    let found = target.find(&request);
+    let report = Report::begin(&client, found.as_ref().ok().cloned(), || Subject::Request {
+        method: request.method().clone(),
+        target: request.uri().path_and_query().cloned(),
+    });
+
+    // Allocating first lets the compiler build the future in place; `Box::pin` would copy its
+    // kilobytes.
+    Box::into_pin(Box::write(
+        Box::new_uninit(),
+        respond(client, target, found, request, busy, report),
+    ))
+}
+
+/// Returns the response of an instance, or the sidecar's own for a failure.
+///
+/// This future should stay below 7 KB: from there on it shares the allocator's pages with the read
+/// buffers of hyper, and an idle connection holds 2 KB more.
+async fn respond(
+    client: Arc<Client>,
+    target: Arc<ListenerTarget>,
+    found: Result<Arc<WorkerUpstream>, Box<FindError>>,
+    mut request: Box<Request<RequestBody>>,
+    busy: RequestGuard,
+    mut report: Box<Report>,
+) -> Result<Response<ResponseBody>, Infallible> {
+    let is_http1 = request.version() <= Version::HTTP_11;
+    report.join_trace(request.headers_mut(), client.worker.trace_sample);
+
+    let mut response = match (&*target, found) {
+        (_, Err(error)) => error.local_reply(&client, ReplyFormat::of(request.headers())),
+        (ListenerTarget::Upstream(_), Ok(upstream)) => {
+            upstream.wait_for_protocol().await;
+            forward_http::forward(&upstream, &client, request, &report).await
+        }
+        (ListenerTarget::Outbound(_), Ok(upstream)) => {
+            outbound::call(&upstream, &client, request, &report).await
+        }
+        (ListenerTarget::Inbound(inbound), Ok(_)) => match &client.caller {
+            Some(caller) => {
+                Box::pin(inbound.call_from(caller, &client, request, &mut report)).await
+            }
+            None => inbound.call(&client, request, &mut report).await,
+        },
+    };
+
+    // In a drain, hyper closes the connection after this header, and the client does not reuse it.
+    let is_last_response = is_http1 && client.worker.draining.load(Relaxed);
+    if is_last_response && !response.headers().contains_key(CONNECTION) {
+        let headers = response.headers_mut();
+        headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+
+    // The request lasts until its response body ends, so the body takes the report and the guard.
+    ResponseBody::attach(&mut response, report);
+    response.body_mut().keep(busy, is_http1);
+    if is_http1 {
+        response.body_mut().read_ahead().await;
+        client.state.begin_response();
+    }
+    Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the size of the future that a function returns.
+    fn future_size<A, F>(_: impl FnOnce(A) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn the_future_of_a_request_is_small() {
+        let size = future_size(|(client, target, service, request, busy, report)| {
+            respond(client, target, service, request, busy, report)
+        });
+        assert!(size <= 7 * 1024, "{size} bytes");
+    }
+}

@@ -1,0 +1,63 @@
+//! Converts the settings to those of the SDK's client for the control nodes.
+
+use callboard::config::ClientBuilder;
+use callboard::endpoint::{Ejection, Outliers};
+
+use crate::config::{Config, EjectionConfig};
+
+/// An outlier is ejected this many times as long as an instance with failures in a row.
+const OUTLIER_PAUSE_FACTOR: u32 = 5;
+
+/// Returns the builder of the clients for all datacenters.
+pub(super) fn client_builder(config: &Config) -> ClientBuilder {
+    let control = &config.control;
+    let mut builder = ClientBuilder::default()
+        // The main runtime carries the watches; requests have threads of their own.
+        .watch_thread(false)
+        .servers(control.servers.iter())
+        .ejection(ejection(&config.ejection));
+    if let Some(token) = &control.token {
+        builder = builder.token(token);
+    }
+    if let Some(path) = &control.token_file {
+        builder = builder.token_file(path);
+    }
+    if let Some(service) = &config.service {
+        builder = builder.caller(&service.name);
+    }
+
+    // Consul's environment variables supply the token and TLS, unless the settings do.
+    builder = builder.or_env();
+
+    if let Some((method, file)) = &control.login {
+        builder = builder.login(method, file);
+    }
+    if let Some(datacenter) = &control.datacenter {
+        builder = builder.datacenter(datacenter);
+    }
+    if let Some(directory) = &control.cache_dir {
+        builder = builder.cache_dir(directory);
+    }
+    if let Some(service) = &config.service
+        && let Some(node) = &service.node
+    {
+        let address = service.node_address.as_ref().or(service.address.as_ref());
+        builder = builder.node(node, address.map_or("127.0.0.1", String::as_str));
+    }
+    builder
+}
+
+fn ejection(config: &EjectionConfig) -> Ejection {
+    let outlier_pause = config.pause.saturating_mul(OUTLIER_PAUSE_FACTOR);
+    Ejection {
+        failures_max: config.failures_max,
+        pause_base: config.pause,
+        pause_max: config.pause_max,
+        share_max: config.share_max,
+        outliers: config.outliers.then(|| Outliers {
+            pause_base: outlier_pause.min(config.pause_max),
+            pause_max: config.pause_max,
+            ..Outliers::default()
+        }),
+    }
+}

@@ -1,0 +1,157 @@
+//! Opens the ports that no reload changes: the shared outbound port and the inbound port.
+//!
+//! Each gets a target for every worker. Called by `start`.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use callboard::load::{LoadReporter, Responder};
+use callboard::mesh::{Mesh, Plaintext};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::{Config, InboundConfig};
+use crate::error::Error;
+use crate::listeners::accept::OpenListener;
+use crate::ports::socket::BoundSocket;
+use crate::registration::InboundPorts;
+use crate::routing::inbound::{Inbound, rate_limiter};
+use crate::routing::listener_target::ListenerTarget;
+use crate::routing::outbound::Outbound;
+use crate::upstreams::directory::Directory;
+
+/// The inbound port while it is served.
+pub(super) struct OpenInbound {
+    port: u16,
+    responder: Responder,
+    /// Cancelling it closes the port.
+    pub(super) closed: CancellationToken,
+}
+
+impl OpenInbound {
+    /// Returns the ports to register.
+    pub(super) fn ports(&self) -> InboundPorts {
+        InboundPorts {
+            requests: self.port,
+            probes: self.responder.port(),
+        }
+    }
+}
+
+/// Serves the shared outbound port, if the settings have one.
+pub(super) fn open_outbound(
+    config: &Config,
+    directory: &Arc<Directory>,
+    bound: Vec<BoundSocket>,
+    workers: &[UnboundedSender<OpenListener>],
+) {
+    let Some(outbound) = &config.outbound else {
+        return;
+    };
+
+    let targets = (0..config.threads).map(|worker| {
+        let part = Outbound::new(Arc::clone(directory), outbound.domain.clone(), worker);
+        ListenerTarget::Outbound(Arc::new(part))
+    });
+    let expects_proxy_header = false;
+    distribute(bound, targets, expects_proxy_header, workers);
+}
+
+/// Serves the port in front of the local application, which is bound to `address`, and responds to
+/// load probes. Returns none if the settings have no such port.
+pub(super) async fn open_inbound(
+    config: &Config,
+    address: Option<SocketAddr>,
+    directory: &Directory,
+    mesh: Option<Mesh>,
+    bound: Vec<BoundSocket>,
+    workers: &[UnboundedSender<OpenListener>],
+) -> Result<Option<OpenInbound>, Error> {
+    let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address)
+    else {
+        return Ok(None);
+    };
+
+    // The sidecar may have an identity for its own calls only.
+    let mesh = mesh.filter(|_| inbound.mesh);
+    let client = directory.client(None).map_err(Error::Client)?;
+    let mesh = if let (Some(mesh), Some(client)) = (mesh, client) {
+        // Every request would be refused while the intentions are unknown.
+        mesh.intentions().await.map_err(Error::Mesh)?;
+        let plaintext = Plaintext::new(client.declarations(), &service.name, &inbound.expose).await;
+        Some((mesh, plaintext))
+    } else {
+        None
+    };
+    warn_if_callers_look_local(inbound, address);
+
+    // The load and the rate limits are those of the application, so all workers share them.
+    let reporter = LoadReporter::new();
+    let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
+    let parts = directory
+        .open_application(service, inbound)
+        .map_err(Error::Client)?;
+    let targets = parts.into_iter().map(|application| {
+        ListenerTarget::Inbound(Inbound::new(
+            application,
+            reporter.clone(),
+            inbound.requests_max,
+            mesh.clone(),
+            limiter.clone(),
+        ))
+    });
+    let closed = distribute(bound, targets, inbound.accept_proxy_protocol, workers);
+
+    // Any port will do, because callers find it in the registration.
+    let probe_address = SocketAddr::new(address.ip(), 0);
+    let responder = Responder::bind(reporter, probe_address)
+        .await
+        .map_err(|source| Error::Listen {
+            what: "load probes".to_owned(),
+            address: probe_address.to_string(),
+            source,
+        })?;
+
+    Ok(Some(OpenInbound {
+        port: address.port(),
+        responder,
+        closed,
+    }))
+}
+
+/// Every connection to the application comes from the sidecar, so a rule that trusts local clients
+/// admits remote callers too.
+fn warn_if_callers_look_local(inbound: &InboundConfig, address: SocketAddr) {
+    if !inbound.mesh && inbound.send_proxy_protocol.is_none() && !address.ip().is_loopback() {
+        tracing::warn!(
+            %address,
+            "callers of the inbound port look local to the application; if it trusts local \
+             clients, set inbound.mesh, or let it read X-Forwarded-For or the PROXY protocol"
+        );
+    }
+}
+
+/// Gives the sockets of a port to the workers, of which each has a target. There may be more
+/// sockets than workers. Returns the token that closes the port.
+fn distribute(
+    bound: Vec<BoundSocket>,
+    targets: impl Iterator<Item = ListenerTarget>,
+    expects_proxy_header: bool,
+    workers: &[UnboundedSender<OpenListener>],
+) -> CancellationToken {
+    let targets: Vec<_> = targets.map(Arc::new).collect();
+    let closed = CancellationToken::new();
+
+    for (bound, (target, worker)) in bound.into_iter().zip(targets.iter().zip(workers).cycle()) {
+        let target = Arc::clone(target);
+        let closed = closed.clone();
+        // A worker that has ended is noticed by the server.
+        let _ = worker.send(OpenListener {
+            bound,
+            target,
+            closed,
+            expects_proxy_header,
+        });
+    }
+    closed
+}

@@ -1,0 +1,207 @@
+//! A sidecar between its start and its end: it applies new settings, starts a replacement on
+//! request, and stops its parts in order.
+//!
+//! `start` builds it, and `stop` ends its workers.
+
+use std::future::pending;
+use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures_util::StreamExt;
+use parking_lot::RwLock;
+use serde_json::Value;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use super::fixed_ports::OpenInbound;
+use super::lifecycle::Lifecycle;
+use super::stop::Stop;
+use super::upstream_ports::Ports;
+use crate::admin::drain::DrainHooks;
+use crate::config::{Config, Timeouts, check};
+use crate::error::Error;
+use crate::listeners::threads::RunningWorkers;
+use crate::ports::handover::Successor;
+use crate::ports::socket::BoundSocket;
+use crate::registration::Registration;
+use crate::telemetry::access_log::AccessLog;
+use crate::upstreams::directory::Directory;
+use crate::worker::{ShutdownPhase, Worker};
+
+/// The parts of a running sidecar. They are dropped in this order, the reverse of their start.
+pub(super) struct Running {
+    /// The process that was started to replace this one.
+    pub(super) successor: Option<Successor>,
+    pub(super) close_unused_task: JoinHandle<()>,
+    pub(super) ejection_log_task: JoinHandle<()>,
+    pub(super) admin_task: JoinHandle<()>,
+    pub(super) hooks: DrainHooks,
+    /// The settings in effect, for the admin port.
+    pub(super) settings_json: Arc<RwLock<Value>>,
+    pub(super) registration: Registration,
+    /// Ends the streams of user events.
+    pub(super) end_events: CancellationToken,
+    pub(super) upstream_ports: Ports,
+    pub(super) inbound: Option<OpenInbound>,
+    pub(super) threads: RunningWorkers,
+    pub(super) workers: Vec<Arc<Worker>>,
+    /// Further handles to the sockets of the admin, outbound and inbound ports, for a successor.
+    pub(super) fixed_sockets: Vec<(String, BoundSocket)>,
+    pub(super) phase: watch::Sender<ShutdownPhase>,
+    pub(super) log: Arc<AccessLog>,
+    pub(super) directory: Arc<Directory>,
+    pub(super) config: Config,
+}
+
+impl Running {
+    /// Handles reloads and requests for a replacement, until the sidecar has to stop.
+    ///
+    /// # Errors
+    /// When it has to stop because a worker is lost or the registration is refused.
+    pub(super) async fn supervise(&mut self, lifecycle: &mut Lifecycle) -> Result<(), Error> {
+        loop {
+            tokio::select! {
+                () = &mut lifecycle.shutdown => return Ok(()),
+                () = self.hooks.requested() => {
+                    self.await_signal_during_drain(lifecycle);
+                    return Ok(());
+                }
+
+                // A worker ends early only when it could not start, or through a bug.
+                ended = self.threads.next() => return match ended {
+                    Some(Err(error)) => Err(error),
+                    Some(Ok(())) | None => Err(Error::WorkerLost),
+                },
+                error = self.registration.until_refused() => return Err(error),
+
+                Some(new) = lifecycle.reloads.recv() => {
+                    self.log.reopen();
+                    self.reload(new);
+                    *self.settings_json.write() = self.config.to_json();
+                }
+
+                // This process serves on until a successor is ready, and also if that fails.
+                Some(()) = lifecycle.replacements.recv(), if self.successor.is_none() => {
+                    self.start_successor();
+                }
+                ready = Successor::ready(&mut self.successor) => match ready {
+                    Ok(()) => return Ok(()),
+                    Err(error) => {
+                        self.successor = None;
+                        tracing::error!(%error, "the new process did not take over; continuing");
+                    }
+                },
+            }
+        }
+    }
+
+    /// The hook of a pod begins the drain before SIGTERM. The signal then marks the end of the
+    /// application, for which the drain waits while the upstreams are still open.
+    fn await_signal_during_drain(&self, lifecycle: &mut Lifecycle) {
+        let end_application = lifecycle.before_close.take();
+        let signal = mem::replace(&mut lifecycle.shutdown, Box::pin(pending()));
+        let stopped = self.hooks.clone().until_stopped(end_application, signal);
+        lifecycle.before_close = Some(Box::pin(stopped));
+    }
+
+    /// Starts a new process, and sends it all listening sockets.
+    fn start_successor(&mut self) {
+        let fixed_sockets = self
+            .fixed_sockets
+            .iter()
+            .map(|(name, socket)| (name.clone(), socket));
+        match Successor::start(fixed_sockets.chain(self.upstream_ports.sockets())) {
+            Ok(successor) => self.successor = Some(successor),
+            Err(error) => tracing::error!(%error, "could not start a new process; continuing"),
+        }
+    }
+
+    /// Applies all new settings that need no restart, or none of them.
+    fn reload(&mut self, new: Config) {
+        let needs_restart = self.config.needs_restart(&new);
+
+        // The workers and the clients of the control nodes took these three at their start.
+        let timeouts = Timeouts {
+            request_header: self.config.timeouts.request_header,
+            idle: self.config.timeouts.idle,
+            discover: self.config.timeouts.discover,
+            ..new.timeouts
+        };
+        let next = Config {
+            upstreams: new.upstreams,
+            timeouts,
+            ..self.config.clone()
+        };
+
+        // The new upstreams must also agree with the settings that stay until a restart.
+        let applied =
+            check(&next).and_then(|()| self.upstream_ports.reload(&next.upstreams, timeouts));
+        if let Err(error) = applied {
+            let cause = std::error::Error::source(&error).map(tracing::field::display);
+            tracing::error!(
+                %error,
+                cause,
+                "could not apply the new settings; keeping the earlier ones"
+            );
+            return;
+        }
+
+        if needs_restart.is_empty() {
+            tracing::info!("new settings applied");
+        } else {
+            tracing::warn!(
+                settings = needs_restart.join(", "),
+                "new settings applied, except those that need a restart"
+            );
+        }
+        self.config = next;
+    }
+
+    /// Drains, or leaves the ports to a successor that is ready. Then ends the background tasks.
+    pub(super) async fn stop(mut self, lifecycle: Lifecycle) {
+        for worker in &self.workers {
+            worker.draining.store(true, Relaxed);
+        }
+        // Without these handles, the ports close when the workers close theirs.
+        self.fixed_sockets.clear();
+        self.upstream_ports.release_sockets();
+
+        let timeouts = self.config.timeouts;
+        let mut stop = Stop {
+            phase: &self.phase,
+            workers: &self.workers,
+            running: self.threads,
+            directory: &self.directory,
+            inbound: self.inbound.as_ref().map(|inbound| inbound.closed.clone()),
+            drain: timeouts.drain,
+        };
+        // A successor that is not ready yet is dropped here, which kills it.
+        if let Some(successor) = self.successor.filter(Successor::is_ready) {
+            // From here on, the successor responds on the admin port.
+            self.admin_task.abort();
+            stop.hand_over(
+                successor,
+                self.registration,
+                timeouts.handover,
+                lifecycle.shutdown,
+            )
+            .await;
+        } else {
+            stop.drain(timeouts.settle, self.registration, lifecycle.before_close)
+                .await;
+        }
+
+        // The last requests have ended, so no further span follows.
+        if let Some(spans) = &self.log.spans {
+            spans.flush().await;
+        }
+        self.close_unused_task.abort();
+        self.ejection_log_task.abort();
+        self.end_events.cancel();
+        self.directory.shutdown().await;
+        self.admin_task.abort();
+        tracing::info!("sidecar stopped");
+    }
+}
