@@ -15,17 +15,26 @@ pub fn reason(error: &serde_json::Error) -> String {
     )
 }
 
-/// Parses the body of a request. Editors and shells begin files with a byte-order mark, which is no
-/// part of the JSON.
+/// Why a body is not JSON.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JsonError {
+    #[error("the body is UTF-16 text; expected UTF-8")]
+    Utf16,
+    #[error("{}", reason(.0))]
+    Syntax(#[from] serde_json::Error),
+}
+
+/// Parses the body of a request. Editors and shells begin files with a byte-order mark, which is
+/// skipped.
 ///
 /// # Errors
 /// Names the reason with line and column, or the encoding.
-pub(crate) fn parse(body: &[u8]) -> Result<Value, String> {
+pub(crate) fn parse(body: &[u8]) -> Result<Value, JsonError> {
     if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
-        return Err("the body is UTF-16 text; expected UTF-8".to_owned());
+        return Err(JsonError::Utf16);
     }
     let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    serde_json::from_slice(text).map_err(|error| reason(&error))
+    Ok(serde_json::from_slice(text)?)
 }
 
 #[cfg(test)]
@@ -34,6 +43,7 @@ mod tests {
 
     #[test]
     fn a_byte_order_mark_is_no_part_of_the_body() {
+        let parse = |body| parse(body).map_err(|error| error.to_string());
         assert_eq!(
             parse("\u{feff}{\"a\": 1}".as_bytes()),
             Ok(serde_json::json!({"a": 1}))

@@ -9,11 +9,32 @@ pub const PORTS_META: &str = "callboard-ports";
 const INFIX: &str = ".service.";
 const SUFFIX: &str = ".port.consul";
 
+/// Why named ports are invalid, in the field `Ports` of a request or in metadata.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PortsError {
+    #[error("the port name \"{0:.64}\" must consist of A-Z, a-z, 0-9, _ and -")]
+    InvalidName(String),
+    #[error("\"{0:.64}\" needs a name and a port from 1 to 65535")]
+    InvalidPair(String),
+    #[error("the port name {0:?} is given twice")]
+    DuplicateName(String),
+    #[error("exactly one port must be the Default")]
+    NotOneDefault,
+    #[error("Port and Ports cannot both be set")]
+    ConflictsWithPort,
+    #[error("Meta must be an object")]
+    MetaNotAnObject,
+    #[error("expected objects with Name, Port and Default")]
+    NotAnObject,
+    #[error("{text:.64} is not a value of {field}")]
+    InvalidValue { field: &'static str, text: String },
+}
+
 /// Returns the names and numbers in a value of [`PORTS_META`].
 pub fn parse(listed: &str) -> impl Iterator<Item = (&str, u16)> {
     listed.split(',').filter_map(|pair| {
-        pair.split_once('=')
-            .and_then(|(name, port)| Some((name, port.parse().ok()?)))
+        let (name, port) = pair.split_once('=')?;
+        Some((name, port.parse().ok()?))
     })
 }
 
@@ -30,32 +51,31 @@ pub fn find(listed: &str, name: &str) -> Option<u16> {
 /// # Errors
 /// Says what is accepted.
 pub fn check_name(name: &str) -> Result<(), String> {
-    match !name.is_empty()
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-    {
-        true => Ok(()),
-        false => Err(format!(
-            "the port name \"{name:.64}\" must consist of A-Z, a-z, 0-9, _ and -"
-        )),
+    validate_name(name).map_err(|error| error.to_string())
+}
+
+/// As [`check_name`], with a typed error.
+pub(crate) fn validate_name(name: &str) -> Result<(), PortsError> {
+    let has_valid_characters = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if name.is_empty() || !has_valid_characters {
+        return Err(PortsError::InvalidName(name.to_owned()));
     }
+    Ok(())
 }
 
 /// Checks a value of [`PORTS_META`].
-pub(crate) fn check(listed: &str) -> Result<(), String> {
-    for (place, pair) in listed.split(',').enumerate() {
+pub(crate) fn check(listed: &str) -> Result<(), PortsError> {
+    for (index, pair) in listed.split(',').enumerate() {
         let Some((name, 1..)) = parse(pair).next() else {
-            return Err(format!(
-                "\"{pair:.64}\" needs a name and a port from 1 to 65535"
-            ));
+            return Err(PortsError::InvalidPair(pair.to_owned()));
         };
-        check_name(name)?;
-        if parse(listed)
-            .take(place)
-            .any(|(earlier, _)| earlier.eq_ignore_ascii_case(name))
-        {
-            return Err(format!("the port name {name:?} is given twice"));
+        validate_name(name)?;
+
+        let mut earlier_ports = parse(listed).take(index);
+        if earlier_ports.any(|(earlier, _)| earlier.eq_ignore_ascii_case(name)) {
+            return Err(PortsError::DuplicateName(name.to_owned()));
         }
     }
     Ok(())

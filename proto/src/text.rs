@@ -13,6 +13,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// A shared, immutable text.
 pub type Text = Arc<str>;
 
+/// Returns `text`, or `default` if it is empty. In Consul's formats, an empty field is not set.
+pub(crate) fn non_empty_or<'a>(text: &'a str, default: &'a str) -> &'a str {
+    if text.is_empty() { default } else { text }
+}
+
 /// A shared, immutable map with texts as keys; in JSON always an object, never null.
 #[derive(Clone)]
 pub struct Map<V>(Option<Arc<BTreeMap<Text, V>>>);

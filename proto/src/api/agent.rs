@@ -9,12 +9,12 @@ use super::decode::{Ignored, Unknown};
 use super::health::HealthCheck;
 pub use super::instance::{AddressRequest, ConnectRequest, WeightsRequest};
 use super::limits::{ADDRESS_MAX, TAG_MAX, TEXT_MAX};
-use super::proxy::{Owner, ProxyRequest, validate_kind};
+use super::proxy::{KIND_MAX, Owner, ProxyRequest, validate_kind};
 use super::valid::{InvalidRequest, text, validate_meta};
 use crate::index::Index;
 use crate::instance::{Instance, ServiceAddress, Weights};
 use crate::name::{InstanceId, NodeName, ServiceName};
-use crate::text::{Map, Meta, Tags, Text};
+use crate::text::{Map, Meta, Tags, Text, non_empty_or};
 
 /// The query parameter with the node that a process registers on.
 pub const NODE_PARAM: &str = "node";
@@ -133,7 +133,7 @@ pub const CHECKS_MAX: usize = 64;
 pub const TAGS_MAX: usize = 256;
 
 impl ServiceRequest {
-    /// Converts the request to rows, or returns what is invalid.
+    /// Converts a registration at an agent to the rows of the instance and of its checks.
     ///
     /// # Errors
     /// Names the field and the accepted values, in the wording that clients match on.
@@ -141,40 +141,46 @@ impl ServiceRequest {
         mut self,
         node: &NodeName,
     ) -> Result<(Instance, Vec<NewCheck>), InvalidRequest> {
-        if let Some(proxy) = self.proxy.as_ref().filter(|proxy| !proxy.is_null()) {
-            ProxyRequest::read(proxy, Unknown::Refuse)?;
-        }
-        let checks: Vec<CheckRequest> = self
-            .check
-            .take()
-            .into_iter()
-            .chain(std::mem::take(&mut self.checks))
-            .collect();
+        // `instance` ignores unknown proxy settings, but an agent refuses them.
+        self.read_proxy(Unknown::Refuse)?;
+
+        let mut checks = Vec::from_iter(self.check.take());
+        checks.append(&mut self.checks);
         if checks.len() > CHECKS_MAX {
             return Err(InvalidRequest(format!(
                 "Invalid check: {} checks given; at most {CHECKS_MAX} are accepted",
                 checks.len()
             )));
         }
+
         let mut instance = self.instance()?;
         instance.tagged_addresses = with_own_address(&instance);
-        let several = checks.len() > 1;
-        let name = format!("Service '{}' check", instance.service);
-        let rows = checks.into_iter().enumerate().map(|(place, check)| {
-            let id = match several {
-                true => format!("service:{}:{}", instance.id, place + 1),
-                false => format!("service:{}", instance.id),
+
+        // As in Consul, default ids are numbered only if there are several checks.
+        let is_numbered = checks.len() > 1;
+        let default_name = format!("Service '{}' check", instance.service);
+        let mut rows = Vec::new();
+        for (index, check) in checks.into_iter().enumerate() {
+            let default_id = if is_numbered {
+                format!("service:{}:{}", instance.id, index + 1)
+            } else {
+                format!("service:{}", instance.id)
             };
-            let mut new = check.validate(node, instance.id.clone(), Some(&id), Some(&name))?;
-            new.check.service = instance.service.clone();
-            new.check.service_tags = instance.tags.clone();
-            Ok(new)
-        });
-        let rows = rows.collect::<Result<_, _>>()?;
+            let mut row = check.validate(
+                node,
+                instance.id.clone(),
+                Some(&default_id),
+                Some(&default_name),
+            )?;
+            row.check.service = instance.service.clone();
+            row.check.service_tags = instance.tags.clone();
+            rows.push(row);
+        }
         Ok((instance, rows))
     }
 
-    /// Returns the instance alone, as given.
+    /// Converts the request to the row of the instance alone: without its checks, and without the
+    /// tagged addresses that an agent adds.
     ///
     /// # Errors
     /// Names the field and the accepted values.
@@ -184,44 +190,17 @@ impl ServiceRequest {
         }
         let service = ServiceName::parse(&self.name)
             .map_err(|error| InvalidRequest(format!("Invalid service name: {error}")))?;
-        let id = if self.id.is_empty() {
-            &self.name
-        } else {
-            &self.id
-        };
-        let id = InstanceId::parse(id)
+        let id = InstanceId::parse(non_empty_or(&self.id, &self.name))
             .map_err(|error| InvalidRequest(format!("Invalid service ID: {error}")))?;
-        if self
-            .connect
-            .as_ref()
-            .is_some_and(|connect| connect.sidecar_service.is_some())
-        {
+
+        // The agent endpoint has removed the sidecar with `Sidecar::take`.
+        if self.has_sidecar() {
             return Err(InvalidRequest(
                 "Invalid SidecarService: accepted only by /v1/agent/service/register".to_owned(),
             ));
         }
-        let mut tagged = BTreeMap::new();
-        for (tag, address) in &self.tagged_addresses {
-            let literal = address.address.parse::<std::net::IpAddr>();
-            let fits = match tag.as_str() {
-                "lan_ipv4" | "wan_ipv4" => literal.is_ok_and(|ip| ip.is_ipv4()),
-                "lan_ipv6" | "wan_ipv6" => literal.is_ok_and(|ip| ip.is_ipv6()),
-                _ => true,
-            };
-            if !fits {
-                return Err(InvalidRequest(format!(
-                    "Invalid TaggedAddresses: {tag:?} must hold an IP address of that family"
-                )));
-            }
-            text("TaggedAddresses", &address.address, ADDRESS_MAX)?;
-            tagged.insert(
-                Text::from(tag.as_str()),
-                ServiceAddress {
-                    address: address.address.as_str().into(),
-                    port: address.port,
-                },
-            );
-        }
+
+        let tagged_addresses = self.valid_tagged_addresses()?;
         if matches!(self.address.as_str(), "0.0.0.0" | "::" | "[::]") {
             return Err(InvalidRequest(format!(
                 "Invalid service address: Address {:?} is the wildcard; give one that callers can \
@@ -235,54 +214,108 @@ impl ServiceRequest {
                 self.tags.len()
             )));
         }
-        let read = match &self.proxy {
-            None | Some(serde_json::Value::Null) => None,
-            Some(value) => Some(ProxyRequest::read(value, Unknown::Ignore)?),
-        };
-        let native = self.connect.as_ref().is_some_and(|connect| connect.native);
-        let owner = Owner {
-            kind: &self.kind,
-            port: self.port,
-            socket_path: &self.socket_path,
-            native,
-        };
-        validate_kind(owner, read.as_ref())?;
-        let proxy = match &read {
-            None => Text::default(),
-            Some(read) => {
-                let canonical = serde_json::to_string(read)
-                    .map_err(|error| InvalidRequest(format!("Proxy: {error}")))?;
-                text("Proxy", &canonical, TEXT_MAX)?
-            }
-        };
-        let meta = validate_meta("Service Meta", &self.meta)?;
-        if let Some(listed) = meta.get(crate::ports::PORTS_META) {
-            crate::ports::check(listed)
-                .map_err(|reason| InvalidRequest(format!("Invalid Ports: {reason}")))?;
-        }
+
+        let proxy = self.valid_proxy()?;
+        let meta = self.valid_meta()?;
         Ok(Instance {
             service,
             id,
-            kind: text("Kind", &self.kind, 64)?,
-            tags: self
-                .tags
-                .iter()
-                .map(|tag| text("Tags", tag, TEXT_MAX))
-                .collect::<Result<Vec<_>, _>>()?
-                .into_iter()
-                .collect(),
+            kind: text("Kind", &self.kind, KIND_MAX)?,
+            tags: self.valid_tags()?,
             address: text("Address", &self.address, ADDRESS_MAX)?,
-            tagged_addresses: tagged.into(),
+            tagged_addresses,
             meta,
             port: self.port,
             socket_path: text("SocketPath", &self.socket_path, TAG_MAX)?,
             weights: self.weights.unwrap_or_default().validate()?,
             enable_tag_override: self.enable_tag_override,
             proxy,
-            connect_native: native,
+            connect_native: self.is_connect_native(),
             created: Index::ZERO,
             modified: Index::ZERO,
         })
+    }
+
+    pub(super) fn has_sidecar(&self) -> bool {
+        self.connect
+            .as_ref()
+            .is_some_and(|connect| connect.sidecar_service.is_some())
+    }
+
+    pub(super) fn is_connect_native(&self) -> bool {
+        self.connect.as_ref().is_some_and(|connect| connect.native)
+    }
+
+    /// Parses the proxy settings, if there are any.
+    pub(super) fn read_proxy(
+        &self,
+        unknown: Unknown,
+    ) -> Result<Option<ProxyRequest>, InvalidRequest> {
+        match &self.proxy {
+            None | Some(serde_json::Value::Null) => Ok(None),
+            Some(value) => ProxyRequest::read(value, unknown).map(Some),
+        }
+    }
+
+    /// Checks that the proxy settings fit the kind of the instance. Returns them as they are
+    /// stored: canonical JSON, or an empty text.
+    fn valid_proxy(&self) -> Result<Text, InvalidRequest> {
+        let proxy = self.read_proxy(Unknown::Ignore)?;
+        let owner = Owner {
+            kind: &self.kind,
+            port: self.port,
+            socket_path: &self.socket_path,
+            native: self.is_connect_native(),
+        };
+        validate_kind(owner, proxy.as_ref())?;
+
+        let Some(proxy) = proxy else {
+            return Ok(Text::default());
+        };
+        let canonical = serde_json::to_string(&proxy)
+            .map_err(|error| InvalidRequest(format!("Proxy: {error}")))?;
+        text("Proxy", &canonical, TEXT_MAX)
+    }
+
+    fn valid_tagged_addresses(&self) -> Result<Map<ServiceAddress>, InvalidRequest> {
+        let mut addresses = BTreeMap::new();
+        for (tag, request) in &self.tagged_addresses {
+            let ip = request.address.parse::<std::net::IpAddr>();
+            let fits_tag = match tag.as_str() {
+                "lan_ipv4" | "wan_ipv4" => ip.is_ok_and(|ip| ip.is_ipv4()),
+                "lan_ipv6" | "wan_ipv6" => ip.is_ok_and(|ip| ip.is_ipv6()),
+                _ => true,
+            };
+            if !fits_tag {
+                return Err(InvalidRequest(format!(
+                    "Invalid TaggedAddresses: {tag:?} must hold an IP address of that family"
+                )));
+            }
+
+            let address = ServiceAddress {
+                address: text("TaggedAddresses", &request.address, ADDRESS_MAX)?,
+                port: request.port,
+            };
+            addresses.insert(Text::from(tag.as_str()), address);
+        }
+        Ok(addresses.into())
+    }
+
+    /// Checks the metadata, including the named ports that are stored in it.
+    fn valid_meta(&self) -> Result<Meta, InvalidRequest> {
+        let meta = validate_meta("Service Meta", &self.meta)?;
+        if let Some(ports) = meta.get(crate::ports::PORTS_META) {
+            crate::ports::check(ports)
+                .map_err(|error| InvalidRequest(format!("Invalid Ports: {error}")))?;
+        }
+        Ok(meta)
+    }
+
+    fn valid_tags(&self) -> Result<Tags, InvalidRequest> {
+        self.tags
+            .iter()
+            .map(|tag| text("Tags", tag, TEXT_MAX))
+            .collect()
     }
 }
 
@@ -292,7 +325,8 @@ fn with_own_address(instance: &Instance) -> Map<ServiceAddress> {
     let Ok(ip) = instance.address.parse::<std::net::IpAddr>() else {
         return instance.tagged_addresses.clone();
     };
-    let own = ServiceAddress {
+
+    let address = ServiceAddress {
         address: instance.address.clone(),
         port: instance.port,
     };
@@ -301,14 +335,16 @@ fn with_own_address(instance: &Instance) -> Map<ServiceAddress> {
     } else {
         ["lan_ipv6", "wan_ipv6"]
     };
-    let own = networks
+    let defaults = networks
         .into_iter()
-        .map(|network| (Text::from(network), own.clone()));
-    let stated = instance
+        .map(|network| (Text::from(network), address.clone()));
+
+    // The addresses of the request come last, so that they replace the defaults.
+    let explicit = instance
         .tagged_addresses
         .iter()
         .map(|(network, address)| (network.clone(), address.clone()));
-    own.chain(stated).collect()
+    defaults.chain(explicit).collect()
 }
 
 /// A value of `GET /v1/agent/services`. Clients compare whole objects, so absent keys are part of

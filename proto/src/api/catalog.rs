@@ -77,9 +77,10 @@ fn proxy_of(instance: &Instance) -> serde_json::Value {
 }
 
 fn connect_of(instance: &Instance) -> serde_json::Value {
-    match instance.connect_native {
-        true => serde_json::json!({"Native": true}),
-        false => serde_json::Value::Object(serde_json::Map::new()),
+    if instance.connect_native {
+        serde_json::json!({"Native": true})
+    } else {
+        serde_json::Value::Object(serde_json::Map::new())
     }
 }
 
@@ -252,7 +253,8 @@ pub struct CatalogService {
 super::port_list::with_ports!(CatalogService, "ServicePorts", service_meta, service_port);
 
 impl CatalogService {
-    /// Converts an instance and its node to its response format.
+    /// Converts an instance and its node to one flat row. The fields of the instance have the
+    /// prefix `service_`; the indexes are those of the instance, too.
     #[must_use]
     pub fn of(node: &Node, instance: &Instance, datacenter: &Text) -> CatalogService {
         CatalogService {
@@ -282,14 +284,14 @@ impl CatalogService {
     }
 }
 
+/// The field `ServiceLocality`, from the metadata in which it is stored.
 fn locality(meta: &Meta) -> serde_json::Value {
-    let place = |key: &str| meta.get(key).map(Text::to_string);
-    match (place("region"), place("zone")) {
-        (None, None) => serde_json::Value::Null,
-        (region, zone) => {
-            serde_json::json!({"Region": region.unwrap_or_default(), "Zone": zone.unwrap_or_default()})
-        }
+    let region = meta.get("region").map(Text::to_string);
+    let zone = meta.get("zone").map(Text::to_string);
+    if region.is_none() && zone.is_none() {
+        return serde_json::Value::Null;
     }
+    serde_json::json!({"Region": region.unwrap_or_default(), "Zone": zone.unwrap_or_default()})
 }
 
 /// The response of `GET /v1/catalog/node/:node`.

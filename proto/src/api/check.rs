@@ -171,7 +171,7 @@ pub struct CheckRequest {
             serialize = "SuccessBeforePassing",
             deserialize = "successbeforepassing"
         ),
-        skip_serializing_if = "is_none"
+        skip_serializing_if = "is_zero_count"
     )]
     /// Successful results before passing.
     pub success_before_passing: u32,
@@ -180,7 +180,7 @@ pub struct CheckRequest {
             serialize = "FailuresBeforeWarning",
             deserialize = "failuresbeforewarning"
         ),
-        skip_serializing_if = "is_none"
+        skip_serializing_if = "is_zero_count"
     )]
     /// Failed results before warning; 0 means as many as before critical.
     pub failures_before_warning: u32,
@@ -189,7 +189,7 @@ pub struct CheckRequest {
             serialize = "FailuresBeforeCritical",
             deserialize = "failuresbeforecritical"
         ),
-        skip_serializing_if = "is_none"
+        skip_serializing_if = "is_zero_count"
     )]
     /// Failed results before critical.
     pub failures_before_critical: u32,
@@ -321,7 +321,7 @@ fn is_zero(duration: &GoDuration) -> bool {
     duration.0 == 0
 }
 
-fn is_none(number: &u32) -> bool {
+fn is_zero_count(number: &u32) -> bool {
     *number == 0
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::check::{CheckRequest, LimitRequest, NewCheck};
+use super::check::{CheckRequest, LatencyRequest, LimitRequest, NewCheck};
 use super::limits::{ARGUMENTS_MAX, TEXT_MAX};
-use super::valid::InvalidRequest;
+use super::valid::{InvalidRequest, is_header_name};
 use crate::check::{Check, CheckOwner, CheckStatus};
 use crate::definition::{
     CheckDefinition, HttpProbe, INTERVAL_MIN, LatencyLimit, Limit, Limits, OUTPUT_MAX, Probe,
@@ -12,12 +12,16 @@ use crate::definition::{
 };
 use crate::duration::GoDuration;
 use crate::name::{CheckId, InstanceId, NodeName};
-use crate::text::Text;
+use crate::text::{Text, non_empty_or};
+
+const DEFAULT_LATENCY_PERCENTILE: f64 = 99.0;
+const DEFAULT_LATENCY_WINDOW_RUNS: u32 = 20;
 
 fn invalid(message: impl Into<String>) -> InvalidRequest {
     InvalidRequest(message.into())
 }
 
+/// Accepts a text of at most `max` bytes.
 fn bounded(field: &str, text: &str, max: usize) -> Result<Text, InvalidRequest> {
     if text.len() > max {
         return Err(invalid(format!(
@@ -28,7 +32,7 @@ fn bounded(field: &str, text: &str, max: usize) -> Result<Text, InvalidRequest> 
     Ok(text.into())
 }
 
-fn positive(duration: GoDuration, field: &str) -> Result<Duration, InvalidRequest> {
+fn not_negative(duration: GoDuration, field: &str) -> Result<Duration, InvalidRequest> {
     if duration.0 < 0 {
         return Err(invalid(format!(
             "Invalid check: {field} must not be negative, it is {duration}"
@@ -63,41 +67,25 @@ impl CheckRequest {
         default_id: Option<&str>,
         default_name: Option<&str>,
     ) -> Result<NewCheck, InvalidRequest> {
-        let follows = !self.alias_service.is_empty() || !self.alias_node.is_empty();
-        let name = match self.name.as_str() {
+        let name = match default_name {
+            Some(default_name) => non_empty_or(&self.name, default_name),
             // As with Consul, an alias check needs only an id.
-            "" => default_name.or(follows.then_some(&*self.id)).unwrap_or(""),
-            name => name,
+            None if self.is_alias() => non_empty_or(&self.name, &self.id),
+            None => &self.name,
         };
         if name.is_empty() {
             return Err(invalid("Missing check name"));
         }
         let name = bounded("Name", name, crate::name::NAME_MAX)?;
-        let id = match (self.id.as_str(), default_id) {
-            ("", Some(id)) => id,
-            ("", None) => &name,
-            (id, _) => id,
-        };
+
+        let id = non_empty_or(&self.id, default_id.unwrap_or(&name));
         let id = CheckId::parse(id).map_err(|error| invalid(format!("Invalid check: {error}")))?;
-        let status = match self.status.as_str() {
-            "" => None,
-            text => Some(text.parse::<CheckStatus>().map_err(|_| {
-                invalid(if default_id.is_some() {
-                    format!(
-                        "Status for checks must 'passing', 'warning', 'critical', not {:?}",
-                        clip(text)
-                    )
-                } else {
-                    format!(
-                        "Bad check status: Status must be 'passing', 'warning' or 'critical', not \
-                         {:?}",
-                        clip(text)
-                    )
-                })
-            })?),
-        };
+
+        let is_inside_service = default_id.is_some();
+        let status = self.initial_status(is_inside_service)?;
         let notes = bounded("Notes", &self.notes, TEXT_MAX)?;
         let definition = self.definition()?;
+
         Ok(NewCheck {
             status_given: status.is_some(),
             check: Check {
@@ -120,7 +108,36 @@ impl CheckRequest {
         })
     }
 
-    /// Returns the definition alone.
+    fn is_alias(&self) -> bool {
+        !self.alias_service.is_empty() || !self.alias_node.is_empty()
+    }
+
+    /// Parses the initial status, if the request has one.
+    fn initial_status(
+        &self,
+        is_inside_service: bool,
+    ) -> Result<Option<CheckStatus>, InvalidRequest> {
+        if self.status.is_empty() {
+            return Ok(None);
+        }
+        if let Ok(status) = self.status.parse() {
+            return Ok(Some(status));
+        }
+
+        // Consul has one wording for each of the two endpoints.
+        let status = clip(&self.status);
+        Err(invalid(if is_inside_service {
+            format!("Status for checks must 'passing', 'warning', 'critical', not {status:?}")
+        } else {
+            format!(
+                "Bad check status: Status must be 'passing', 'warning' or 'critical', not \
+                 {status:?}"
+            )
+        }))
+    }
+
+    /// Returns how the check is run. An interval or a time to deregistration below its minimum is
+    /// raised, not refused.
     ///
     /// # Errors
     /// Names the field and the accepted values.
@@ -135,266 +152,205 @@ impl CheckRequest {
                 "Invalid check: OSService checks are not supported; use Args, HTTP, TCP or TTL",
             ));
         }
-        let interval = positive(self.interval, "Interval")?;
-        let ttl = positive(self.ttl, "TTL")?;
+
+        let interval = not_negative(self.interval, "Interval")?;
+        let ttl = not_negative(self.ttl, "TTL")?;
         let probe = self.probe(ttl)?;
-        let periodic = !matches!(probe, Probe::Ttl { .. } | Probe::Alias { .. });
-        if !interval.is_zero() && !ttl.is_zero() {
-            return Err(invalid(
-                "Invalid check: Interval and TTL cannot both be specified",
-            ));
-        }
-        if periodic && interval.is_zero() {
-            return Err(invalid(
-                "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP, GRPC or \
-                 OSService checks",
-            ));
-        }
-        if matches!(probe, Probe::Alias { .. }) && !(interval.is_zero() && ttl.is_zero()) {
-            return Err(invalid(
-                "Invalid check: Interval and TTL cannot be set for Alias checks",
-            ));
-        }
-        let critical = self.failures_before_critical;
-        let warning = if self.failures_before_warning == 0 {
-            critical
-        } else {
-            self.failures_before_warning
-        };
-        if warning > critical {
-            return Err(invalid(
-                "Invalid check: FailuresBeforeWarning can't be higher than FailuresBeforeCritical",
-            ));
-        }
-        if self.output_max_size < 0 {
-            return Err(invalid("Invalid check: OutputMaxSize must not be negative"));
-        }
-        let output_max = match usize::try_from(self.output_max_size).unwrap_or(OUTPUT_MAX) {
-            0 => OUTPUT_MAX,
-            size => size.min(OUTPUT_MAX),
-        };
-        let reap_after = positive(
+        let interval = effective_interval(&probe, interval, ttl)?;
+
+        let thresholds = self.thresholds()?;
+        let output_max = self.output_max()?;
+        let reap_after = not_negative(
             self.deregister_critical_service_after,
             "DeregisterCriticalServiceAfter",
         )?;
+
         Ok(CheckDefinition {
             probe,
-            interval: if periodic {
-                interval.max(INTERVAL_MIN)
-            } else {
-                Duration::ZERO
-            },
-            timeout: positive(self.timeout, "Timeout")?,
-            thresholds: Thresholds {
-                passing: self.success_before_passing,
-                warning,
-                critical,
-            },
+            interval,
+            timeout: not_negative(self.timeout, "Timeout")?,
+            thresholds,
             reap_after: (!reap_after.is_zero()).then(|| reap_after.max(REAP_AFTER_MIN)),
             output_max,
             limits: self.limits()?,
         })
     }
 
-    fn probe(&self, ttl: Duration) -> Result<Probe, InvalidRequest> {
-        let tls = |wanted: bool| {
-            wanted.then(|| Tls {
-                server_name: self.tls_server_name.as_str().into(),
-                skip_verify: self.tls_skip_verify,
-            })
+    fn thresholds(&self) -> Result<Thresholds, InvalidRequest> {
+        let critical = self.failures_before_critical;
+        let warning = match self.failures_before_warning {
+            0 => critical,
+            failures => failures,
         };
+        if warning > critical {
+            return Err(invalid(
+                "Invalid check: FailuresBeforeWarning can't be higher than FailuresBeforeCritical",
+            ));
+        }
+
+        Ok(Thresholds {
+            passing: self.success_before_passing,
+            warning,
+            critical,
+        })
+    }
+
+    /// The maximum size of the stored output, in bytes. A check can only lower the general limit.
+    fn output_max(&self) -> Result<usize, InvalidRequest> {
+        match self.output_max_size {
+            ..0 => Err(invalid("Invalid check: OutputMaxSize must not be negative")),
+            0 => Ok(OUTPUT_MAX),
+            size => Ok(usize::try_from(size).unwrap_or(OUTPUT_MAX).min(OUTPUT_MAX)),
+        }
+    }
+
+    /// Determines the kind of check from the fields that are set. If the request has fields of
+    /// several kinds, the first kind below applies.
+    fn probe(&self, ttl: Duration) -> Result<Probe, InvalidRequest> {
         bounded("TLSServerName", &self.tls_server_name, 255)?;
+
         if !ttl.is_zero() {
-            return Ok(Probe::Ttl { ttl });
-        }
-        if !self.http.is_empty() {
-            return self.http_probe().map(Probe::Http);
-        }
-        if !self.tcp.is_empty() {
-            return Ok(Probe::Tcp {
+            Ok(Probe::Ttl { ttl })
+        } else if !self.http.is_empty() {
+            self.http_probe().map(Probe::Http)
+        } else if !self.tcp.is_empty() {
+            Ok(Probe::Tcp {
                 address: host_port("TCP", &self.tcp)?,
-                tls: tls(self.tcp_use_tls),
-            });
-        }
-        if !self.udp.is_empty() {
-            return Ok(Probe::Udp {
-                address: host_port("UDP", &self.udp)?,
-            });
-        }
-        if !self.grpc.is_empty() {
-            let (address, service) = self.grpc.split_once('/').unwrap_or((&self.grpc, ""));
-            return Ok(Probe::Grpc {
-                address: host_port("GRPC", address)?,
-                service: bounded("GRPC", service, 1024)?,
-                tls: tls(self.grpc_use_tls),
-            });
-        }
-        if !self.args.is_empty() {
-            if self.args.len() > ARGUMENTS_MAX {
-                return Err(invalid(format!(
-                    "Invalid check: Args has {} items; at most 256 are accepted",
-                    self.args.len()
-                )));
-            }
-            let args = self
-                .args
-                .iter()
-                .map(|arg| bounded("Args", arg, TEXT_MAX))
-                .collect::<Result<_, _>>()?;
-            return Ok(Probe::Script { args });
-        }
-        if !self.h2ping.is_empty() {
-            let tls = tls(self.h2ping_use_tls.unwrap_or(true));
-            return Ok(Probe::H2Ping {
+                tls: self.tcp_use_tls.then(|| self.tls()),
+            })
+        } else if !self.udp.is_empty() {
+            let address = host_port("UDP", &self.udp)?;
+            Ok(Probe::Udp { address })
+        } else if !self.grpc.is_empty() {
+            self.grpc_probe()
+        } else if !self.args.is_empty() {
+            self.script_probe()
+        } else if !self.h2ping.is_empty() {
+            Ok(Probe::H2Ping {
                 address: host_port("H2PING", &self.h2ping)?,
-                tls,
-            });
+                tls: self.h2ping_use_tls.unwrap_or(true).then(|| self.tls()),
+            })
+        } else if self.is_alias() {
+            self.alias_probe()
+        } else {
+            Err(invalid(
+                "Invalid check: TTL must be > 0 for TTL checks; a check needs one of TTL, HTTP, \
+                 TCP, UDP, GRPC, H2PING, Args, AliasService or AliasNode",
+            ))
         }
-        if !self.alias_service.is_empty() || !self.alias_node.is_empty() {
-            let node = match self.alias_node.as_str() {
-                "" => NodeName::none(),
-                text => NodeName::parse(text)
-                    .map_err(|error| invalid(format!("Invalid check: AliasNode: {error}")))?,
-            };
-            let instance = match self.alias_service.as_str() {
-                "" => InstanceId::none(),
-                text => InstanceId::parse(text)
-                    .map_err(|error| invalid(format!("Invalid check: AliasService: {error}")))?,
-            };
-            return Ok(Probe::Alias { node, instance });
+    }
+
+    fn tls(&self) -> Tls {
+        Tls {
+            server_name: self.tls_server_name.as_str().into(),
+            skip_verify: self.tls_skip_verify,
         }
-        Err(invalid(
-            "Invalid check: TTL must be > 0 for TTL checks; a check needs one of TTL, HTTP, TCP, \
-             UDP, GRPC, H2PING, Args, AliasService or AliasNode",
-        ))
+    }
+
+    fn grpc_probe(&self) -> Result<Probe, InvalidRequest> {
+        let (address, service) = self.grpc.split_once('/').unwrap_or((&self.grpc, ""));
+        Ok(Probe::Grpc {
+            address: host_port("GRPC", address)?,
+            service: bounded("GRPC", service, 1024)?,
+            tls: self.grpc_use_tls.then(|| self.tls()),
+        })
+    }
+
+    fn script_probe(&self) -> Result<Probe, InvalidRequest> {
+        if self.args.len() > ARGUMENTS_MAX {
+            return Err(invalid(format!(
+                "Invalid check: Args has {} items; at most 256 are accepted",
+                self.args.len()
+            )));
+        }
+
+        let args = self
+            .args
+            .iter()
+            .map(|arg| bounded("Args", arg, TEXT_MAX))
+            .collect::<Result<_, _>>()?;
+        Ok(Probe::Script { args })
+    }
+
+    fn alias_probe(&self) -> Result<Probe, InvalidRequest> {
+        let node = match self.alias_node.as_str() {
+            "" => NodeName::none(),
+            text => NodeName::parse(text)
+                .map_err(|error| invalid(format!("Invalid check: AliasNode: {error}")))?,
+        };
+        let instance = match self.alias_service.as_str() {
+            "" => InstanceId::none(),
+            text => InstanceId::parse(text)
+                .map_err(|error| invalid(format!("Invalid check: AliasService: {error}")))?,
+        };
+        Ok(Probe::Alias { node, instance })
     }
 
     fn http_probe(&self) -> Result<HttpProbe, InvalidRequest> {
         let url = bounded("HTTP", &self.http, 8 * 1024)?;
-        let rest = url
-            .split_once("://")
-            .filter(|(scheme, _)| matches!(&*scheme.to_ascii_lowercase(), "http" | "https"));
-        let host = rest.and_then(|(_, rest)| rest.split(['/', '?', '#']).next());
-        if host.is_none_or(|host| host.is_empty() || host.contains(char::is_whitespace))
-            || url.contains(char::is_control)
-        {
+        if !is_http_url(&url) {
             return Err(invalid(format!(
                 "Invalid check: HTTP {:?} is not a http:// or https:// URL",
                 clip(&url)
             )));
         }
-        let method = if self.method.is_empty() {
-            "GET".to_owned()
-        } else {
-            self.method.to_ascii_uppercase()
-        };
-        if method.len() > 32
-            || !method
-                .bytes()
-                .all(|byte| byte.is_ascii_alphabetic() || byte == b'-')
-        {
+
+        Ok(HttpProbe {
+            url,
+            method: self.http_method()?,
+            header: self.http_headers()?,
+            body: bounded("Body", &self.body, TEXT_MAX)?,
+            follow_redirects: !self.disable_redirects,
+            tls: self.tls(),
+        })
+    }
+
+    fn http_method(&self) -> Result<Text, InvalidRequest> {
+        let method = non_empty_or(&self.method, "GET").to_ascii_uppercase();
+        let is_word = method
+            .bytes()
+            .all(|byte| byte.is_ascii_alphabetic() || byte == b'-');
+        if method.len() > 32 || !is_word {
             return Err(invalid(format!(
                 "Invalid check: Method {:?} is not an HTTP method",
                 clip(&self.method)
             )));
         }
-        let mut header = Vec::new();
+        Ok(method.into())
+    }
+
+    /// Returns a pair of name and value for each value of each header.
+    fn http_headers(&self) -> Result<Vec<(Text, Text)>, InvalidRequest> {
+        let mut headers = Vec::new();
         for (name, values) in &self.header {
-            let token =
-                |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-            if name.is_empty() || !name.bytes().all(token) {
+            if !is_header_name(name) {
                 return Err(invalid(format!(
                     "Invalid check: Header {:?} is not a header name",
                     clip(name)
                 )));
             }
+
             for value in values {
                 if value
                     .bytes()
-                    .any(|byte| (byte < b' ' && byte != b'\t') || byte == 127)
+                    .any(|byte| byte.is_ascii_control() && byte != b'\t')
                 {
                     return Err(invalid(format!(
                         "Invalid check: Header {name:?} has a value with control characters"
                     )));
                 }
-                header.push((
+                headers.push((
                     bounded("Header", name, 1024)?,
                     bounded("Header", value, 8 * 1024)?,
                 ));
             }
         }
-        Ok(HttpProbe {
-            url,
-            method: method.into(),
-            header,
-            body: bounded("Body", &self.body, TEXT_MAX)?,
-            follow_redirects: !self.disable_redirects,
-            tls: Tls {
-                server_name: self.tls_server_name.as_str().into(),
-                skip_verify: self.tls_skip_verify,
-            },
-        })
+        Ok(headers)
     }
 
     fn limits(&self) -> Result<Limits, InvalidRequest> {
-        let limit = |field: &str,
-                     request: Option<LimitRequest>,
-                     max: f64|
-         -> Result<Option<Limit>, InvalidRequest> {
-            let Some(LimitRequest { warning, critical }) = request else {
-                return Ok(None);
-            };
-            for figure in [warning, critical].into_iter().flatten() {
-                if !(0.0..=max).contains(&figure) {
-                    return Err(invalid(format!(
-                        "Invalid check: {field} must be between 0 and {max}, not {figure}"
-                    )));
-                }
-            }
-            if warning.is_none() && critical.is_none() {
-                return Err(invalid(format!(
-                    "Invalid check: {field} needs Warning, Critical or both"
-                )));
-            }
-            Ok(Some(Limit { warning, critical }))
-        };
-        let latency = match self.max_latency {
-            None => None,
-            Some(request) => {
-                let percentile = request.percentile.unwrap_or(99.0);
-                let window = request.window.unwrap_or(20);
-                if !(percentile > 0.0 && percentile <= 100.0) {
-                    return Err(invalid(
-                        "Invalid check: MaxLatency.Percentile must be above 0 and at most 100",
-                    ));
-                }
-                if !(1..=1000).contains(&window) {
-                    return Err(invalid(
-                        "Invalid check: MaxLatency.Window must be 1 to 1000 runs",
-                    ));
-                }
-                let seconds = |duration: GoDuration| {
-                    duration.positive().map(|duration| duration.as_secs_f64())
-                };
-                let limit = Limit {
-                    warning: seconds(request.warning),
-                    critical: seconds(request.critical),
-                };
-                if limit == Limit::default() {
-                    return Err(invalid(
-                        "Invalid check: MaxLatency needs Warning, Critical or both, as durations \
-                         above 0",
-                    ));
-                }
-                Some(LatencyLimit {
-                    percentile,
-                    window,
-                    limit,
-                })
-            }
-        };
         Ok(Limits {
-            latency,
+            latency: self.max_latency.map(latency_limit).transpose()?,
             memory: limit("MaxMemory", self.max_memory, 1e18)?,
             cpu: limit("MaxCPU", self.max_cpu, 1e6)?,
             throughput_min: limit("MinThroughput", self.min_throughput, 1e12)?,
@@ -404,6 +360,100 @@ impl CheckRequest {
     }
 }
 
+/// Checks that a request has an interval exactly if its probe runs periodically. Returns the time
+/// between two runs; zero for the other probes.
+fn effective_interval(
+    probe: &Probe,
+    interval: Duration,
+    ttl: Duration,
+) -> Result<Duration, InvalidRequest> {
+    if !interval.is_zero() && !ttl.is_zero() {
+        return Err(invalid(
+            "Invalid check: Interval and TTL cannot both be specified",
+        ));
+    }
+
+    match probe {
+        Probe::Alias { .. } if !interval.is_zero() || !ttl.is_zero() => Err(invalid(
+            "Invalid check: Interval and TTL cannot be set for Alias checks",
+        )),
+        Probe::Alias { .. } | Probe::Ttl { .. } => Ok(Duration::ZERO),
+        _ if interval.is_zero() => Err(invalid(
+            "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP, GRPC or \
+             OSService checks",
+        )),
+        _ => Ok(interval.max(INTERVAL_MIN)),
+    }
+}
+
+fn is_http_url(url: &str) -> bool {
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return false;
+    };
+    let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
+
+    let is_http = scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
+    let has_host = !host.is_empty() && !host.contains(char::is_whitespace);
+    is_http && has_host && !url.contains(char::is_control)
+}
+
+/// Accepts a limit, if the request has one. Its values must be from 0 to `max`.
+fn limit(
+    field: &str,
+    request: Option<LimitRequest>,
+    max: f64,
+) -> Result<Option<Limit>, InvalidRequest> {
+    let Some(LimitRequest { warning, critical }) = request else {
+        return Ok(None);
+    };
+
+    for value in [warning, critical].into_iter().flatten() {
+        if !(0.0..=max).contains(&value) {
+            return Err(invalid(format!(
+                "Invalid check: {field} must be between 0 and {max}, not {value}"
+            )));
+        }
+    }
+    if warning.is_none() && critical.is_none() {
+        return Err(invalid(format!(
+            "Invalid check: {field} needs Warning, Critical or both"
+        )));
+    }
+    Ok(Some(Limit { warning, critical }))
+}
+
+/// Accepts `MaxLatency`, and converts its durations to seconds.
+fn latency_limit(request: LatencyRequest) -> Result<LatencyLimit, InvalidRequest> {
+    let percentile = request.percentile.unwrap_or(DEFAULT_LATENCY_PERCENTILE);
+    if !(percentile > 0.0 && percentile <= 100.0) {
+        return Err(invalid(
+            "Invalid check: MaxLatency.Percentile must be above 0 and at most 100",
+        ));
+    }
+
+    let window = request.window.unwrap_or(DEFAULT_LATENCY_WINDOW_RUNS);
+    if !(1..=1000).contains(&window) {
+        return Err(invalid(
+            "Invalid check: MaxLatency.Window must be 1 to 1000 runs",
+        ));
+    }
+
+    let warning = request.warning.positive().map(|time| time.as_secs_f64());
+    let critical = request.critical.positive().map(|time| time.as_secs_f64());
+    if warning.is_none() && critical.is_none() {
+        return Err(invalid(
+            "Invalid check: MaxLatency needs Warning, Critical or both, as durations above 0",
+        ));
+    }
+
+    Ok(LatencyLimit {
+        percentile,
+        window,
+        limit: Limit { warning, critical },
+    })
+}
+
+/// Shortens a client's text for an error message.
 fn clip(text: &str) -> String {
     text.chars().take(64).collect()
 }
@@ -411,7 +461,6 @@ fn clip(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::check::LatencyRequest;
     use crate::api::decode::{Unknown, from_slice};
 
     fn read(body: &str) -> Result<NewCheck, String> {

@@ -21,16 +21,8 @@ pub struct ConfigShown {
 impl<'de> Deserialize<'de> for ConfigShown {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ConfigShown, D::Error> {
         let value = serde_json::Value::deserialize(deserializer)?;
-        let index = |name: &str| {
-            Index(
-                value
-                    .get(name)
-                    .and_then(serde_json::Value::as_u64)
-                    .unwrap_or_default(),
-            )
-        };
-        let create_index = index("CreateIndex");
-        let modify_index = index("ModifyIndex");
+        let create_index = Index(value["CreateIndex"].as_u64().unwrap_or_default());
+        let modify_index = Index(value["ModifyIndex"].as_u64().unwrap_or_default());
         let entry = ConfigEntry::deserialize(value).map_err(serde::de::Error::custom)?;
         Ok(ConfigShown {
             entry,

@@ -9,12 +9,13 @@ use std::cell::RefCell;
 use std::fmt;
 
 use serde::de::{
-    self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor,
+    self, DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer, MapAccess, SeqAccess,
+    Visitor,
 };
 use serde::{Deserialize, forward_to_deserialize_any};
 use serde_json::{Map, Value};
 
-pub(crate) use super::newer_fields::{check_tenancy, is_same_field};
+pub(crate) use super::newer_fields::{FieldError, check_tenancy, is_same_field};
 use super::{loose, newer_fields, synonyms, unused_fields};
 use crate::json;
 
@@ -43,6 +44,7 @@ pub enum Unknown {
 /// Why a body cannot be parsed. The text begins like Consul's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DecodeError {
+    /// The names of the field and its parents, from the inside out.
     path: Vec<String>,
     message: String,
 }
@@ -60,9 +62,10 @@ impl DecodeError {
     #[must_use]
     pub fn detail(&self) -> String {
         let path: Vec<&str> = self.path.iter().rev().map(String::as_str).collect();
-        match path.is_empty() {
-            true => self.message.clone(),
-            false => format!("{}: {}", path.join("."), self.message),
+        if path.is_empty() {
+            self.message.clone()
+        } else {
+            format!("{}: {}", path.join("."), self.message)
         }
     }
 
@@ -73,6 +76,7 @@ impl DecodeError {
         }
     }
 
+    /// Adds the name of the enclosing field, or the index in the enclosing list, to the path.
     fn below(mut self, part: &str) -> DecodeError {
         self.path.push(part.chars().take(64).collect());
         self
@@ -104,7 +108,7 @@ pub fn parse(body: &[u8]) -> Result<Value, DecodeError> {
             "the body is empty; expected a JSON object",
         ));
     }
-    json::parse(body).map_err(DecodeError::new)
+    json::parse(body).map_err(DecodeError::custom)
 }
 
 /// Converts a JSON value that has been parsed already.
@@ -151,7 +155,21 @@ impl UnknownFields {
         self.paths.borrow().len()
     }
 
-    /// Puts the name of a parent before all paths but the `earlier` ones.
+    /// Refuses, records or skips a field that the struct named `structure` does not have.
+    fn handle(&self, structure: &str, name: &str) -> Result<(), DecodeError> {
+        let name: String = name.chars().take(64).collect();
+        if self.handling == Unknown::Refuse {
+            return Err(DecodeError::new(format!("json: unknown field {name:?}")));
+        }
+
+        if !unused_fields::contains(structure, &name) {
+            self.paths.borrow_mut().push(name);
+        }
+        Ok(())
+    }
+
+    /// Puts the name of a parent before the paths that were recorded since [`Self::count`] returned
+    /// `earlier`.
     fn add_parent(&self, earlier: usize, parent: &dyn fmt::Display) {
         for path in &mut self.paths.borrow_mut()[earlier..] {
             *path = format!("{parent:.64}.{path}");
@@ -159,6 +177,7 @@ impl UnknownFields {
     }
 }
 
+/// A deserializer of a JSON value that follows the rules of this module.
 struct Loose<'a> {
     value: Value,
     unknown: &'a UnknownFields,
@@ -191,36 +210,36 @@ impl<'a> Loose<'a> {
             Value::Object(map) => map,
             _ => Map::new(),
         };
-        check_tenancy(&map).map_err(DecodeError::new)?;
-        newer_fields::express(structure, &mut map).map_err(DecodeError::new)?;
-        let mut known = Vec::with_capacity(map.len());
-        for (name, mut value) in map {
-            let Some(field) = fields.iter().find(|field| is_same_field(field, &name)) else {
-                let name: String = name.chars().take(64).collect();
-                match unknown.handling {
-                    Unknown::Refuse => {
-                        return Err(DecodeError::new(format!("json: unknown field {name:?}")));
-                    }
-                    Unknown::Ignore if unused_fields::contains(structure, &name) => {}
-                    Unknown::Ignore => unknown.paths.borrow_mut().push(name),
-                }
+
+        check_tenancy(&map).map_err(DecodeError::custom)?;
+        newer_fields::map_to_existing(structure, &mut map).map_err(DecodeError::custom)?;
+
+        let mut entries: Vec<Entry> = Vec::with_capacity(map.len());
+        for (spelling, mut value) in map {
+            let Some(&field) = fields.iter().find(|field| is_same_field(field, &spelling)) else {
+                unknown.handle(structure, &spelling)?;
                 continue;
             };
+
             // The last spelling of a field wins, as with any repeated key.
-            if let Some(place) = known
-                .iter()
-                .position(|(seen, ..): &(Cow<'_, str>, String, Value)| seen == field)
-            {
-                known.remove(place);
-            }
+            entries.retain(|entry| entry.name != field);
+
+            // A null field is left out, so that it gets its default.
             loose::drop_absent(structure, field, &mut value);
             if !value.is_null() {
-                known.push((Cow::Borrowed(*field), name, value));
+                entries.push(Entry {
+                    name: Cow::Borrowed(field),
+                    spelling,
+                    value,
+                });
             }
         }
-        synonyms::keep_one(structure, &mut known);
+
+        synonyms::keep_one(structure, &mut entries, |entry| {
+            (&*entry.name, &entry.value)
+        });
         Ok(Entries {
-            entries: known.into_iter(),
+            entries: entries.into_iter(),
             current: None,
             unknown,
         })
@@ -334,6 +353,7 @@ impl<'de> de::Deserializer<'de> for Loose<'_> {
     }
 }
 
+/// The elements of a list, with their indexes for error messages.
 struct Items<'a> {
     items: std::iter::Enumerate<std::vec::IntoIter<Value>>,
     unknown: &'a UnknownFields,
@@ -346,24 +366,35 @@ impl<'de> SeqAccess<'de> for Items<'_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, DecodeError> {
-        let Some((place, value)) = self.items.next() else {
+        let Some((index, value)) = self.items.next() else {
             return Ok(None);
         };
+
         let earlier = self.unknown.count();
         let element = seed.deserialize(Loose {
             value,
             unknown: self.unknown,
         });
-        self.unknown.add_parent(earlier, &place);
+        self.unknown.add_parent(earlier, &index);
         element
             .map(Some)
-            .map_err(|error| error.below(&place.to_string()))
+            .map_err(|error| error.below(&index.to_string()))
     }
 }
 
-/// Entries as (name to match, name as written, value).
+/// One key of an object with its value.
+struct Entry {
+    /// The name that serde expects.
+    name: Cow<'static, str>,
+    /// The name in the body, for error messages.
+    spelling: String,
+    value: Value,
+}
+
+/// The entries of an object.
 struct Entries<'a> {
-    entries: std::vec::IntoIter<(Cow<'static, str>, String, Value)>,
+    entries: std::vec::IntoIter<Entry>,
+    /// The spelling and the value of the key that serde has just read.
     current: Option<(String, Value)>,
     unknown: &'a UnknownFields,
 }
@@ -372,7 +403,11 @@ impl<'a> Entries<'a> {
     fn new(map: Map<String, Value>, unknown: &'a UnknownFields) -> Entries<'a> {
         let entries: Vec<_> = map
             .into_iter()
-            .map(|(name, value)| (name.clone().into(), name, value))
+            .map(|(spelling, value)| Entry {
+                name: spelling.clone().into(),
+                spelling,
+                value,
+            })
             .collect();
         Entries {
             entries: entries.into_iter(),
@@ -389,28 +424,28 @@ impl<'de> MapAccess<'de> for Entries<'_> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, DecodeError> {
-        let Some((name, written, value)) = self.entries.next() else {
+        let Some(entry) = self.entries.next() else {
             return Ok(None);
         };
-        self.current = Some((written, value));
-        seed.deserialize(name.into_deserializer()).map(Some)
+        self.current = Some((entry.spelling, entry.value));
+        seed.deserialize(entry.name.into_deserializer()).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(
         &mut self,
         seed: V,
     ) -> Result<V::Value, DecodeError> {
-        let (written, value) = self
-            .current
-            .take()
-            .ok_or_else(|| DecodeError::new("a value without its key"))?;
+        let Some((spelling, value)) = self.current.take() else {
+            return Err(DecodeError::new("a value without its key"));
+        };
+
         let earlier = self.unknown.count();
         let field = seed.deserialize(Loose {
             value,
             unknown: self.unknown,
         });
-        self.unknown.add_parent(earlier, &written);
-        field.map_err(|error| error.below(&written))
+        self.unknown.add_parent(earlier, &spelling);
+        field.map_err(|error| error.below(&spelling))
     }
 }
 
@@ -460,7 +495,7 @@ mod tests {
             assert_eq!(
                 read(body).unwrap_err(),
                 format!("Request decode failed: {text}")
-            )
+            );
         };
         check(r#"{"Nope":1}"#, r#"json: unknown field "Nope""#);
         check(

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::decode::{Unknown, from_value};
 use crate::config_entry::{ConfigEntry, EntryKind};
 use crate::index::Index;
+use crate::text::non_empty_or;
 
 /// Matches every service.
 pub const WILDCARD: &str = "*";
@@ -70,11 +71,14 @@ fn is_zero(port: &u16) -> bool {
     *port == 0
 }
 
+/// The fields of a gateway's entry that list services.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Written {
+struct GatewayFields {
+    /// Of an ingress gateway.
     listeners: Vec<Listener>,
-    services: Vec<Carried>,
+    /// Of a terminating gateway.
+    services: Vec<LinkedService>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -82,18 +86,35 @@ struct Written {
 struct Listener {
     port: u16,
     protocol: String,
-    services: Vec<Carried>,
+    services: Vec<LinkedService>,
 }
 
+/// A service as a gateway's entry lists it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Carried {
+struct LinkedService {
     name: String,
     hosts: Vec<String>,
     cafile: String,
     certfile: String,
     keyfile: String,
     sni: String,
+}
+
+impl LinkedService {
+    /// Completes a row that has the fields of the gateway and of its listener.
+    fn into_row(self, gateway: GatewayService) -> GatewayService {
+        GatewayService {
+            from_wildcard: self.name == WILDCARD,
+            service: Named { name: self.name },
+            hosts: self.hosts,
+            ca_file: self.cafile,
+            cert_file: self.certfile,
+            key_file: self.keyfile,
+            sni: self.sni,
+            ..gateway
+        }
+    }
 }
 
 /// The services of a gateway's entry, in their order; empty for an entry of another kind or with
@@ -109,46 +130,37 @@ pub fn carried(entry: &ConfigEntry, created: Index, modified: Index) -> Vec<Gate
     ) {
         return Vec::new();
     }
-    let written: Written =
+
+    let fields: GatewayFields =
         from_value(Value::Object(entry.fields.clone()), Unknown::Ignore).unwrap_or_default();
-    let row = |carried: Carried, port: u16, protocol: &str| GatewayService {
+    let gateway = GatewayService {
         gateway: Named {
             name: entry.name.clone(),
         },
-        from_wildcard: carried.name == WILDCARD,
-        service: Named { name: carried.name },
         gateway_kind: entry.kind.as_str().to_owned(),
-        port,
-        protocol: protocol.to_owned(),
-        hosts: carried.hosts,
-        ca_file: carried.cafile,
-        cert_file: carried.certfile,
-        key_file: carried.keyfile,
-        sni: carried.sni,
         create_index: created,
         modify_index: modified,
+        ..GatewayService::default()
     };
-    let listened = written.listeners.into_iter().flat_map(|listener| {
-        let protocol = if listener.protocol.is_empty() {
-            "tcp".to_owned()
-        } else {
-            listener.protocol
-        };
-        listener
-            .services
-            .into_iter()
-            .map(move |carried| (carried, listener.port, protocol.clone()))
-    });
-    match entry.kind {
-        EntryKind::IngressGateway => listened
-            .map(|(carried, port, protocol)| row(carried, port, &protocol))
-            .collect(),
-        _ => written
-            .services
-            .into_iter()
-            .map(|carried| row(carried, 0, ""))
-            .collect(),
+
+    // Only an ingress gateway has listeners, and so a port and a protocol for each service.
+    let mut rows = Vec::new();
+    if entry.kind == EntryKind::IngressGateway {
+        for listener in fields.listeners {
+            for service in listener.services {
+                rows.push(service.into_row(GatewayService {
+                    port: listener.port,
+                    protocol: non_empty_or(&listener.protocol, "tcp").to_owned(),
+                    ..gateway.clone()
+                }));
+            }
+        }
+    } else {
+        for service in fields.services {
+            rows.push(service.into_row(gateway.clone()));
+        }
     }
+    rows
 }
 
 #[cfg(test)]

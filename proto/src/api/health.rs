@@ -1,10 +1,11 @@
 //! `/v1/health/…`: checks, and services with their health.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{NodeService, NodeShown};
 use crate::check::{AggregatedStatus, Check, CheckOwner, CheckStatus};
-use crate::definition::CheckDefinition;
 use crate::duration::GoDuration;
 use crate::index::Index;
 use crate::name::{CheckId, InstanceId, NodeName, ServiceName};
@@ -62,35 +63,48 @@ pub struct HealthCheck {
     pub modify_index: Index,
 }
 
-/// A definition is stored as it was sent, with its field names in any case.
-fn with_consuls_names(fields: serde_json::Map<String, serde_json::Value>) -> serde_json::Value {
+/// The field `Definition` of a response: what a catalog client wrote, else an empty object.
+fn shown_definition(check: &Check) -> serde_json::Value {
+    if check.owner == CheckOwner::Agent || check.shown_definition.is_empty() {
+        return serde_json::Value::Object(serde_json::Map::new());
+    }
+
+    // A definition is stored as it was sent, with its field names in any case.
+    let fields: serde_json::Map<String, serde_json::Value> =
+        serde_json::from_str(&check.shown_definition).unwrap_or_default();
+    fields
+        .into_iter()
+        .map(|(name, value)| (consul_spelling(name), value))
+        .collect()
+}
+
+/// Spells a field of a definition as Consul does. An unknown name stays as it is.
+fn consul_spelling(name: String) -> String {
     const NAMES: &str = "HTTP Header Method Body DisableRedirects TLSServerName TLSSkipVerify TCP \
                          TCPUseTLS UDP GRPC GRPCUseTLS H2PING H2PingUseTLS OSService Interval \
                          Timeout TTL OutputMaxSize ScriptArgs Shell DockerContainerID \
                          DeregisterCriticalServiceAfter AliasNode AliasService SessionName";
-    let rename = |name: String| {
-        let plain = name.replace('_', "");
-        NAMES
-            .split(' ')
-            .find(|known| known.eq_ignore_ascii_case(&plain))
-            .map_or(name, str::to_owned)
-    };
-    fields
-        .into_iter()
-        .map(|(name, value)| (rename(name), value))
-        .collect()
+
+    let without_underscores = name.replace('_', "");
+    NAMES
+        .split(' ')
+        .find(|spelling| spelling.eq_ignore_ascii_case(&without_underscores))
+        .map_or(name, str::to_owned)
+}
+
+/// Formats a duration in Go's notation; empty if it is not set.
+fn duration_text(duration: Option<Duration>) -> Text {
+    match duration {
+        None | Some(Duration::ZERO) => Text::default(),
+        Some(duration) => GoDuration::from(duration).to_string().into(),
+    }
 }
 
 impl HealthCheck {
     /// Converts a row to its response format.
     #[must_use]
     pub fn of(check: &Check) -> HealthCheck {
-        let text = |pick: fn(&CheckDefinition) -> std::time::Duration| match &check.definition {
-            Some(definition) if !pick(definition).is_zero() => {
-                GoDuration::from(pick(definition)).to_string().into()
-            }
-            _ => Text::default(),
-        };
+        let definition = check.definition.as_deref();
         HealthCheck {
             node: check.node.clone(),
             id: check.id.clone(),
@@ -102,16 +116,10 @@ impl HealthCheck {
             service: check.service.clone(),
             service_tags: check.service_tags.clone(),
             kind: check.kind.clone(),
-            interval: text(|definition| definition.interval),
-            timeout: text(|definition| definition.timeout),
+            interval: duration_text(definition.map(|definition| definition.interval)),
+            timeout: duration_text(definition.map(|definition| definition.timeout)),
             exposed_port: 0,
-            definition: match check.owner == CheckOwner::Agent || check.shown_definition.is_empty()
-            {
-                true => serde_json::Value::Object(serde_json::Map::new()),
-                false => with_consuls_names(
-                    serde_json::from_str(&check.shown_definition).unwrap_or_default(),
-                ),
-            },
+            definition: shown_definition(check),
             create_index: check.created,
             modify_index: check.modified,
         }

@@ -6,7 +6,7 @@ use super::decode::Ignored;
 use crate::config_entry::{Action, Permission, SourceIntention};
 use crate::index::Index;
 use crate::intention::Intention;
-use crate::text::{Meta, Text};
+use crate::text::{Meta, Text, non_empty_or};
 
 /// An intention in a response. Fields that exist only for intentions created by id are omitted
 /// otherwise.
@@ -64,6 +64,12 @@ impl IntentionShown {
     #[must_use]
     pub fn new(intention: &Intention<'_>, created: Index, modified: Index) -> IntentionShown {
         let source = intention.source;
+        let meta = source
+            .legacy_meta
+            .iter()
+            .map(|(key, value)| (key.as_str(), Text::from(value.as_str())))
+            .collect();
+
         IntentionShown {
             id: source.legacy_id.as_str().into(),
             description: source.description.as_str().into(),
@@ -71,19 +77,10 @@ impl IntentionShown {
             source_name: source.name.as_str().into(),
             destination_ns: "default".into(),
             destination_name: intention.destination.into(),
-            source_type: if source.kind.is_empty() {
-                "consul"
-            } else {
-                &source.kind
-            }
-            .into(),
+            source_type: non_empty_or(&source.kind, "consul").into(),
             action: source.action.map_or("", Action::as_str).into(),
             permissions: source.permissions.clone(),
-            meta: source
-                .legacy_meta
-                .iter()
-                .map(|(key, value)| (key.as_str(), Text::from(value.as_str())))
-                .collect(),
+            meta,
             precedence: intention.precedence(),
             created_at: source.legacy_create_time.as_deref().map(Text::from),
             updated_at: source.legacy_update_time.as_deref().map(Text::from),
@@ -155,6 +152,7 @@ impl IntentionBody {
                 ));
             }
         };
+
         Ok(SourceIntention {
             name: name.to_owned(),
             action,

@@ -67,6 +67,8 @@ pub fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
         &base64::alphabet::STANDARD,
         PAD.with_decode_allow_trailing_bits(true),
     );
+
+    // Removing line breaks copies the text, so the first attempt goes without.
     ENGINE
         .decode(text)
         .or_else(|_| ENGINE.decode(text.replace(['\r', '\n'], "")))

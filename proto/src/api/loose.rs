@@ -5,13 +5,13 @@
 //! follows from the name of a field, so that this also works in the parts that are stored as
 //! written. A value that cannot be converted stays as it is, and decoding names it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use serde::Deserialize as _;
 use serde_json::{Map, Number, Value};
 
-use super::newer_fields::is_same_field;
+use super::newer_fields::{find_spelling, is_same_field};
 use crate::duration::GoDuration;
 
 /// The type of a field.
@@ -21,7 +21,7 @@ enum Form {
     Number,
     Flag,
     Object,
-    /// An object whose contents only its reader knows.
+    /// An object whose contents only a proxy interprets. They are not converted.
     Free,
     List(&'static Form),
     /// An object with arbitrary names.
@@ -102,12 +102,10 @@ pub fn check(mut check: Value) -> Value {
 #[must_use]
 pub fn entry(mut entry: Value) -> Value {
     // Only controllers write this kind, and its `Services` is a map.
-    let is_bound = |(name, kind): (&String, &Value)| {
-        is_same_field(name, "Kind") && kind == "bound-api-gateway"
-    };
-    if entry
-        .as_object()
-        .is_some_and(|fields| !fields.iter().any(is_bound))
+    if let Value::Object(fields) = &entry
+        && !fields
+            .iter()
+            .any(|(name, kind)| is_same_field(name, "Kind") && kind == "bound-api-gateway")
     {
         convert(&mut entry, "", Form::Object);
     }
@@ -121,23 +119,20 @@ pub fn number(value: &Value) -> Option<Value> {
         Value::String(text) => text.trim().parse().ok()?,
         other => other.as_number()?.clone(),
     };
-    let whole = number
-        .as_f64()
-        .filter(|float| float.fract() == 0.0 && float.abs() < 9e15);
-    Some(whole.map_or(Value::Number(number), |whole| (whole as i64).into()))
+
+    // Up to 2^53, about 9e15, a float holds every whole number exactly.
+    match number.as_f64() {
+        Some(float) if float.fract() == 0.0 && float.abs() < 9e15 => Some((float as i64).into()),
+        _ => Some(Value::Number(number)),
+    }
 }
 
 /// The boolean that a text, 0 or 1 stands for.
 #[must_use]
 pub fn flag(value: &Value) -> Option<Value> {
-    match text(value)
-        .as_ref()
-        .unwrap_or(value)
-        .as_str()?
-        .trim()
-        .to_ascii_lowercase()
-        .as_str()
-    {
+    let converted = text(value);
+    let word = converted.as_ref().unwrap_or(value).as_str()?;
+    match word.trim().to_ascii_lowercase().as_str() {
         "true" | "1" => Some(true.into()),
         "false" | "0" => Some(false.into()),
         _ => None,
@@ -164,65 +159,77 @@ pub fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// A warning about the first duration below a millisecond, at any depth.
+/// A warning about the first duration below a millisecond, at any depth. A number without a unit
+/// means nanoseconds, which is rarely what its author wants.
 #[must_use]
 pub fn mistaken_duration(value: &Value) -> Option<String> {
-    let of_field = |(name, value): (&String, &Value)| {
-        let plain = plain(name);
-        if matches!(form("", &plain), Some(Form::Free | Form::Map(_))) {
-            return None;
-        }
-        if !["ttl", "interval", "timeout", "after", "time"]
-            .iter()
-            .any(|end| plain.ends_with(end))
-        {
-            return mistaken_duration(value).map(|warning| format!("{name:.64}.{warning}"));
-        }
-        let nanos = GoDuration::deserialize(value)
-            .ok()
-            .filter(|time| (1..1_000_000).contains(&time.0))?
-            .0;
-        Some(format!(
-            "{name:.64} is {nanos} nanoseconds; write a duration with its unit, such as \
-             \"{nanos}s\""
-        ))
-    };
     match value {
         Value::Array(items) => items.iter().find_map(mistaken_duration),
-        Value::Object(fields) => fields.iter().find_map(of_field),
+        Value::Object(fields) => fields
+            .iter()
+            .find_map(|(name, value)| mistaken_duration_in_field(name, value)),
         _ => None,
     }
+}
+
+fn mistaken_duration_in_field(name: &str, value: &Value) -> Option<String> {
+    // The keys inside these fields are free, so they say nothing about types.
+    let normal_name = normalize(name);
+    if matches!(form("", &normal_name), Some(Form::Free | Form::Map(_))) {
+        return None;
+    }
+
+    let is_duration = ["ttl", "interval", "timeout", "after", "time"]
+        .iter()
+        .any(|suffix| normal_name.ends_with(suffix));
+    if !is_duration {
+        return mistaken_duration(value).map(|warning| format!("{name:.64}.{warning}"));
+    }
+
+    let Ok(GoDuration(nanos @ 1..1_000_000)) = GoDuration::deserialize(value) else {
+        return None;
+    };
+    Some(format!(
+        "{name:.64} is {nanos} nanoseconds; write a duration with its unit, such as \"{nanos}s\""
+    ))
 }
 
 /// Removes what clients write for an absent value from a field of a request: null in tags and
 /// metadata, and empty checks of a registration.
 pub(super) fn drop_absent(structure: &str, field: &str, value: &mut Value) {
-    let is = |names: &[&str]| names.iter().any(|name| is_same_field(name, field));
-    let registers = matches!(structure, "ServiceRequest" | "RegisterRequest");
+    const MAPS: [&str; 4] = ["Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses"];
+
+    let is_registration = matches!(structure, "ServiceRequest" | "RegisterRequest");
     match value {
-        Value::Array(items) if is(&["Tags"]) => items.retain(|item| !item.is_null()),
-        Value::Array(items) if registers && is(&["Checks"]) => {
-            items.retain(|item| !((item.is_null() || item.is_object()) && is_empty(item)));
+        Value::Array(tags) if is_same_field("Tags", field) => tags.retain(|tag| !tag.is_null()),
+        Value::Array(checks) if is_registration && is_same_field("Checks", field) => {
+            checks.retain(|check| !is_absent_check(check));
         }
-        Value::Object(pairs) if is(&["Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses"]) => {
+        Value::Object(pairs) if MAPS.iter().any(|name| is_same_field(name, field)) => {
             pairs.retain(|_, value| !value.is_null());
         }
-        Value::Object(fields) if registers && is(&["Check"]) && fields.values().all(is_empty) => {
-            *value = Value::Null
+        _ if is_registration && is_same_field("Check", field) && is_absent_check(value) => {
+            *value = Value::Null;
         }
         _ => {}
     }
 }
 
-fn plain(name: &str) -> String {
+fn is_absent_check(check: &Value) -> bool {
+    check.is_null() || (check.is_object() && is_empty(check))
+}
+
+/// Spells a field name in lower case and without underscores.
+fn normalize(name: &str) -> String {
     name.replace('_', "").to_ascii_lowercase()
 }
 
+/// Looks up the type of a field in [`FORMS`]. Both names are normalized.
 fn form(parent: &str, name: &str) -> Option<Form> {
     static BY_NAME: LazyLock<HashMap<String, Form>> = LazyLock::new(|| {
         FORMS
             .iter()
-            .flat_map(|(form, names)| names.split(' ').map(|name| (plain(name), *form)))
+            .flat_map(|(form, names)| names.split(' ').map(|name| (normalize(name), *form)))
             .collect()
     });
     BY_NAME
@@ -231,6 +238,7 @@ fn form(parent: &str, name: &str) -> Option<Form> {
         .copied()
 }
 
+/// Converts the value of the field `name` to the wanted type, and then everything inside it.
 fn convert(value: &mut Value, name: &str, wanted: Form) {
     let converted = match wanted {
         Form::Text => text(value),
@@ -238,74 +246,79 @@ fn convert(value: &mut Value, name: &str, wanted: Form) {
         Form::Number => number(value),
         Form::Flag => flag(value),
         Form::List(_) => (!value.is_array()).then(|| Value::Array(vec![value.take()])),
-        Form::Object | Form::Free | Form::Map(_) => joined(value),
+        Form::Object | Form::Free | Form::Map(_) => join_blocks(value),
     };
     if let Some(converted) = converted {
         *value = converted;
     }
+
     match (wanted, value) {
-        (Form::List(each), Value::Array(items)) => {
-            items.iter_mut().for_each(|item| convert(item, name, *each))
-        }
-        (Form::Map(each), Value::Object(pairs)) => pairs
-            .values_mut()
-            .for_each(|item| convert(item, name, *each)),
-        (Form::Object, Value::Object(fields)) => {
-            list_checks(fields);
-            for (field, value) in fields {
-                let field = plain(field);
-                if let Some(wanted) =
-                    form(name, &field).or(value.is_object().then_some(Form::Object))
-                {
-                    convert(value, &field, wanted);
-                }
+        (Form::List(item_form), Value::Array(items)) => {
+            for item in items {
+                convert(item, name, *item_form);
             }
         }
+        (Form::Map(item_form), Value::Object(pairs)) => {
+            for item in pairs.values_mut() {
+                convert(item, name, *item_form);
+            }
+        }
+        (Form::Object, Value::Object(fields)) => convert_fields(fields, name),
         _ => {}
     }
 }
 
-/// Repeated blocks as one object, unless two of them set the same field.
-fn joined(value: &mut Value) -> Option<Value> {
-    let blocks = value
-        .as_array_mut()
-        .filter(|blocks| blocks.iter().all(Value::is_object))?;
+fn convert_fields(fields: &mut Map<String, Value>, parent: &str) {
+    move_check_blocks(fields);
+
+    for (field, value) in fields {
+        let field = normalize(field);
+        match form(parent, &field) {
+            Some(wanted) => convert(value, &field, wanted),
+            // An object that is not in the table may still contain fields that are.
+            None if value.is_object() => convert(value, &field, Form::Object),
+            None => {}
+        }
+    }
+}
+
+/// Joins repeated blocks to one object. Returns `None` for any other value, and if two blocks set
+/// the same field.
+fn join_blocks(value: &mut Value) -> Option<Value> {
+    let blocks = value.as_array_mut()?;
     if blocks.is_empty() {
         return Some(Value::Null);
     }
-    let mut seen = std::collections::HashSet::new();
-    let is_clear = blocks
-        .iter()
-        .filter_map(Value::as_object)
-        .flat_map(Map::keys)
-        .all(|name| seen.insert(name));
-    is_clear.then(|| {
-        blocks
-            .iter_mut()
-            .filter_map(Value::as_object_mut)
-            .flat_map(std::mem::take)
-            .collect()
-    })
+
+    let mut names = HashSet::new();
+    for block in &*blocks {
+        for name in block.as_object()?.keys() {
+            if !names.insert(name) {
+                return None;
+            }
+        }
+    }
+
+    let objects = blocks.iter_mut().filter_map(Value::as_object_mut);
+    Some(objects.flat_map(std::mem::take).collect())
 }
 
-fn list_checks(fields: &mut Map<String, Value>) {
-    let spelt = |name| {
-        fields
-            .keys()
-            .find(|spelt| is_same_field(spelt, name))
-            .cloned()
-    };
-    let (Some(one), several) = (spelt("check"), spelt("checks")) else {
+/// Moves repeated blocks named `check` to the front of the list `checks`.
+fn move_check_blocks(fields: &mut Map<String, Value>) {
+    let Some(check_key) = find_spelling(fields, "check") else {
         return;
     };
-    let Some(Value::Array(blocks)) = fields.get_mut(&one) else {
+    let checks_key = find_spelling(fields, "checks");
+    let Some(Value::Array(blocks)) = fields.get_mut(&check_key) else {
         return;
     };
+
     let mut blocks = std::mem::take(blocks);
-    fields.remove(&one);
-    match several.and_then(|name| fields.remove(&name)) {
-        Some(Value::Array(more)) => blocks.extend(more),
-        other => blocks.extend(other),
+    fields.remove(&check_key);
+    match checks_key.and_then(|key| fields.remove(&key)) {
+        Some(Value::Array(checks)) => blocks.extend(checks),
+        Some(check) => blocks.push(check),
+        None => {}
     }
     fields.insert("checks".to_owned(), blocks.into());
 }

@@ -71,17 +71,17 @@ impl ReadMeta {
             Ok(index) if index > Index::ZERO => index,
             _ => return Err(MetaError::BadIndex(text.chars().take(32).collect())),
         };
+
         // Consul's streaming backend does not report on the leader, and leaves that header at
         // `false`.
         let is_streamed = header(QUERY_BACKEND) == Some("streaming");
+        let known_leader = is_streamed || header(KNOWN_LEADER).is_none_or(|text| text == "true");
+        let last_contact_ms = header(LAST_CONTACT).and_then(|text| text.parse().ok());
+
         Ok(ReadMeta {
             index,
-            known_leader: is_streamed || header(KNOWN_LEADER).is_none_or(|text| text == "true"),
-            last_contact: Duration::from_millis(
-                header(LAST_CONTACT)
-                    .and_then(|text| text.parse().ok())
-                    .unwrap_or(0),
-            ),
+            known_leader,
+            last_contact: Duration::from_millis(last_contact_ms.unwrap_or(0)),
             consistency: header(EFFECTIVE_CONSISTENCY).and_then(Consistency::from_word),
         })
     }

@@ -5,8 +5,8 @@
 use serde_json::{Map, Value};
 
 use super::port_list::{self, ServicePort};
-use super::valid::only_default;
-use crate::ports::PORTS_META;
+use super::valid::{InvalidRequest, only_default};
+use crate::ports::{PORTS_META, PortsError};
 
 /// The fields that select a namespace or a partition.
 const TENANCY: [&str; 5] = [
@@ -19,11 +19,24 @@ const TENANCY: [&str; 5] = [
 
 /// The request types that can name the row of a peer, which must not be mistaken for the local row
 /// of that name.
-const OF_PEERS: [&str; 3] = [
+const WITH_PEER_NAME: [&str; 3] = [
     "CatalogServiceRequest",
     "DeregisterRequest",
     "ServiceRequest",
 ];
+
+/// Why one of these fields is refused.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FieldError {
+    /// The field with this name refers to a peer.
+    #[error("Invalid {0}: cluster peering is not supported")]
+    Peering(&'static str),
+    /// A namespace or partition is not the default one.
+    #[error(transparent)]
+    Tenancy(InvalidRequest),
+    #[error("Invalid Ports: {0}")]
+    Ports(#[from] PortsError),
+}
 
 /// Returns whether two spellings name the same field.
 pub(crate) fn is_same_field(one: &str, other: &str) -> bool {
@@ -32,14 +45,16 @@ pub(crate) fn is_same_field(one: &str, other: &str) -> bool {
             .filter(|byte| *byte != b'_')
             .map(|byte| byte.to_ascii_lowercase())
     }
-    // Each field of a request is compared with dozens, most of which differ at once.
-    let differ =
-        |(one, other): (u8, u8)| one != b'_' && other != b'_' && !one.eq_ignore_ascii_case(&other);
-    !one.bytes()
-        .next()
-        .zip(other.bytes().next())
-        .is_some_and(differ)
-        && letters(one).eq(letters(other))
+
+    // Each field of a request is compared with dozens, most of which differ in the first letter.
+    if let ([first, ..], [other_first, ..]) = (one.as_bytes(), other.as_bytes())
+        && *first != b'_'
+        && *other_first != b'_'
+        && !first.eq_ignore_ascii_case(other_first)
+    {
+        return false;
+    }
+    letters(one).eq(letters(other))
 }
 
 /// Refuses any namespace or partition but the default one, and the services of peers, in every
@@ -48,134 +63,155 @@ pub(crate) fn is_same_field(one: &str, other: &str) -> bool {
 ///
 /// # Errors
 /// Names the field and what is accepted.
-pub(crate) fn check_tenancy(fields: &Map<String, Value>) -> Result<(), String> {
+pub(crate) fn check_tenancy(fields: &Map<String, Value>) -> Result<(), FieldError> {
     for (name, value) in fields {
-        if is_same_field("SourcePeer", name) && !matches!(value.as_str(), None | Some("" | "local"))
-        {
-            return Err("Invalid SourcePeer: cluster peering is not supported".to_owned());
+        if is_same_field("SourcePeer", name) && names_peer(value) {
+            return Err(FieldError::Peering("SourcePeer"));
         }
-        let selects = TENANCY.iter().find(|known| is_same_field(known, name));
-        if let (Some(known), Value::String(value)) = (selects, value) {
-            only_default(known, value).map_err(|error| error.to_string())?;
+        if let Some(field) = TENANCY.iter().find(|field| is_same_field(field, name))
+            && let Value::String(value) = value
+        {
+            only_default(field, value).map_err(FieldError::Tenancy)?;
         }
     }
     Ok(())
 }
 
-/// Removes the fields from the JSON form of the type with this name.
+fn names_peer(value: &Value) -> bool {
+    !matches!(value.as_str(), None | Some("" | "local"))
+}
+
+/// Takes the newer fields out of the JSON form of the type named `structure`, and puts their values
+/// into fields that the type has.
 ///
 /// # Errors
 /// Names the field and what is accepted.
-pub(super) fn express(structure: &str, fields: &mut Map<String, Value>) -> Result<(), String> {
-    if OF_PEERS.contains(&structure) {
+pub(super) fn map_to_existing(
+    structure: &str,
+    fields: &mut Map<String, Value>,
+) -> Result<(), FieldError> {
+    if WITH_PEER_NAME.contains(&structure) {
         let peer = take(fields, "PeerName").unwrap_or_default();
-        if !matches!(peer.as_str(), None | Some("" | "local")) {
-            return Err("Invalid PeerName: cluster peering is not supported".to_owned());
+        if names_peer(&peer) {
+            return Err(FieldError::Peering("PeerName"));
         }
     }
-    if let Some(meta) = [("RegisterRequest", "NodeMeta"), ("TxnNode", "Meta")]
-        .iter()
-        .find(|(name, _)| *name == structure)
-    {
-        place(fields, meta.1);
-        return Ok(());
+
+    match structure {
+        "RegisterRequest" => move_locality(fields, "NodeMeta"),
+        "TxnNode" => move_locality(fields, "Meta"),
+        "CheckRequest" => remove_tenancy(fields),
+        "ServiceRequest" | "CatalogServiceRequest" => {
+            remove_tenancy(fields);
+            move_named_ports(fields)?;
+            move_locality(fields, "Meta");
+        }
+        _ => {}
     }
-    let is_service = matches!(structure, "ServiceRequest" | "CatalogServiceRequest");
-    if !is_service && structure != "CheckRequest" {
-        return Ok(());
-    }
-    for name in ["Namespace", "Partition"] {
-        take(fields, name);
-    }
-    if !is_service {
-        return Ok(());
-    }
-    named_ports(fields).map_err(|reason| format!("Invalid Ports: {reason}"))?;
-    place(fields, "Meta");
     Ok(())
 }
 
-/// Converts the locality of a node or an instance to metadata, where clients look for it.
-fn place(fields: &mut Map<String, Value>, meta_name: &str) {
+/// Removes the namespace and the partition. [`check_tenancy`] has refused all but the default ones.
+fn remove_tenancy(fields: &mut Map<String, Value>) {
+    take(fields, "Namespace");
+    take(fields, "Partition");
+}
+
+/// Converts the locality of a node or an instance to metadata, where clients look for it. Metadata
+/// of the request takes precedence.
+fn move_locality(fields: &mut Map<String, Value>, meta_name: &str) {
     let Some(Value::Object(mut locality)) = take(fields, "Locality") else {
         return;
     };
-    let mut meta = take(fields, meta_name)
-        .filter(Value::is_object)
-        .unwrap_or_else(|| Map::new().into());
+
+    let mut meta = match take(fields, meta_name) {
+        Some(Value::Object(meta)) => meta,
+        _ => Map::new(),
+    };
     for key in ["region", "zone"] {
-        let place = take(&mut locality, key)
-            .filter(|place| place.as_str().is_some_and(|place| !place.is_empty()));
-        if let (Some(place), Value::Object(meta)) = (place, &mut meta) {
-            meta.entry(key).or_insert(place);
+        if let Some(Value::String(value)) = take(&mut locality, key)
+            && !value.is_empty()
+        {
+            meta.entry(key).or_insert(value.into());
         }
     }
-    fields.insert(meta_name.to_owned(), meta);
+    fields.insert(meta_name.to_owned(), meta.into());
 }
 
 /// Converts `Ports` to the default port and metadata.
-fn named_ports(fields: &mut Map<String, Value>) -> Result<(), String> {
+fn move_named_ports(fields: &mut Map<String, Value>) -> Result<(), PortsError> {
     let list = match take(fields, "Ports") {
         None | Some(Value::Null) => return Ok(()),
         Some(Value::Array(list)) if list.is_empty() => return Ok(()),
         Some(Value::Array(list)) => list,
-        Some(one) => vec![one],
+        Some(single) => vec![single],
     };
-    let (default, listed) = port_list::stored(
-        &list
-            .into_iter()
-            .map(named_port)
-            .collect::<Result<Vec<_>, _>>()?,
-    )?;
-    if ![0, default].contains(&scalar(fields, "Port")?) {
-        return Err("Port and Ports cannot both be set".to_owned());
+    let ports: Vec<ServicePort> = list.into_iter().map(named_port).collect::<Result<_, _>>()?;
+    let (default_port, meta_value) = port_list::stored(&ports)?;
+
+    // A response has both fields, so `Port` may repeat the default port.
+    let port: u16 = take_scalar(fields, "Port")?;
+    if port != 0 && port != default_port {
+        return Err(PortsError::ConflictsWithPort);
     }
-    fields.insert("Port".to_owned(), default.into());
-    let Some(listed) = listed else { return Ok(()) };
+    fields.insert("Port".to_owned(), default_port.into());
+
+    let Some(meta_value) = meta_value else {
+        return Ok(());
+    };
     let mut meta = take(fields, "Meta").unwrap_or_default();
     match &mut meta {
-        Value::Null | Value::Object(_) => meta[PORTS_META] = listed.into(),
+        Value::Null | Value::Object(_) => meta[PORTS_META] = meta_value.into(),
         // HCL gives a block as a list of objects.
-        Value::Array(blocks) => blocks.push(serde_json::json!({PORTS_META: listed})),
-        _ => return Err("Meta must be an object".to_owned()),
+        Value::Array(blocks) => blocks.push(serde_json::json!({PORTS_META: meta_value})),
+        _ => return Err(PortsError::MetaNotAnObject),
     }
     fields.insert("Meta".to_owned(), meta);
     Ok(())
 }
 
-fn named_port(value: Value) -> Result<ServicePort, String> {
+fn named_port(value: Value) -> Result<ServicePort, PortsError> {
     let Value::Object(mut fields) = value else {
-        return Err("expected objects with Name, Port and Default".to_owned());
+        return Err(PortsError::NotAnObject);
     };
-    let fields = &mut fields;
+    let name = take_scalar(&mut fields, "Name")?;
+    let port = take_scalar(&mut fields, "Port")?;
+    let default = take_scalar(&mut fields, "Default")?;
     Ok(ServicePort {
-        name: scalar(fields, "Name")?,
-        port: scalar(fields, "Port")?,
-        default: scalar(fields, "Default")?,
+        name,
+        port,
+        default,
     })
 }
 
 /// Removes a field and parses it, whether or not it is in quotes.
-fn scalar<T: std::str::FromStr + Default>(
+fn take_scalar<T: std::str::FromStr + Default>(
     fields: &mut Map<String, Value>,
-    name: &str,
-) -> Result<T, String> {
-    let Some(value) = take(fields, name).filter(|value| !value.is_null() && value != "") else {
-        return Ok(T::default());
+    field: &'static str,
+) -> Result<T, PortsError> {
+    let text = match take(fields, field) {
+        None | Some(Value::Null) => String::new(),
+        Some(Value::String(text)) => text,
+        Some(value) => value.to_string(),
     };
-    let text = value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned);
+    if text.is_empty() {
+        return Ok(T::default());
+    }
+
+    // The text and its field say more than the parser's error.
     text.parse()
-        .map_err(|_| format!("{text:.64} is not a value of {name}"))
+        .map_err(|_| PortsError::InvalidValue { field, text })
 }
 
+/// Returns the first key that is a spelling of `name`.
+pub(super) fn find_spelling(fields: &Map<String, Value>, name: &str) -> Option<String> {
+    fields.keys().find(|key| is_same_field(key, name)).cloned()
+}
+
+/// Removes and returns a field in any spelling.
 fn take(fields: &mut Map<String, Value>, name: &str) -> Option<Value> {
-    let spelt = fields
-        .keys()
-        .find(|spelt| is_same_field(spelt, name))?
-        .clone();
-    fields.remove(&spelt)
+    let key = find_spelling(fields, name)?;
+    fields.remove(&key)
 }
 
 #[cfg(test)]

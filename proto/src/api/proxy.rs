@@ -202,24 +202,9 @@ impl ProxyRequest {
             return broken("Proxy.Mode must be transparent, direct or empty");
         }
         if owner.kind == "connect-proxy" {
-            if self.destination_service_name.trim().is_empty() {
-                return broken(
-                    "Proxy.DestinationServiceName must be non-empty for Connect proxy services",
-                );
-            }
-            if self.destination_service_name.contains('*') {
-                return broken(
-                    "Proxy.DestinationServiceName must not be a wildcard for Connect proxy \
-                     services",
-                );
-            }
-            if owner.port == 0 && owner.socket_path.is_empty() {
-                return broken("Port or SocketPath must be set for a Connect proxy");
-            }
-            if owner.native {
-                return broken("A Proxy cannot also be Connect Native, only typical services");
-            }
+            self.validate_connect_proxy(owner)?;
         }
+
         if self.upstreams.len() > UPSTREAMS_MAX {
             return broken(format_args!(
                 "Proxy.Upstreams: {} are more than {UPSTREAMS_MAX}",
@@ -231,43 +216,70 @@ impl ProxyRequest {
         }
         Ok(())
     }
+
+    /// Checks that a sidecar proxy stands for exactly one service, and that callers can reach it.
+    fn validate_connect_proxy(&self, owner: Owner<'_>) -> Result<(), InvalidRequest> {
+        if self.destination_service_name.trim().is_empty() {
+            return broken(
+                "Proxy.DestinationServiceName must be non-empty for Connect proxy services",
+            );
+        }
+        if self.destination_service_name.contains('*') {
+            return broken(
+                "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services",
+            );
+        }
+
+        if owner.port == 0 && owner.socket_path.is_empty() {
+            return broken("Port or SocketPath must be set for a Connect proxy");
+        }
+        if owner.native {
+            return broken("A Proxy cannot also be Connect Native, only typical services");
+        }
+        Ok(())
+    }
 }
 
 impl Upstream {
+    /// Checks that the upstream names a destination in this cluster, and a local listener for it.
+    /// `number` is its index in the list, for error messages.
     fn validate(&self, number: usize) -> Result<(), InvalidRequest> {
-        let place = format!("Proxy.Upstreams[{number}]");
+        let field_path = format!("Proxy.Upstreams[{number}]");
+
         if !matches!(
             self.destination_type.as_str(),
             "" | "service" | "prepared_query"
         ) {
             return broken(format_args!(
-                "{place}.DestinationType must be service or prepared_query"
+                "{field_path}.DestinationType must be service or prepared_query"
             ));
         }
         if self.destination_name.is_empty() {
             return broken(format_args!(
-                "{place}: upstream destination name cannot be empty"
+                "{field_path}: upstream destination name cannot be empty"
             ));
         }
+
         for (field, value) in [
             ("DestinationNamespace", &self.destination_namespace),
             ("DestinationPartition", &self.destination_partition),
         ] {
             if !matches!(value.as_str(), "" | "default") {
                 return broken(format_args!(
-                    "{place}.{field} must be \"default\", the only one supported"
+                    "{field_path}.{field} must be \"default\", the only one supported"
                 ));
             }
         }
         if !self.destination_peer.is_empty() {
             return broken(format_args!(
-                "{place}.DestinationPeer: cluster peering is not supported"
+                "{field_path}.DestinationPeer: cluster peering is not supported"
             ));
         }
-        let somewhere = self.local_bind_port != 0 || !self.local_bind_socket_path.is_empty();
-        if !somewhere && !self.centrally_configured {
+
+        let has_listener = self.local_bind_port != 0 || !self.local_bind_socket_path.is_empty();
+        if !has_listener && !self.centrally_configured {
             return broken(format_args!(
-                "{place}: upstream local bind port or local socket path must be defined"
+                "{field_path}: upstream local bind port or local socket path must be defined"
             ));
         }
         Ok(())

@@ -60,7 +60,7 @@ impl<'a> Params<'a> {
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0
             .iter()
-            .find(|(given, _)| given == name)
+            .find(|(key, _)| key == name)
             .map(|(_, value)| value.as_ref())
     }
 
@@ -85,7 +85,7 @@ impl<'a> Params<'a> {
     pub fn all<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> + 's {
         self.0
             .iter()
-            .filter(move |(given, _)| given == name)
+            .filter(move |(key, _)| key == name)
             .map(|(_, value)| value.as_ref())
     }
 }
@@ -95,6 +95,7 @@ fn decode(text: &str) -> Result<Cow<'_, str>, QueryError> {
         return Ok(Cow::Borrowed(text));
     }
     let spaced = text.replace('+', " ");
+    // The position of the invalid byte is of no use to the client.
     let decoded = percent_decode_str(&spaced)
         .decode_utf8()
         .map_err(|_| QueryError::NotUtf8)?;
@@ -133,7 +134,7 @@ impl Consistency {
             Consistency::Stale,
         ]
         .into_iter()
-        .find(|one| one.as_str() == word)
+        .find(|consistency| consistency.as_str() == word)
     }
 }
 
@@ -199,21 +200,15 @@ impl ReadOptions {
     /// # Errors
     /// A [`QueryError`] whose text is the body of the 400 response.
     pub fn from_params(params: &Params<'_>) -> Result<ReadOptions, QueryError> {
-        let consistent = params.has("consistent");
+        // Clients match on Consul's error texts, which leave no room for the parser's reason.
         let mut max_stale = None;
         if let Some(text) = params.filled("max_stale") {
             let parsed = GoDuration::parse(text)
                 .map_err(|_| QueryError::MaxStale(text.chars().take(64).collect()))?;
             max_stale = Some(parsed.to_std());
         }
-        let stale = params.has("stale") || max_stale.is_some();
-        let cached = params.has("cached");
-        if stale && consistent {
-            return Err(QueryError::Conflict("stale"));
-        }
-        if cached && consistent {
-            return Err(QueryError::Conflict("cached"));
-        }
+        let consistency = consistency(params)?;
+
         let index = match params.filled("index") {
             // Spring Cloud Consul sends -1 in its first request.
             None | Some("-1") => None,
@@ -225,14 +220,11 @@ impl ReadOptions {
                 .map_err(|_| QueryError::Wait)?
                 .positive(),
         };
+
         Ok(ReadOptions {
             index: index.filter(|index| *index > Index::ZERO),
             wait,
-            consistency: match (stale, consistent) {
-                (true, _) => Consistency::Stale,
-                (_, true) => Consistency::Consistent,
-                _ => Consistency::Leader,
-            },
+            consistency,
             max_stale,
             filter: params.filled("filter").map(str::to_owned),
             near: params.filled("near").map(str::to_owned),
@@ -243,53 +235,70 @@ impl ReadOptions {
                 .collect(),
             datacenter: params.filled("dc").map(str::to_lowercase),
             peer: params.filled("peer").map(str::to_owned),
-            cached,
+            cached: params.has("cached"),
             pretty: params.has("pretty"),
         })
     }
 
     /// Appends the parameters for a server, each preceded by `&`.
     pub fn write_to(&self, query: &mut String) {
-        let mut put = |name: &str, value: &dyn std::fmt::Display| {
-            // Writing to a String cannot fail.
-            let _ = write!(query, "&{name}={value}");
-        };
+        // Only a blocking query waits, and only a query with an index blocks.
         if let Some(index) = self.index {
-            put("index", &index);
+            _ = write!(query, "&index={index}");
             if let Some(wait) = self.wait {
-                put("wait", &format_args!("{}ms", wait.as_millis()));
+                _ = write!(query, "&wait={}ms", wait.as_millis());
             }
         }
+
         match self.consistency {
             Consistency::Leader => {}
-            Consistency::Consistent => put("consistent", &""),
-            Consistency::Stale => put("stale", &""),
+            Consistency::Consistent => query.push_str("&consistent="),
+            Consistency::Stale => query.push_str("&stale="),
         }
         if let Some(max_stale) = self.max_stale {
-            put("max_stale", &GoDuration::from(max_stale));
+            _ = write!(query, "&max_stale={}", GoDuration::from(max_stale));
         }
+
         if let Some(filter) = &self.filter {
-            put("filter", &escape(filter));
+            _ = write!(query, "&filter={}", escape(filter));
         }
         if let Some(near) = &self.near {
-            put("near", &escape(near));
+            _ = write!(query, "&near={}", escape(near));
         }
         for (key, value) in &self.node_meta {
-            put(
-                "node-meta",
-                &format_args!("{}:{}", escape(key), escape(value)),
-            );
+            _ = write!(query, "&node-meta={}:{}", escape(key), escape(value));
         }
+
         if let Some(datacenter) = &self.datacenter {
-            put("dc", &escape(datacenter));
+            _ = write!(query, "&dc={}", escape(datacenter));
         }
         if let Some(peer) = &self.peer {
-            put("peer", &escape(peer));
+            _ = write!(query, "&peer={}", escape(peer));
         }
         if self.cached {
-            put("cached", &"");
+            query.push_str("&cached=");
         }
     }
+}
+
+/// Determines the consistency that the parameters request. `max_stale` implies `stale`.
+fn consistency(params: &Params<'_>) -> Result<Consistency, QueryError> {
+    let is_consistent = params.has("consistent");
+    let is_stale = params.has("stale") || params.filled("max_stale").is_some();
+    if is_consistent && is_stale {
+        return Err(QueryError::Conflict("stale"));
+    }
+    if is_consistent && params.has("cached") {
+        return Err(QueryError::Conflict("cached"));
+    }
+
+    Ok(if is_stale {
+        Consistency::Stale
+    } else if is_consistent {
+        Consistency::Consistent
+    } else {
+        Consistency::Leader
+    })
 }
 
 /// Validates the `Cache-Control` header of a cached read: `max-age` and `stale-if-error` take
@@ -300,17 +309,19 @@ impl ReadOptions {
 /// [`QueryError::CacheControl`].
 pub fn check_cache_control(header: &str) -> Result<(), QueryError> {
     for directive in header.split(',').map(str::trim) {
-        let (name, value) = directive
-            .split_once('=')
-            .map_or((directive, None), |(name, value)| (name, Some(value)));
-        let fits = match name.trim().to_ascii_lowercase().as_str() {
+        let (name, value) = match directive.split_once('=') {
+            Some((name, value)) => (name, Some(value)),
+            None => (directive, None),
+        };
+
+        let is_valid = match name.trim().to_ascii_lowercase().as_str() {
             "max-age" | "stale-if-error" => {
                 value.is_some_and(|seconds| seconds.trim().parse::<u32>().is_ok())
             }
             "must-revalidate" => value.is_none(),
             _ => true,
         };
-        if !fits {
+        if !is_valid {
             return Err(QueryError::CacheControl);
         }
     }

@@ -34,12 +34,14 @@ impl Serialize for LockDelay {
 
 impl<'de> Deserialize<'de> for LockDelay {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<LockDelay, D::Error> {
+        // The name of this enum is part of serde's error text, which clients see.
         #[derive(Deserialize)]
         #[serde(untagged)]
         enum Given {
             Number(i64),
             Text(String),
         }
+
         let delay = match Given::deserialize(deserializer)? {
             Given::Number(seconds @ ..1000) => GoDuration(seconds.max(0) * 1_000_000_000),
             Given::Number(nanos) => GoDuration(nanos),
@@ -100,7 +102,8 @@ pub struct SessionRequest {
 }
 
 impl SessionRequest {
-    /// Converts a request to a row.
+    /// Converts a request to the row of the session `id`. The session depends on `own_node` unless
+    /// the request names a node.
     ///
     /// # Errors
     /// The texts are those that clients match on; a server returns 500 with them.
@@ -120,11 +123,15 @@ impl SessionRequest {
                 )));
             }
         };
+
+        // No node can have an invalid name, so the error is that for an unknown node.
         let node = match self.node.as_str() {
             "" => own_node.clone(),
             name => NodeName::parse(name)
                 .map_err(|_| InvalidRequest("Missing node registration".to_owned()))?,
         };
+
+        // Without either field the session depends on the node's health; an empty list opts out.
         let node_checks = match (self.checks, self.node_checks) {
             (None, None) => vec![SERF_HEALTH.to_owned()],
             (older, newer) => older.into_iter().chain(newer).flatten().collect(),
@@ -135,32 +142,34 @@ impl SessionRequest {
             .into_iter()
             .map(|check| check.id)
             .collect();
+
         Ok(SessionRow {
             id: id.into(),
             name: text("Name", &self.name, NAME_MAX)?,
             node,
             lock_delay: self.lock_delay.map_or(LOCK_DELAY_DEFAULT, |delay| delay.0),
             behavior,
-            ttl: ttl(&self.ttl, ttl_min)?,
-            node_checks: checks("NodeChecks", node_checks)?,
-            service_checks: checks("ServiceChecks", service_checks)?,
+            ttl: valid_ttl(&self.ttl, ttl_min)?,
+            node_checks: valid_check_ids("NodeChecks", node_checks)?,
+            service_checks: valid_check_ids("ServiceChecks", service_checks)?,
             created: Index::ZERO,
             modified: Index::ZERO,
         })
     }
 }
 
-fn ttl(given: &str, min: Duration) -> Result<crate::text::Text, InvalidRequest> {
-    if given.is_empty() {
+/// Accepts a TTL that is empty, zero or within the limits, and returns it as written.
+fn valid_ttl(input: &str, min: Duration) -> Result<crate::text::Text, InvalidRequest> {
+    if input.is_empty() {
         return Ok("".into());
     }
-    let invalid = |_| {
-        InvalidRequest(format!(
+    let Ok(ttl) = GoDuration::parse(input) else {
+        return Err(InvalidRequest(format!(
             "Session TTL '{0}' invalid: time: invalid duration {0:?}",
-            clip(given)
-        ))
+            clip(input)
+        )));
     };
-    let ttl = GoDuration::parse(given).map_err(invalid)?;
+
     let low = GoDuration::from(min);
     let high = GoDuration::from(TTL_MAX);
     if ttl.0 != 0 && (ttl < low || ttl > high) {
@@ -169,20 +178,23 @@ fn ttl(given: &str, min: Duration) -> Result<crate::text::Text, InvalidRequest> 
             ttl.0
         )));
     }
-    text("TTL", given, 64)
+    text("TTL", input, 64)
 }
 
-fn checks(field: &str, given: Vec<String>) -> Result<Vec<CheckId>, InvalidRequest> {
-    if given.len() > CHECKS_MAX {
+/// Parses the ids of checks, and drops repeated ones.
+fn valid_check_ids(field: &str, ids: Vec<String>) -> Result<Vec<CheckId>, InvalidRequest> {
+    if ids.len() > CHECKS_MAX {
         return Err(InvalidRequest(format!(
             "Invalid {field}: {} checks given; at most {CHECKS_MAX} are accepted",
-            given.len()
+            ids.len()
         )));
     }
-    let mut checks = Vec::with_capacity(given.len());
-    for id in given {
-        let missing = |_| InvalidRequest(format!("Missing check '{}' registration", clip(&id)));
-        let id = CheckId::parse(&id).map_err(missing)?;
+
+    let mut checks = Vec::with_capacity(ids.len());
+    for id in ids {
+        // No check can have an invalid id, so the error is that for an unknown check.
+        let id = CheckId::parse(&id)
+            .map_err(|_| InvalidRequest(format!("Missing check '{}' registration", clip(&id))))?;
         if !checks.contains(&id) {
             checks.push(id);
         }
@@ -239,6 +251,7 @@ impl Session {
                 namespace: String::new(),
             })
             .collect();
+
         Session {
             id: row.id.to_string(),
             name: row.name.to_string(),

@@ -14,12 +14,16 @@ use super::decode::{Unknown, from_value};
 use super::proxy::ProxyRequest;
 use super::valid::InvalidRequest;
 use crate::duration::GoDuration;
+use crate::text::non_empty_or;
 
 /// The suffix of a proxy's id and name, after those of its service.
 const SUFFIX: &str = "-sidecar-proxy";
 
-fn invalid<T>(text: impl std::fmt::Display) -> Result<T, InvalidRequest> {
-    Err(InvalidRequest(format!("Invalid SidecarService: {text}")))
+/// The interval of the default check that the proxy listens: 10 s.
+const LISTENING_CHECK_INTERVAL: GoDuration = GoDuration(10_000_000_000);
+
+fn invalid(reason: impl std::fmt::Display) -> InvalidRequest {
+    InvalidRequest(format!("Invalid SidecarService: {reason}"))
 }
 
 /// The id of the proxy of an instance.
@@ -31,10 +35,11 @@ pub fn sidecar_id(id: &str) -> String {
 /// The first free port of a range, or the port that the proxy already has.
 #[must_use]
 pub fn free_port(range: (u16, u16), taken: &BTreeSet<u16>, present: Option<u16>) -> Option<u16> {
-    let inside = |port: &u16| (range.0..=range.1).contains(port);
-    present
-        .filter(inside)
-        .or_else(|| (range.0..=range.1).find(|port| !taken.contains(port)))
+    let mut ports = range.0..=range.1;
+    match present {
+        Some(port) if ports.contains(&port) => Some(port),
+        _ => ports.find(|port| !taken.contains(port)),
+    }
 }
 
 /// A proxy to be registered with a service.
@@ -44,7 +49,8 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    /// Removes the proxy from a service's request and returns it, if there is one.
+    /// Removes the proxy from a service's request and returns it, if there is one. Its omitted
+    /// fields are filled in from the service.
     ///
     /// # Errors
     /// Names the invalid field.
@@ -52,74 +58,33 @@ impl Sidecar {
         let Some(connect) = &mut service.connect else {
             return Ok(None);
         };
-        let Some(value) = connect
-            .sidecar_service
-            .take()
-            .filter(|value| !value.is_null())
-        else {
-            return Ok(None);
-        };
-        let read: Result<ServiceRequest, _> = from_value(value, Unknown::Refuse);
-        let mut request = read.map_err(|error| {
-            InvalidRequest(format!("Invalid SidecarService: {}", error.detail()))
-        })?;
-        if request
-            .connect
-            .as_ref()
-            .is_some_and(|connect| connect.sidecar_service.is_some())
-        {
-            return invalid("a sidecar cannot have a nested sidecar");
-        }
-        if connect.native {
-            return invalid("a service that is Connect Native needs no sidecar");
-        }
-        let id = if service.id.is_empty() {
-            &service.name
-        } else {
-            &service.id
-        };
-        if !request.id.is_empty() && request.id != sidecar_id(id) {
-            return invalid(format_args!(
-                "ID must be {:?} or empty, because it is deregistered with its service",
-                sidecar_id(id)
-            ));
-        }
-        request.id = sidecar_id(id);
-        if request.name.is_empty() {
-            request.name = format!("{}{SUFFIX}", service.name);
-        }
-        if request.kind.is_empty() {
-            "connect-proxy".clone_into(&mut request.kind);
-        }
-        if request.tags.is_empty() {
-            request.tags.clone_from(&service.tags);
-        }
-        if request.meta.is_empty() {
-            request.meta.clone_from(&service.meta);
-            request.meta.remove(crate::ports::PORTS_META);
-        }
-        let mut proxy = match &request.proxy {
-            None | Some(Value::Null) => ProxyRequest::default(),
-            Some(value) => ProxyRequest::read(value, Unknown::Refuse)?,
-        };
-        if proxy.destination_service_name.is_empty() {
-            proxy.destination_service_name.clone_from(&service.name);
-        }
-        if proxy.destination_service_id.is_empty() {
-            proxy.destination_service_id.clone_from(id);
-        }
-        if proxy.local_service_socket_path.is_empty() {
-            if proxy.local_service_address.is_empty() {
-                "127.0.0.1".clone_into(&mut proxy.local_service_address);
+        let mut request: ServiceRequest = match connect.sidecar_service.take() {
+            None | Some(Value::Null) => return Ok(None),
+            Some(value) => {
+                from_value(value, Unknown::Refuse).map_err(|error| invalid(error.detail()))?
             }
-            if proxy.local_service_port == 0 {
-                proxy.local_service_port = service.port;
-            }
+        };
+
+        if request.has_sidecar() {
+            return Err(invalid("a sidecar cannot have a nested sidecar"));
         }
-        let proxy = serde_json::to_value(&proxy);
-        request.proxy = Some(
-            proxy.map_err(|error| InvalidRequest(format!("Invalid SidecarService: {error}")))?,
-        );
+        if service.is_connect_native() {
+            return Err(invalid("a service that is Connect Native needs no sidecar"));
+        }
+
+        let service_id = non_empty_or(&service.id, &service.name);
+        let id = sidecar_id(service_id);
+        if !request.id.is_empty() && request.id != id {
+            return Err(invalid(format_args!(
+                "ID must be {id:?} or empty, because it is deregistered with its service"
+            )));
+        }
+        request.id = id;
+        fill_instance_defaults(&mut request, service);
+
+        let mut proxy = request.read_proxy(Unknown::Refuse)?.unwrap_or_default();
+        fill_proxy_defaults(&mut proxy, service, service_id);
+        request.proxy = Some(serde_json::to_value(&proxy).map_err(invalid)?);
         Ok(Some(Sidecar { request }))
     }
 
@@ -141,36 +106,72 @@ impl Sidecar {
     pub fn at(mut self, port: u16) -> ServiceRequest {
         self.request.port = port;
         if self.request.check.is_none() && self.request.checks.is_empty() {
-            let of = self
-                .request
-                .id
-                .strip_suffix(SUFFIX)
-                .unwrap_or_default()
-                .to_owned();
-            let address = if self.request.address.is_empty() {
-                "127.0.0.1"
-            } else {
-                &self.request.address
-            };
-            let address = match address.contains(':') && !address.starts_with('[') {
-                true => format!("[{address}]:{port}"),
-                false => format!("{address}:{port}"),
-            };
-            self.request.checks = vec![
-                CheckRequest {
-                    name: "Connect Sidecar Listening".to_owned(),
-                    tcp: address,
-                    interval: GoDuration(10_000_000_000),
-                    ..CheckRequest::default()
-                },
-                CheckRequest {
-                    name: format!("Connect Sidecar Aliasing {of}"),
-                    alias_service: of,
-                    ..CheckRequest::default()
-                },
-            ];
+            self.request.checks = self.default_checks();
         }
         self.request
+    }
+
+    fn default_checks(&self) -> Vec<CheckRequest> {
+        let host = non_empty_or(&self.request.address, "127.0.0.1");
+        let port = self.request.port;
+        let is_bare_ipv6 = host.contains(':') && !host.starts_with('[');
+        let listening = CheckRequest {
+            name: "Connect Sidecar Listening".to_owned(),
+            tcp: if is_bare_ipv6 {
+                format!("[{host}]:{port}")
+            } else {
+                format!("{host}:{port}")
+            },
+            interval: LISTENING_CHECK_INTERVAL,
+            ..CheckRequest::default()
+        };
+
+        let service_id = self.request.id.strip_suffix(SUFFIX).unwrap_or_default();
+        let alias = CheckRequest {
+            name: format!("Connect Sidecar Aliasing {service_id}"),
+            alias_service: service_id.to_owned(),
+            ..CheckRequest::default()
+        };
+        vec![listening, alias]
+    }
+}
+
+/// Fills in the name, kind, tags and metadata that a sidecar omits.
+fn fill_instance_defaults(sidecar: &mut ServiceRequest, service: &ServiceRequest) {
+    if sidecar.name.is_empty() {
+        sidecar.name = format!("{}{SUFFIX}", service.name);
+    }
+    if sidecar.kind.is_empty() {
+        "connect-proxy".clone_into(&mut sidecar.kind);
+    }
+
+    if sidecar.tags.is_empty() {
+        sidecar.tags.clone_from(&service.tags);
+    }
+    if sidecar.meta.is_empty() {
+        sidecar.meta.clone_from(&service.meta);
+        // The named ports are those of the service, not of its proxy.
+        sidecar.meta.remove(crate::ports::PORTS_META);
+    }
+}
+
+/// Points the proxy at its service, where the settings name no other destination.
+fn fill_proxy_defaults(proxy: &mut ProxyRequest, service: &ServiceRequest, service_id: &str) {
+    if proxy.destination_service_name.is_empty() {
+        proxy.destination_service_name.clone_from(&service.name);
+    }
+    if proxy.destination_service_id.is_empty() {
+        service_id.clone_into(&mut proxy.destination_service_id);
+    }
+
+    // A Unix socket replaces address and port.
+    if proxy.local_service_socket_path.is_empty() {
+        if proxy.local_service_address.is_empty() {
+            "127.0.0.1".clone_into(&mut proxy.local_service_address);
+        }
+        if proxy.local_service_port == 0 {
+            proxy.local_service_port = service.port;
+        }
     }
 }
 

@@ -18,16 +18,34 @@ const SYNONYMS: [(&str, &[&str]); 5] = [
     ),
 ];
 
-/// Keeps one entry for each field: the first by precedence that is not empty.
-pub(super) fn keep_one(structure: &str, entries: &mut Vec<(impl AsRef<str>, String, Value)>) {
-    let is_empty = |value: &Value| value == "" || value.as_array().is_some_and(Vec::is_empty);
-    for (_, names) in SYNONYMS.iter().filter(|(of, _)| *of == structure) {
-        let rank = |name: &str| names.iter().position(|known| *known == name);
-        let ranked = entries
-            .iter()
-            .filter_map(|(name, _, value)| Some((is_empty(value), rank(name.as_ref())?)));
-        if let Some((_, best)) = ranked.min() {
-            entries.retain(|(name, ..)| rank(name.as_ref()).is_none_or(|rank| rank == best));
-        }
+/// Keeps one entry for each field: the first by precedence that is not empty, or the first of all
+/// if all are empty.
+pub(super) fn keep_one<E>(
+    structure: &str,
+    entries: &mut Vec<E>,
+    name_and_value: impl Fn(&E) -> (&str, &Value),
+) {
+    for (_, names) in SYNONYMS.iter().filter(|(owner, _)| *owner == structure) {
+        // `false` sorts first, so any value wins over an empty one.
+        let candidates = entries.iter().filter_map(|entry| {
+            let (name, value) = name_and_value(entry);
+            Some((is_empty(value), rank(names, name)?))
+        });
+        let Some((_, best_rank)) = candidates.min() else {
+            continue;
+        };
+
+        entries.retain(|entry| {
+            let (name, _) = name_and_value(entry);
+            rank(names, name).is_none_or(|rank| rank == best_rank)
+        });
     }
+}
+
+fn rank(names: &[&str], name: &str) -> Option<usize> {
+    names.iter().position(|synonym| *synonym == name)
+}
+
+fn is_empty(value: &Value) -> bool {
+    value == "" || value.as_array().is_some_and(Vec::is_empty)
 }

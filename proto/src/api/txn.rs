@@ -134,14 +134,20 @@ impl TxnOpRequest {
     /// Returns whether it may change data. Unknown verbs change nothing.
     #[must_use]
     pub fn is_write(&self) -> bool {
-        let is_row = |verb: &str| ["set", "cas", "delete", "delete-cas"].contains(&verb);
-        let is_key = |verb: &str| is_row(verb) || ["lock", "unlock", "delete-tree"].contains(&verb);
-        self.kv.as_ref().is_some_and(|op| is_key(&op.verb))
-            || self.node.as_ref().is_some_and(|op| is_row(&op.verb))
-            || self.service.as_ref().is_some_and(|op| is_row(&op.verb))
-            || self.check.as_ref().is_some_and(|op| is_row(&op.verb))
+        self.kv.as_ref().is_some_and(|op| writes_key(&op.verb))
+            || self.node.as_ref().is_some_and(|op| writes_row(&op.verb))
+            || self.service.as_ref().is_some_and(|op| writes_row(&op.verb))
+            || self.check.as_ref().is_some_and(|op| writes_row(&op.verb))
             || self.session.is_some()
     }
+}
+
+fn writes_row(verb: &str) -> bool {
+    matches!(verb, "set" | "cas" | "delete" | "delete-cas")
+}
+
+fn writes_key(verb: &str) -> bool {
+    writes_row(verb) || matches!(verb, "lock" | "unlock" | "delete-tree")
 }
 
 /// The response.

@@ -9,60 +9,60 @@ use super::newer_fields::is_same_field;
 const EVERYWHERE: &[&str] = &["Namespace", "Partition", "WriteRequest"];
 const INDEXES: &[&str] = &["CreateIndex", "ModifyIndex"];
 
-/// Returns whether a request type, by its name, has such a field.
+// The fields of single request types, in addition to `INDEXES`.
+const CATALOG_SERVICE: &[&str] = &[
+    "AI",
+    "ContentHash",
+    "Datacenter",
+    "ProxyDestination",
+    "Slot",
+];
+const CATALOG_CHECK: &[&str] = &[
+    "ExposedPort",
+    "Interval",
+    "PeerName",
+    "ServiceName",
+    "ServiceTags",
+    "Timeout",
+];
+const TXN_SESSION: &[&str] = &[
+    "Behavior",
+    "Checks",
+    "LockDelay",
+    "Name",
+    "Node",
+    "NodeChecks",
+    "ServiceChecks",
+    "TTL",
+];
+
+/// The fields of a check's definition.
+const CHECK: &[&str] = &[
+    "DeregisterCriticalServiceAfterDuration",
+    "IntervalDuration",
+    "ScriptArgs",
+    "SessionName",
+    "TimeoutDuration",
+];
+
+/// Returns whether `name` is such a field of the request type named `structure`.
 pub(super) fn contains(structure: &str, name: &str) -> bool {
     let lists: &[&[&str]] = match structure {
         "DeregisterRequest" => &[&["Address", "Token"]],
         "RegisterRequest" | "TxnNode" => &[INDEXES, &["PeerName"]],
         "QueryDefinition" => &[INDEXES],
-        "CatalogServiceRequest" => &[
-            INDEXES,
-            &[
-                "AI",
-                "ContentHash",
-                "Datacenter",
-                "ProxyDestination",
-                "Slot",
-            ],
-        ],
-        "CatalogCheckRequest" => &[
-            INDEXES,
-            &[
-                "ExposedPort",
-                "Interval",
-                "PeerName",
-                "ServiceName",
-                "ServiceTags",
-                "Timeout",
-            ],
-        ],
-        "CheckRequest" => &[&[
-            "DeregisterCriticalServiceAfterDuration",
-            "IntervalDuration",
-            "ScriptArgs",
-            "SessionName",
-            "TimeoutDuration",
-        ]],
+        "CatalogServiceRequest" => &[INDEXES, CATALOG_SERVICE],
+        "CatalogCheckRequest" => &[INDEXES, CATALOG_CHECK],
+        "CheckRequest" => &[CHECK],
         "SessionRequest" => &[INDEXES, &["ID"]],
-        "TxnSession" => &[
-            INDEXES,
-            &[
-                "Behavior",
-                "Checks",
-                "LockDelay",
-                "Name",
-                "Node",
-                "NodeChecks",
-                "ServiceChecks",
-                "TTL",
-            ],
-        ],
+        "TxnSession" => &[INDEXES, TXN_SESSION],
         _ => &[],
     };
+
     lists
         .iter()
         .copied()
         .flatten()
         .chain(EVERYWHERE)
-        .any(|known| is_same_field(known, name))
+        .any(|unused| is_same_field(unused, name))
 }

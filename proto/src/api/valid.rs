@@ -38,6 +38,14 @@ pub fn only_default(field: &str, value: &str) -> Result<(), InvalidRequest> {
     }
 }
 
+/// Returns whether a text is a token (RFC 9110, section 5.6.2), as the name of a header must be.
+pub(crate) fn is_header_name(name: &str) -> bool {
+    !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte))
+}
+
 /// Accepts metadata: at most 64 pairs, keys of 1 to 128 characters `A-Z a-z 0-9 _ -`, values of at
 /// most 512 characters.
 ///
@@ -54,32 +62,39 @@ pub fn validate_meta(
         )));
     }
     for (key, value) in pairs {
-        let plain = key
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
-        if key.is_empty() || key.len() > META_KEY_MAX || !plain {
-            let key: String = key.chars().take(64).collect();
-            return Err(InvalidRequest(format!(
-                "Invalid {field}: key {key:?} must be 1 to 128 characters of A-Z, a-z, 0-9, _ and \
-                 -"
-            )));
-        }
-        if value.len() > META_VALUE_MAX {
-            return Err(InvalidRequest(format!(
-                "Invalid {field}: the value of {key:?} is {} bytes long; at most 512 are accepted",
-                value.len()
-            )));
-        }
-        if key.starts_with("consul-")
-            && !matches!(key.as_str(), "consul-network-segment" | "consul-version")
-        {
-            return Err(InvalidRequest(format!(
-                "Invalid {field}: key {key:?} begins with consul-, which is reserved"
-            )));
-        }
+        validate_meta_pair(field, key, value)?;
     }
+
     Ok(pairs
         .iter()
         .map(|(key, value)| (key.as_str(), Text::from(value.as_str())))
         .collect())
+}
+
+fn validate_meta_pair(field: &str, key: &str, value: &str) -> Result<(), InvalidRequest> {
+    let has_valid_characters = key
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
+    if key.is_empty() || key.len() > META_KEY_MAX || !has_valid_characters {
+        let key: String = key.chars().take(64).collect();
+        return Err(InvalidRequest(format!(
+            "Invalid {field}: key {key:?} must be 1 to 128 characters of A-Z, a-z, 0-9, _ and -"
+        )));
+    }
+
+    if value.len() > META_VALUE_MAX {
+        return Err(InvalidRequest(format!(
+            "Invalid {field}: the value of {key:?} is {} bytes long; at most 512 are accepted",
+            value.len()
+        )));
+    }
+
+    let is_reserved =
+        key.starts_with("consul-") && !matches!(key, "consul-network-segment" | "consul-version");
+    if is_reserved {
+        return Err(InvalidRequest(format!(
+            "Invalid {field}: key {key:?} begins with consul-, which is reserved"
+        )));
+    }
+    Ok(())
 }

@@ -6,9 +6,9 @@
 
 use serde_json::{Map, Value};
 
-/// Settings that are inherited as a whole, each with the field that shows whether it is set; `None`
-/// for plain texts.
-const WHOLE: [(&str, Option<&str>); 5] = [
+/// Settings that are inherited as a whole. The second element names the inner field that shows
+/// whether the setting is set; with `None`, its whole value shows that.
+const INHERITED_WHOLE: [(&str, Option<&str>); 5] = [
     ("Mode", None),
     ("MutualTLSMode", None),
     ("MeshGateway", Some("Mode")),
@@ -16,8 +16,8 @@ const WHOLE: [(&str, Option<&str>); 5] = [
     ("Expose", None),
 ];
 
-/// Fields of `service-defaults`, with their names in the free settings of a proxy.
-const NAMED: [(&str, &str); 5] = [
+/// Fields of `service-defaults`, with their keys in the free-form `Config` of a proxy.
+const CONFIG_KEYS: [(&str, &str); 5] = [
     ("Protocol", "protocol"),
     ("MaxInboundConnections", "max_inbound_connections"),
     ("LocalConnectTimeoutMs", "local_connect_timeout_ms"),
@@ -25,118 +25,139 @@ const NAMED: [(&str, &str); 5] = [
     ("BalanceInboundConnections", "balance_inbound_connections"),
 ];
 
-/// Adds inherited settings to those of a proxy. `proxies` is the entry for all proxies, `service`
-/// the one for the proxied service, both in the form of responses.
-pub fn merge(proxy: &mut Value, proxies: Option<&Value>, service: Option<&Value>) {
+/// Adds inherited settings to those of a proxy. `proxy_defaults` is the entry for all proxies,
+/// `service_defaults` the one for the proxied service, both in the form of responses.
+pub fn merge(proxy: &mut Value, proxy_defaults: Option<&Value>, service_defaults: Option<&Value>) {
     let Value::Object(proxy) = proxy else { return };
-    let proxies = proxies.unwrap_or(&Value::Null);
-    let service = service.unwrap_or(&Value::Null);
-    merge_config(proxy, proxies, service);
-    for (name, said_by) in WHOLE {
-        let is_said = |value: &Value| match said_by {
-            Some(field) => value.get(field).is_some_and(is_set),
-            None => is_set(value),
-        };
-        if proxy.get(name).is_some_and(is_said) {
-            continue;
-        }
-        if let Some(value) = [service, proxies]
-            .iter()
-            .filter_map(|entry| entry.get(name))
-            .find(|value| is_said(value))
-        {
-            proxy.insert(name.to_owned(), value.clone());
-        }
+    let proxy_defaults = proxy_defaults.unwrap_or(&Value::Null);
+    let service_defaults = service_defaults.unwrap_or(&Value::Null);
+
+    merge_config(proxy, proxy_defaults, service_defaults);
+    for (name, marker) in INHERITED_WHOLE {
+        inherit(proxy, name, marker, &[service_defaults, proxy_defaults]);
     }
-    if !proxy.get("AccessLogs").is_some_and(is_set)
-        && let Some(logs) = proxies.get("AccessLogs").filter(|logs| is_set(logs))
+    // `service-defaults` has no access logs.
+    inherit(proxy, "AccessLogs", None, &[proxy_defaults]);
+    merge_extensions(proxy, proxy_defaults, service_defaults);
+    merge_upstreams(proxy, service_defaults);
+}
+
+/// Copies a setting from the first entry that sets it, unless the proxy sets it. For `marker`, see
+/// [`INHERITED_WHOLE`].
+fn inherit(proxy: &mut Map<String, Value>, name: &str, marker: Option<&str>, entries: &[&Value]) {
+    if proxy
+        .get(name)
+        .is_some_and(|value| is_set_by(value, marker))
     {
-        proxy.insert("AccessLogs".to_owned(), logs.clone());
+        return;
     }
-    let extensions = |entry: &Value| {
-        entry
-            .get("EnvoyExtensions")
-            .and_then(Value::as_array)
-            .cloned()
-            .unwrap_or_default()
-    };
-    let extensions = [extensions(proxies), extensions(service)].concat();
+
+    let inherited = entries
+        .iter()
+        .filter_map(|entry| entry.get(name))
+        .find(|value| is_set_by(value, marker));
+    if let Some(value) = inherited {
+        proxy.insert(name.to_owned(), value.clone());
+    }
+}
+
+fn is_set_by(value: &Value, marker: Option<&str>) -> bool {
+    match marker {
+        Some(field) => value.get(field).is_some_and(is_set),
+        None => is_set(value),
+    }
+}
+
+/// Gives a proxy without Envoy extensions those of both entries.
+fn merge_extensions(
+    proxy: &mut Map<String, Value>,
+    proxy_defaults: &Value,
+    service_defaults: &Value,
+) {
+    let mut extensions = Vec::new();
+    for entry in [proxy_defaults, service_defaults] {
+        if let Some(Value::Array(list)) = entry.get("EnvoyExtensions") {
+            extensions.extend_from_slice(list);
+        }
+    }
+
     if !extensions.is_empty() && !proxy.get("EnvoyExtensions").is_some_and(is_set) {
         proxy.insert("EnvoyExtensions".to_owned(), extensions.into());
     }
-    merge_upstreams(proxy, service);
 }
 
-/// Merges the free settings by key.
-fn merge_config(proxy: &mut Map<String, Value>, proxies: &Value, service: &Value) {
-    let mut config = proxies
+/// Merges the free-form `Config` by key. Later, more specific values replace earlier ones.
+fn merge_config(proxy: &mut Map<String, Value>, proxy_defaults: &Value, service_defaults: &Value) {
+    let mut config = proxy_defaults
         .get("Config")
         .and_then(Value::as_object)
         .cloned()
         .unwrap_or_default();
-    for (field, name) in NAMED {
-        if let Some(value) = service.get(field).filter(|value| is_set(value)) {
-            config.insert(name.to_owned(), value.clone());
+    for (field, key) in CONFIG_KEYS {
+        if let Some(value) = service_defaults.get(field).filter(|value| is_set(value)) {
+            config.insert(key.to_owned(), value.clone());
         }
     }
-    if let Some(Value::Object(own)) = proxy.get("Config") {
-        config.extend(own.clone());
+    if let Some(Value::Object(registered)) = proxy.get("Config") {
+        config.extend(registered.clone());
     }
+
     if !config.is_empty() {
         proxy.insert("Config".to_owned(), config.into());
     }
 }
 
-/// Merges the service's settings for its upstreams: individual ones before the defaults.
-fn merge_upstreams(proxy: &mut Map<String, Value>, service: &Value) {
-    let Some(said) = service.get("UpstreamConfig") else {
+/// Merges the service's `UpstreamConfig` into the `Config` of each upstream that is a service.
+fn merge_upstreams(proxy: &mut Map<String, Value>, service_defaults: &Value) {
+    let Some(upstream_config) = service_defaults.get("UpstreamConfig") else {
         return;
     };
-    let overrides = said
-        .get("Overrides")
-        .and_then(Value::as_array)
-        .map(Vec::as_slice)
-        .unwrap_or_default();
     let Some(Value::Array(upstreams)) = proxy.get_mut("Upstreams") else {
         return;
     };
-    for upstream in upstreams {
-        if upstream
-            .get("DestinationType")
-            .and_then(Value::as_str)
-            .is_some_and(|kind| kind == "prepared_query")
-        {
+
+    for upstream in upstreams.iter_mut().filter_map(Value::as_object_mut) {
+        if upstream.get("DestinationType").and_then(Value::as_str) == Some("prepared_query") {
             continue;
         }
-        let name = upstream
-            .get("DestinationName")
-            .and_then(Value::as_str)
-            .unwrap_or_default();
-        let named = overrides
-            .iter()
-            .find(|one| one.get("Name").and_then(Value::as_str) == Some(name));
-        let mut config = Map::new();
-        for settings in [said.get("Defaults"), named]
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_object)
-        {
-            let settings = settings
-                .iter()
-                .filter(|(field, value)| *field != "Name" && is_set(value));
-            config.extend(settings.map(|(field, value)| (snake(field), value.clone())));
+
+        let name = upstream.get("DestinationName").and_then(Value::as_str);
+        let mut config = inherited_upstream_config(upstream_config, name.unwrap_or_default());
+        if let Some(Value::Object(registered)) = upstream.get("Config") {
+            config.extend(registered.clone());
         }
-        if let Some(Value::Object(own)) = upstream.get("Config") {
-            config.extend(own.clone());
-        }
-        if let (Value::Object(upstream), false) = (upstream, config.is_empty()) {
+        if !config.is_empty() {
             upstream.insert("Config".to_owned(), config.into());
         }
     }
 }
 
-/// Converts `ConnectTimeoutMs` to `connect_timeout_ms`, the spelling in free settings.
-fn snake(field: &str) -> String {
+/// Returns the settings for one upstream, spelt as in `Config`. Its override wins over the
+/// defaults.
+fn inherited_upstream_config(upstream_config: &Value, name: &str) -> Map<String, Value> {
+    let defaults = upstream_config.get("Defaults");
+    let overrides = upstream_config.get("Overrides").and_then(Value::as_array);
+    let matching_override = overrides
+        .into_iter()
+        .flatten()
+        .find(|settings| settings.get("Name").and_then(Value::as_str) == Some(name));
+
+    let mut config = Map::new();
+    for layer in [defaults, matching_override] {
+        let Some(Value::Object(settings)) = layer else {
+            continue;
+        };
+        for (field, value) in settings {
+            if field != "Name" && is_set(value) {
+                config.insert(snake_case(field), value.clone());
+            }
+        }
+    }
+    config
+}
+
+/// Converts `ConnectTimeoutMs` to `connect_timeout_ms`, the spelling in `Config`.
+fn snake_case(field: &str) -> String {
     let mut out = String::with_capacity(field.len() + 4);
     for letter in field.chars() {
         if letter.is_ascii_uppercase() && !out.is_empty() {

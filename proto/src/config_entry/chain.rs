@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::rules::InvalidEntry;
-use super::{ConfigEntry, EntryKind, ServiceDefaults, ServiceResolver, Split};
+use super::{ConfigEntry, EntryKind, ServiceDefaults, ServiceResolver};
+use crate::text::non_empty_or;
 
 /// Access to the entries, by kind and name.
 pub trait Entries {
@@ -17,13 +18,13 @@ pub trait Entries {
 
 /// Returns the protocol of a service: its own setting, else the one for all proxies, else `tcp`.
 pub fn protocol<'a>(entries: &'a dyn Entries, service: &str) -> &'a str {
-    let own = match entries.entry(EntryKind::ServiceDefaults, service) {
-        Some(ConfigEntry::Defaults(defaults)) => defaults.protocol.as_str(),
-        _ => "",
-    };
-    if !own.is_empty() {
-        return own;
+    if let Some(ConfigEntry::Defaults(defaults)) =
+        entries.entry(EntryKind::ServiceDefaults, service)
+        && !defaults.protocol.is_empty()
+    {
+        return &defaults.protocol;
     }
+
     let global = match entries.entry(EntryKind::ProxyDefaults, "global") {
         Some(ConfigEntry::Opaque(defaults)) => defaults
             .fields
@@ -37,74 +38,78 @@ pub fn protocol<'a>(entries: &'a dyn Entries, service: &str) -> &'a str {
         .unwrap_or("tcp")
 }
 
+/// Returns whether a protocol has requests, which routers, splitters and permissions need.
+pub(super) fn is_http(protocol: &str) -> bool {
+    matches!(protocol, "http" | "http2" | "grpc")
+}
+
 /// Checks the rules for all entries of one service.
 ///
 /// # Errors
 /// Names the service, the broken rule and the other service.
 pub fn check(entries: &dyn Entries, service: &str) -> Result<(), InvalidEntry> {
-    let broken = |text: String| Err(InvalidEntry(text));
-    let own = protocol(entries, service);
+    let protocol = protocol(entries, service);
     let references = references(entries, service);
+
     if let Some(ConfigEntry::Intentions(intentions)) =
         entries.entry(EntryKind::ServiceIntentions, service)
         && intentions.has_permissions()
-        && !matches!(own, "http" | "http2" | "grpc")
+        && !is_http(protocol)
     {
-        return broken(format!(
+        return Err(InvalidEntry(format!(
             "service-intentions {service:?} has Permissions, and the service uses a protocol \
-             {own:?} whose requests cannot be told apart"
-        ));
+             {protocol:?} whose requests cannot be told apart"
+        )));
     }
-    if references.needs_http && !matches!(own, "http" | "http2" | "grpc") {
-        return broken(format!(
-            "discovery chain {service:?} uses a protocol {own:?} that does not permit advanced \
-             routing or splitting behavior"
-        ));
+    if references.needs_http && !is_http(protocol) {
+        return Err(InvalidEntry(format!(
+            "discovery chain {service:?} uses a protocol {protocol:?} that does not permit \
+             advanced routing or splitting behavior"
+        )));
     }
-    for (other, subset) in references.to {
-        let theirs = protocol(entries, other);
-        if theirs != own {
-            return broken(format!(
-                "discovery chain {service:?} uses inconsistent protocols; service {other:?} has \
-                 {theirs:?} which is not {own:?}"
-            ));
-        }
-        let known = match entries.entry(EntryKind::ServiceResolver, other) {
-            Some(ConfigEntry::Resolver(resolver)) => resolver.has_subset(subset),
-            _ => subset.is_empty(),
-        };
-        if !known {
-            return broken(format!(
-                "discovery chain {service:?} asks for a subset that does not exist; service \
-                 {other:?} does not have a subset named {subset:?}"
-            ));
-        }
+
+    for (other, subset) in references.destinations {
+        check_destination(entries, service, protocol, other, subset)?;
     }
-    if let Some(by_way_of) = splits_in_a_circle(entries, service) {
-        return broken(format!(
-            "discovery chain {service:?} is split in a circle, by way of service {by_way_of:?}"
-        ));
+
+    if let Some(via) = find_split_cycle(entries, service) {
+        return Err(InvalidEntry(format!(
+            "discovery chain {service:?} is split in a circle, by way of service {via:?}"
+        )));
     }
-    let mut seen = BTreeSet::from([service]);
-    let mut at = service;
-    while let Some(ConfigEntry::Resolver(resolver)) = entries.entry(EntryKind::ServiceResolver, at)
-    {
-        let Some(redirect) = resolver
-            .redirect
-            .as_ref()
-            .filter(|redirect| redirect.datacenter.is_empty())
-        else {
-            break;
-        };
-        if redirect.service.is_empty() || redirect.service == at {
-            break;
-        }
-        at = &redirect.service;
-        if !seen.insert(at) {
-            return broken(format!(
-                "discovery chain {service:?} is redirected in a circle, by way of service {at:?}"
-            ));
-        }
+    if let Some(via) = find_redirect_cycle(entries, service) {
+        return Err(InvalidEntry(format!(
+            "discovery chain {service:?} is redirected in a circle, by way of service {via:?}"
+        )));
+    }
+    Ok(())
+}
+
+/// Checks that `other`, to which `service` sends calls, has the same protocol and has the subset.
+fn check_destination(
+    entries: &dyn Entries,
+    service: &str,
+    service_protocol: &str,
+    other: &str,
+    subset: &str,
+) -> Result<(), InvalidEntry> {
+    let other_protocol = protocol(entries, other);
+    if other_protocol != service_protocol {
+        return Err(InvalidEntry(format!(
+            "discovery chain {service:?} uses inconsistent protocols; service {other:?} has \
+             {other_protocol:?} which is not {service_protocol:?}"
+        )));
+    }
+
+    let has_subset = match entries.entry(EntryKind::ServiceResolver, other) {
+        Some(ConfigEntry::Resolver(resolver)) => resolver.has_subset(subset),
+        _ => subset.is_empty(),
+    };
+    if !has_subset {
+        return Err(InvalidEntry(format!(
+            "discovery chain {service:?} asks for a subset that does not exist; service \
+             {other:?} does not have a subset named {subset:?}"
+        )));
     }
     Ok(())
 }
@@ -118,111 +123,137 @@ pub fn check_external(
     defaults: &ServiceDefaults,
     resolver: &ServiceResolver,
 ) -> Result<(), InvalidEntry> {
-    let given = [
-        ("redirects", resolver.redirect.is_some()),
-        ("subsets", !resolver.subsets.is_empty()),
-        ("failover", !resolver.failover.is_empty()),
-    ];
-    match given
-        .into_iter()
-        .find(|(_, given)| *given && !defaults.external_sni.is_empty())
-    {
-        Some((what, _)) => Err(InvalidEntry(format!(
-            "service {:?} has an external SNI set; cannot define {what} for external services",
-            resolver.name
-        ))),
-        None => Ok(()),
+    if defaults.external_sni.is_empty() {
+        return Ok(());
     }
+
+    let feature = if resolver.redirect.is_some() {
+        "redirects"
+    } else if !resolver.subsets.is_empty() {
+        "subsets"
+    } else if !resolver.failover.is_empty() {
+        "failover"
+    } else {
+        return Ok(());
+    };
+    Err(InvalidEntry(format!(
+        "service {:?} has an external SNI set; cannot define {feature} for external services",
+        resolver.name
+    )))
+}
+
+/// Follows the redirects of `service`, and returns the first service that they reach twice.
+fn find_redirect_cycle<'a>(entries: &'a dyn Entries, service: &'a str) -> Option<&'a str> {
+    let mut visited = BTreeSet::from([service]);
+    let mut current = service;
+    while let Some(ConfigEntry::Resolver(resolver)) =
+        entries.entry(EntryKind::ServiceResolver, current)
+    {
+        let redirect = resolver.redirect.as_ref()?;
+        let leaves_datacenter = !redirect.datacenter.is_empty();
+        let stays_in_service = redirect.service.is_empty() || redirect.service == current;
+        if leaves_datacenter || stays_in_service {
+            return None;
+        }
+
+        current = &redirect.service;
+        if !visited.insert(current) {
+            return Some(current);
+        }
+    }
+    None
 }
 
 /// Returns the service through which the splits of `service` lead back to its own splitter.
-fn splits_in_a_circle<'a>(entries: &'a dyn Entries, service: &str) -> Option<&'a str> {
-    let next = |service: &str| match entries.entry(EntryKind::ServiceSplitter, service) {
-        Some(ConfigEntry::Splitter(splitter)) => splitter.splits.as_slice(),
-        _ => &[],
-    };
-    let whole = |from: &str, split: &&'a Split| {
-        split.service_subset.is_empty()
-            && !split.service.is_empty()
-            && !split.service.eq_ignore_ascii_case(from)
-    };
-    let mut seen: BTreeSet<String> = BTreeSet::new();
-    let mut left: Vec<&'a str> = next(service)
-        .iter()
-        .filter(|split| whole(service, split))
-        .map(|split| split.service.as_str())
-        .collect();
-    while let Some(at) = left.pop() {
-        for split in next(at).iter().filter(|split| whole(at, split)) {
-            if split.service.eq_ignore_ascii_case(service) {
-                return Some(at);
+fn find_split_cycle<'a>(entries: &'a dyn Entries, service: &'a str) -> Option<&'a str> {
+    let mut visited: BTreeSet<String> = BTreeSet::new();
+    let mut pending: Vec<&str> = nested_splits(entries, service).collect();
+    while let Some(current) = pending.pop() {
+        for next in nested_splits(entries, current) {
+            if next.eq_ignore_ascii_case(service) {
+                return Some(current);
             }
-            if seen.insert(split.service.to_ascii_lowercase()) {
-                left.push(&split.service);
+            if visited.insert(next.to_ascii_lowercase()) {
+                pending.push(next);
             }
         }
     }
     None
 }
 
-/// The services and subsets that the entries of one service refer to.
-struct References<'a> {
-    needs_http: bool,
-    to: Vec<(&'a str, &'a str)>,
+/// Returns the services whose splitters apply after the splitter of `service`. A split to a subset,
+/// or to `service` itself, goes directly to a resolver.
+fn nested_splits<'a>(entries: &'a dyn Entries, service: &'a str) -> impl Iterator<Item = &'a str> {
+    let splits = match entries.entry(EntryKind::ServiceSplitter, service) {
+        Some(ConfigEntry::Splitter(splitter)) => splitter.splits.as_slice(),
+        _ => &[],
+    };
+    splits
+        .iter()
+        .filter(|split| split.service_subset.is_empty())
+        .map(|split| split.service.as_str())
+        .filter(move |other| !other.is_empty() && !other.eq_ignore_ascii_case(service))
 }
 
+/// What the entries of one service refer to.
+struct References<'a> {
+    /// Whether the service has a router or a splitter.
+    needs_http: bool,
+    /// Pairs of a service and its subset.
+    destinations: Vec<(&'a str, &'a str)>,
+}
+
+/// Collects the destinations in this datacenter from the router, splitter and resolver of a
+/// service.
 fn references<'a>(entries: &'a dyn Entries, service: &'a str) -> References<'a> {
-    let mut found = References {
-        needs_http: false,
-        to: Vec::new(),
-    };
-    let or_self = |other: &'a str| if other.is_empty() { service } else { other };
+    let mut needs_http = false;
+    let mut destinations: Vec<(&str, &str)> = Vec::new();
+
     if let Some(ConfigEntry::Router(router)) = entries.entry(EntryKind::ServiceRouter, service) {
-        found.needs_http = true;
-        let destinations = router
-            .routes
-            .iter()
-            .filter_map(|route| route.destination.as_ref());
-        found
-            .to
-            .extend(destinations.map(|to| (or_self(&to.service), &*to.service_subset)));
+        needs_http = true;
+        for route in &router.routes {
+            if let Some(destination) = &route.destination {
+                destinations.push((&destination.service, &destination.service_subset));
+            }
+        }
     }
+
     if let Some(ConfigEntry::Splitter(splitter)) =
         entries.entry(EntryKind::ServiceSplitter, service)
     {
-        found.needs_http = true;
-        found.to.extend(
-            splitter
-                .splits
-                .iter()
-                .map(|to| (or_self(&to.service), &*to.service_subset)),
-        );
+        needs_http = true;
+        for split in &splitter.splits {
+            destinations.push((&split.service, &split.service_subset));
+        }
     }
+
+    // Subsets in another datacenter are defined there, so such destinations are left out.
     if let Some(ConfigEntry::Resolver(resolver)) =
         entries.entry(EntryKind::ServiceResolver, service)
     {
-        // Subsets in another datacenter are defined there.
-        let redirect = resolver
-            .redirect
-            .iter()
-            .filter(|redirect| redirect.datacenter.is_empty());
-        found
-            .to
-            .extend(redirect.map(|to| (or_self(&to.service), &*to.service_subset)));
+        if let Some(redirect) = &resolver.redirect
+            && redirect.datacenter.is_empty()
+        {
+            destinations.push((&redirect.service, &redirect.service_subset));
+        }
         for failover in resolver.failover.values() {
             if failover.targets.is_empty() && failover.datacenters.is_empty() {
-                found
-                    .to
-                    .push((or_self(&failover.service), &failover.service_subset));
+                destinations.push((&failover.service, &failover.service_subset));
             }
-            let targets = failover
-                .targets
-                .iter()
-                .filter(|target| target.datacenter.is_empty());
-            found
-                .to
-                .extend(targets.map(|to| (or_self(&to.service), &*to.service_subset)));
+            for target in &failover.targets {
+                if target.datacenter.is_empty() {
+                    destinations.push((&target.service, &target.service_subset));
+                }
+            }
         }
     }
-    found
+
+    // An empty name means the service itself.
+    for (name, _) in &mut destinations {
+        *name = non_empty_or(name, service);
+    }
+    References {
+        needs_http,
+        destinations,
+    }
 }

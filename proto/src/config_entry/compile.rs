@@ -12,14 +12,15 @@ use serde_json::Value;
 use super::chain::{self, Entries};
 use super::rules::InvalidEntry;
 use super::{
-    ConfigEntry, EntryKind, HttpMatch, Route, RouteMatch, ServiceResolver, ServiceRouter,
-    ServiceSplitter,
+    ConfigEntry, EntryKind, FailoverTarget, HttpMatch, Route, RouteMatch, ServiceDefaults,
+    ServiceResolver, ServiceRouter, ServiceSplitter,
 };
 use crate::api::discovery_chain::{
     Chain, ChainRequest, FailoverNode, Node, NodeType, ResolverNode, RouteNode, SplitNode, Target,
 };
 use crate::duration::GoDuration;
 use crate::spill;
+use crate::text::non_empty_or;
 
 /// The default connect timeout: 5 s.
 const CONNECT_TIMEOUT: GoDuration = GoDuration(5_000_000_000);
@@ -28,7 +29,7 @@ const NODES_MAX: usize = 10_000;
 
 /// The parameters of a compilation.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked<'a> {
+pub struct CompileRequest<'a> {
     /// The service that is called.
     pub service: &'a str,
     /// The datacenter of the caller.
@@ -39,66 +40,51 @@ pub struct Asked<'a> {
     pub request: &'a ChainRequest,
 }
 
-/// Compiles the chain of a service. Every name has one, even an unknown one.
+/// The former name of [`CompileRequest`].
+#[deprecated(since = "0.6.0", note = "renamed to `CompileRequest`")]
+pub type Asked<'a> = CompileRequest<'a>;
+
+/// Compiles the chain of a service. Every name has a chain, even the name of an unknown service.
 ///
 /// # Errors
 /// When the entries form a cycle or refer to missing subsets, which the registry prevents.
-pub fn compile(entries: &dyn Entries, asked: Asked<'_>) -> Result<Chain, InvalidEntry> {
-    let found = chain::protocol(entries, asked.service);
-    let wanted = asked.request.override_protocol.as_str();
-    let protocol = if wanted.is_empty() { found } else { wanted };
+pub fn compile(entries: &dyn Entries, params: CompileRequest<'_>) -> Result<Chain, InvalidEntry> {
+    let configured_protocol = chain::protocol(entries, params.service);
+    let protocol = non_empty_or(&params.request.override_protocol, configured_protocol);
+
     let mut compiler = Compiler {
         entries,
-        asked,
-        // Routers and splitters apply to HTTP only.
-        looks_inside: matches!(protocol, "http" | "http2" | "grpc"),
+        params,
+        is_http: chain::is_http(protocol),
         nodes: BTreeMap::new(),
         targets: BTreeMap::new(),
-        customised: if protocol == found {
-            String::new()
-        } else {
-            format!("protocol={protocol}\n")
-        },
-        under_way: BTreeSet::new(),
+        overrides: String::new(),
+        splitters_in_progress: BTreeSet::new(),
     };
-    let start = compiler.start()?;
-    compiler.multiply_out();
-    let Compiler {
-        mut nodes,
-        mut targets,
-        customised,
-        ..
-    } = compiler;
-    drop_unreached(&start, &mut nodes, &mut targets);
-    let is_default = nodes
-        .get(&start)
-        .and_then(|node| node.resolver.as_ref())
-        .is_some_and(|resolver| {
-            resolver.default
-                && targets
-                    .get(&resolver.target)
-                    .is_some_and(|target| target.service == asked.service)
-        });
-    let service_meta = match entries.entry(EntryKind::ServiceDefaults, asked.service) {
+    if protocol != configured_protocol {
+        compiler.record_override(&format!("protocol={protocol}\n"));
+    }
+
+    let start_node = compiler.add_start_node()?;
+    compiler.flatten_splitters();
+    remove_unreachable(&start_node, &mut compiler.nodes, &mut compiler.targets);
+
+    let service_meta = match entries.entry(EntryKind::ServiceDefaults, params.service) {
         Some(ConfigEntry::Defaults(defaults)) => defaults.meta.clone(),
         _ => BTreeMap::new(),
     };
     Ok(Chain {
-        service_name: asked.service.to_owned(),
+        service_name: params.service.to_owned(),
         namespace: "default".to_owned(),
         partition: "default".to_owned(),
-        datacenter: asked.datacenter.to_owned(),
-        customization_hash: if customised.is_empty() {
-            String::new()
-        } else {
-            format!("{:08x}", fnv1a(&customised))
-        },
-        default: is_default,
+        datacenter: params.datacenter.to_owned(),
+        customization_hash: compiler.customization_hash(),
+        default: compiler.is_default_chain(&start_node),
         protocol: protocol.to_owned(),
         service_meta,
-        start_node: start,
-        nodes,
-        targets,
+        start_node,
+        nodes: compiler.nodes,
+        targets: compiler.targets,
     })
 }
 
@@ -109,59 +95,100 @@ fn fnv1a(text: &str) -> u32 {
     })
 }
 
-/// The service and subset that a name refers to, before redirects.
+/// Identifies a target: a subset of a service in a datacenter. An empty subset stands for none.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Meant {
+struct TargetRef {
     service: String,
     subset: String,
     datacenter: String,
 }
 
-impl Meant {
+impl TargetRef {
+    /// The key in [`Chain::targets`].
     fn id(&self) -> String {
-        let subset = if self.subset.is_empty() {
-            String::new()
-        } else {
-            format!("{}.", self.subset)
-        };
+        let subset = self.subset_label();
         format!(
             "{subset}{}.default.default.{}",
             self.service, self.datacenter
         )
     }
+
+    /// The subset with a dot, as it begins ids and names; empty without a subset.
+    fn subset_label(&self) -> String {
+        if self.subset.is_empty() {
+            String::new()
+        } else {
+            format!("{}.", self.subset)
+        }
+    }
+
+    /// Applies the redirect of the service's resolver once or, if that changes nothing, the
+    /// resolver's default subset.
+    fn resolved_by(&self, resolver: &ServiceResolver) -> TargetRef {
+        let mut next = self.clone();
+        if let Some(redirect) = &resolver.redirect {
+            if !redirect.service.is_empty() && redirect.service != next.service {
+                next.service.clone_from(&redirect.service);
+                // A subset belongs to the service that defines it.
+                next.subset.clear();
+            }
+            if !redirect.service_subset.is_empty() {
+                next.subset.clone_from(&redirect.service_subset);
+            }
+            if !redirect.datacenter.is_empty() {
+                next.datacenter.clone_from(&redirect.datacenter);
+            }
+        }
+
+        if next == *self && next.subset.is_empty() {
+            next.subset.clone_from(&resolver.default_subset);
+        }
+        next
+    }
+
+    /// Completes a failover target of this one: its empty fields mean "the same".
+    fn failover_to(&self, failover: &FailoverTarget) -> TargetRef {
+        let service = non_empty_or(&failover.service, &self.service);
+        // Another service has its own subsets.
+        let subset = if service == self.service {
+            non_empty_or(&failover.service_subset, &self.subset)
+        } else {
+            &failover.service_subset
+        };
+
+        TargetRef {
+            service: service.to_owned(),
+            subset: subset.to_owned(),
+            datacenter: non_empty_or(&failover.datacenter, &self.datacenter).to_owned(),
+        }
+    }
 }
 
+/// A chain under construction. The methods that add a node return its key in `nodes`.
 struct Compiler<'a> {
     entries: &'a dyn Entries,
-    asked: Asked<'a>,
-    looks_inside: bool,
+    params: CompileRequest<'a>,
+    /// Routers and splitters apply to HTTP only.
+    is_http: bool,
     nodes: BTreeMap<String, Node>,
     targets: BTreeMap<String, Target>,
-    /// The applied overrides, as text.
-    customised: String,
-    /// The splitters being compiled, to detect cycles.
-    under_way: BTreeSet<String>,
+    /// The caller's overrides that changed something, one a line.
+    overrides: String,
+    /// The keys of the splitters being compiled, to detect cycles.
+    splitters_in_progress: BTreeSet<String>,
 }
 
 impl<'a> Compiler<'a> {
-    fn router(&self, service: &str) -> Option<&'a ServiceRouter> {
-        match self
-            .entries
-            .entry(EntryKind::ServiceRouter, service)
-            .filter(|_| self.looks_inside)
-        {
-            Some(ConfigEntry::Router(router)) => Some(router),
+    fn router_of(&self, service: &str) -> Option<&'a ServiceRouter> {
+        match self.entries.entry(EntryKind::ServiceRouter, service) {
+            Some(ConfigEntry::Router(router)) if self.is_http => Some(router),
             _ => None,
         }
     }
 
-    fn splitter(&self, service: &str) -> Option<&'a ServiceSplitter> {
-        match self
-            .entries
-            .entry(EntryKind::ServiceSplitter, service)
-            .filter(|_| self.looks_inside)
-        {
-            Some(ConfigEntry::Splitter(splitter)) => Some(splitter),
+    fn splitter_of(&self, service: &str) -> Option<&'a ServiceSplitter> {
+        match self.entries.entry(EntryKind::ServiceSplitter, service) {
+            Some(ConfigEntry::Splitter(splitter)) if self.is_http => Some(splitter),
             _ => None,
         }
     }
@@ -173,15 +200,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn meant(&self, service: &str, subset: &str) -> Meant {
-        Meant {
-            service: service.to_owned(),
-            subset: subset.to_owned(),
-            datacenter: self.asked.datacenter.to_owned(),
-        }
-    }
-
-    fn add(&mut self, node: Node) -> Result<String, InvalidEntry> {
+    fn add_node(&mut self, node: Node) -> Result<String, InvalidEntry> {
         let kind = match node.kind {
             NodeType::Router => "router",
             NodeType::Splitter => "splitter",
@@ -190,55 +209,50 @@ impl<'a> Compiler<'a> {
         if self.nodes.len() >= NODES_MAX {
             return Err(InvalidEntry(format!(
                 "discovery chain {:?} has more than {NODES_MAX} nodes",
-                self.asked.service
+                self.params.service
             )));
         }
+
         let key = format!("{kind}:{}", node.name);
         self.nodes.insert(key.clone(), node);
         Ok(key)
     }
 
-    /// Returns the first node of the chain.
-    fn start(&mut self) -> Result<String, InvalidEntry> {
-        let own = self.asked.service;
-        let Some(router) = self.router(own) else {
-            return self.splitter_or_resolver(own);
+    /// Adds the first node of the chain, which is the service's router if it has one, and all nodes
+    /// after it.
+    fn add_start_node(&mut self) -> Result<String, InvalidEntry> {
+        let service = self.params.service;
+        let Some(router) = self.router_of(service) else {
+            return self.add_splitter_or_resolver(service);
         };
+
         let mut routes = Vec::with_capacity(router.routes.len() + 1);
         for route in &router.routes {
-            let to = route.destination.as_ref();
-            let service = to
-                .map(|to| to.service.as_str())
-                .filter(|name| !name.is_empty())
-                .unwrap_or(own);
-            let subset = to.map_or("", |to| to.service_subset.as_str());
+            let (destination, subset) = match &route.destination {
+                Some(to) => (non_empty_or(&to.service, service), &*to.service_subset),
+                None => (service, ""),
+            };
             let next_node = if subset.is_empty() {
-                self.splitter_or_resolver(service)?
+                self.add_splitter_or_resolver(destination)?
             } else {
-                let meant = self.meant(service, subset);
-                self.resolver(meant, None)?
+                self.add_resolver(destination, subset)?
             };
             routes.push(RouteNode {
                 definition: route.clone(),
                 next_node,
             });
         }
+
         // The last route sends all other calls to the service itself.
-        let http = HttpMatch {
-            path_prefix: "/".to_owned(),
-            ..HttpMatch::default()
-        };
-        let rest = Route {
-            matches: Some(RouteMatch { http: Some(http) }),
-            destination: None,
-        };
+        let next_node = self.add_splitter_or_resolver(service)?;
         routes.push(RouteNode {
-            definition: rest,
-            next_node: self.splitter_or_resolver(own)?,
+            definition: catch_all_route(),
+            next_node,
         });
-        self.add(Node {
+
+        self.add_node(Node {
             kind: NodeType::Router,
-            name: format!("{own}.default.default"),
+            name: format!("{service}.default.default"),
             routes,
             splits: Vec::new(),
             resolver: None,
@@ -246,35 +260,34 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    fn splitter_or_resolver(&mut self, service: &str) -> Result<String, InvalidEntry> {
-        let Some(splitter) = self.splitter(service) else {
-            let meant = self.meant(service, "");
-            return self.resolver(meant, None);
+    /// Adds the splitter of a service and all nodes after it; without a splitter, its resolver.
+    fn add_splitter_or_resolver(&mut self, service: &str) -> Result<String, InvalidEntry> {
+        let Some(splitter) = self.splitter_of(service) else {
+            return self.add_resolver(service, "");
         };
+
         let name = format!("{service}.default.default");
         let key = format!("splitter:{name}");
-        if self.under_way.contains(&key) {
+        if self.splitters_in_progress.contains(&key) {
             return Err(InvalidEntry(format!(
                 "discovery chain {:?} goes in a circle, by way of the splitter of {service:?}",
-                self.asked.service
+                self.params.service
             )));
         }
+        // Several routes or splits may lead to the same splitter.
         if self.nodes.contains_key(&key) {
             return Ok(key);
         }
-        self.under_way.insert(key.clone());
+
+        self.splitters_in_progress.insert(key.clone());
         let mut splits = Vec::with_capacity(splitter.splits.len());
         for split in &splitter.splits {
-            let other = if split.service.is_empty() {
-                service
+            // Only a split to the whole of another service is split again.
+            let destination = non_empty_or(&split.service, service);
+            let next_node = if split.service_subset.is_empty() && destination != service {
+                self.add_splitter_or_resolver(destination)?
             } else {
-                &split.service
-            };
-            let next_node = if split.service_subset.is_empty() && other != service {
-                self.splitter_or_resolver(other)?
-            } else {
-                let meant = self.meant(other, &split.service_subset);
-                self.resolver(meant, None)?
+                self.add_resolver(destination, &split.service_subset)?
             };
             splits.push(SplitNode {
                 definition: split.clone(),
@@ -282,8 +295,9 @@ impl<'a> Compiler<'a> {
                 next_node,
             });
         }
-        self.under_way.remove(&key);
-        self.add(Node {
+        self.splitters_in_progress.remove(&key);
+
+        self.add_node(Node {
             kind: NodeType::Splitter,
             name,
             routes: Vec::new(),
@@ -293,85 +307,47 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// Follows redirects and applies the default subset.
-    fn followed(
+    /// Follows redirects and applies the default subset. Returns the final target, and the resolver
+    /// entry of its service.
+    fn follow_redirects(
         &self,
-        mut meant: Meant,
-    ) -> Result<(Meant, Option<&'a ServiceResolver>), InvalidEntry> {
-        let mut seen = BTreeSet::from([meant.clone()]);
-        loop {
-            let resolver = self.resolver_of(&meant.service);
-            let mut next = meant.clone();
-            if let Some(redirect) = resolver.and_then(|resolver| resolver.redirect.as_ref()) {
-                if !redirect.service.is_empty() && redirect.service != next.service {
-                    // A subset belongs to the service that defines it.
-                    next = Meant {
-                        service: redirect.service.clone(),
-                        subset: String::new(),
-                        ..next
-                    };
-                }
-                if !redirect.service_subset.is_empty() {
-                    next.subset.clone_from(&redirect.service_subset);
-                }
-                if !redirect.datacenter.is_empty() {
-                    next.datacenter.clone_from(&redirect.datacenter);
-                }
+        mut target: TargetRef,
+    ) -> Result<(TargetRef, Option<&'a ServiceResolver>), InvalidEntry> {
+        let mut visited = BTreeSet::from([target.clone()]);
+        while let Some(resolver) = self.resolver_of(&target.service) {
+            let next = target.resolved_by(resolver);
+            if next == target {
+                return Ok((target, Some(resolver)));
             }
-            if let Some(resolver) = resolver.filter(|_| next == meant && next.subset.is_empty()) {
-                next.subset.clone_from(&resolver.default_subset);
-            }
-            if next == meant {
-                return Ok((meant, resolver));
-            }
-            if !seen.insert(next.clone()) {
+
+            if !visited.insert(next.clone()) {
                 return Err(InvalidEntry(format!(
                     "discovery chain {:?} is redirected in a circle, by way of service {:?}",
-                    self.asked.service, next.service
+                    self.params.service, next.service
                 )));
             }
-            meant = next;
+            target = next;
         }
+        Ok((target, None))
     }
 
-    /// Returns the resolver node of a target. `turned_from` is the target whose failover refers to
-    /// it, which has no failover of its own.
-    fn resolver(
-        &mut self,
-        meant: Meant,
-        turned_from: Option<&str>,
-    ) -> Result<String, InvalidEntry> {
-        let (meant, resolver) = self.followed(meant)?;
-        let id = meant.id();
+    /// Adds the resolver node for a subset of a service, with its target and its failover targets.
+    fn add_resolver(&mut self, service: &str, subset: &str) -> Result<String, InvalidEntry> {
+        let (target, resolver) = self.follow_redirects(TargetRef {
+            service: service.to_owned(),
+            subset: subset.to_owned(),
+            datacenter: self.params.datacenter.to_owned(),
+        })?;
+
+        // Several routes or splits may lead to the same resolver.
+        let id = target.id();
         let key = format!("resolver:{id}");
-        let known = self.nodes.contains_key(&key);
-        if known || (turned_from.is_some() && self.targets.contains_key(&id)) {
+        if self.nodes.contains_key(&key) {
             return Ok(key);
         }
-        if !resolver.map_or(meant.subset.is_empty(), |resolver| {
-            resolver.has_subset(&meant.subset)
-        }) {
-            return Err(InvalidEntry(format!(
-                "service {:?} does not have a subset named {:?}",
-                meant.service, meant.subset
-            )));
-        }
-        let written = resolver
-            .map(|resolver| resolver.connect_timeout)
-            .filter(|timeout| timeout.0 > 0);
-        let found = written.unwrap_or(CONNECT_TIMEOUT);
-        let wanted = self.asked.request.override_connect_timeout;
-        let connect_timeout = if wanted.0 > 0 { wanted } else { found };
-        if connect_timeout != found {
-            self.customise(format!("timeout={connect_timeout}\n"));
-        }
-        let target = self.target(&meant, &id, resolver, connect_timeout);
-        self.targets.insert(id.clone(), target);
-        if turned_from.is_some() {
-            // Only its target is used; it is not part of the chain.
-            return Ok(key);
-        }
-        let key = self.add(Node {
+
+        let connect_timeout = self.add_target(&target, resolver)?;
+        let key = self.add_node(Node {
             kind: NodeType::Resolver,
             name: id.clone(),
             routes: Vec::new(),
@@ -382,210 +358,259 @@ impl<'a> Compiler<'a> {
                 request_timeout: resolver
                     .map(|resolver| resolver.request_timeout)
                     .unwrap_or_default(),
-                target: id.clone(),
+                target: id,
                 failover: None,
             }),
             load_balancer: resolver.and_then(|resolver| resolver.load_balancer.clone()),
         })?;
-        let failover = match resolver {
-            Some(resolver) => self.failover(resolver, &meant, &id)?,
-            None => None,
-        };
-        if let Some(end) = self
-            .nodes
-            .get_mut(&key)
-            .and_then(|node| node.resolver.as_mut())
-        {
-            end.failover = failover;
+
+        if let Some(resolver) = resolver {
+            let failover = self.add_failover_targets(&target, resolver)?;
+            if let Some(node) = self.nodes.get_mut(&key)
+                && let Some(resolver_node) = &mut node.resolver
+            {
+                resolver_node.failover = failover;
+            }
         }
         Ok(key)
     }
 
-    fn customise(&mut self, what: String) {
-        if !self.customised.contains(&what) {
-            self.customised.push_str(&what);
-        }
-    }
-
-    fn failover(
+    /// Adds the failover targets of `primary`, and returns their list; `None` if it has none.
+    ///
+    /// They get no nodes, so a failover target has no failover of its own.
+    fn add_failover_targets(
         &mut self,
-        resolver: &'a ServiceResolver,
-        meant: &Meant,
-        id: &str,
+        primary: &TargetRef,
+        resolver: &ServiceResolver,
     ) -> Result<Option<FailoverNode>, InvalidEntry> {
-        let failover = resolver
-            .failover
-            .get(&meant.subset)
-            .filter(|_| !meant.subset.is_empty());
-        let policy = failover
-            .or_else(|| resolver.failover.get("*"))
-            .and_then(|failover| failover.policy.clone());
-        let or = |one: &str, other: &str| {
-            if one.is_empty() {
-                other.to_owned()
-            } else {
-                one.to_owned()
-            }
-        };
-        let place = |service: &str, subset: &str, datacenter: &str| {
-            let service = or(service, &meant.service);
-            // Another service has its own subsets.
-            let subset = if service == meant.service {
-                or(subset, &meant.subset)
-            } else {
-                subset.to_owned()
-            };
-            Meant {
-                service,
-                subset,
-                datacenter: or(datacenter, &meant.datacenter),
-            }
-        };
+        let primary_id = primary.id();
         let mut targets: Vec<String> = Vec::new();
-        for to in spill::failover(resolver, &meant.subset, self.asked.datacenter) {
-            let (turned, _) =
-                self.followed(place(&to.service, &to.service_subset, &to.datacenter))?;
-            let other = turned.id();
+        for failover in spill::failover(resolver, &primary.subset, self.params.datacenter) {
+            let (target, target_resolver) =
+                self.follow_redirects(primary.failover_to(&failover))?;
+            let id = target.id();
             // A target is not its own failover.
-            if other != id && !targets.contains(&other) {
-                self.resolver(turned, Some(id))?;
-                targets.push(other);
+            if id == primary_id || targets.contains(&id) {
+                continue;
             }
+
+            if !self.targets.contains_key(&id) {
+                self.add_target(&target, target_resolver)?;
+            }
+            targets.push(id);
         }
-        Ok((!targets.is_empty()).then_some(FailoverNode { targets, policy }))
+        if targets.is_empty() {
+            return Ok(None);
+        }
+
+        let entry = match resolver.failover.get(&primary.subset) {
+            Some(entry) if !primary.subset.is_empty() => Some(entry),
+            _ => resolver.failover.get("*"),
+        };
+        let policy = entry.and_then(|entry| entry.policy.clone());
+        Ok(Some(FailoverNode { targets, policy }))
     }
 
-    fn target(
+    /// Adds a target whose redirects have been followed, and returns its connect timeout.
+    /// `resolver` is the entry of the target's service.
+    fn add_target(
         &mut self,
-        meant: &Meant,
-        id: &str,
+        target: &TargetRef,
         resolver: Option<&ServiceResolver>,
-        connect_timeout: GoDuration,
-    ) -> Target {
+    ) -> Result<GoDuration, InvalidEntry> {
+        let subset = resolver.and_then(|resolver| resolver.subsets.get(&target.subset));
+        if subset.is_none() && !target.subset.is_empty() {
+            return Err(InvalidEntry(format!(
+                "service {:?} does not have a subset named {:?}",
+                target.service, target.subset
+            )));
+        }
+
         let defaults = match self
             .entries
-            .entry(EntryKind::ServiceDefaults, &meant.service)
+            .entry(EntryKind::ServiceDefaults, &target.service)
         {
-            Some(ConfigEntry::Defaults(defaults)) => Some(defaults),
+            Some(ConfigEntry::Defaults(defaults)) => Some(&**defaults),
             _ => None,
         };
-        let external = defaults
-            .map(|defaults| defaults.external_sni.clone())
-            .filter(|sni| !sni.is_empty());
-        let subset = if meant.subset.is_empty() {
-            String::new()
-        } else {
-            format!("{}.", meant.subset)
-        };
+        let connect_timeout = self.connect_timeout(resolver);
+        let mesh_gateway = self.mesh_gateway(defaults);
+
+        // The name is also the SNI, unless the service is outside the mesh.
         let name = format!(
-            "{subset}{}.default.{}.internal.{}",
-            meant.service, meant.datacenter, self.asked.trust_domain
+            "{}{}.default.{}.internal.{}",
+            target.subset_label(),
+            target.service,
+            target.datacenter,
+            self.params.trust_domain
         );
-        let written = defaults.and_then(|defaults| defaults.mesh_gateway.clone());
-        let written = written
-            .filter(|gateway| !gateway.is_null())
-            .unwrap_or_else(|| Value::Object(serde_json::Map::new()));
-        let wanted = &self.asked.request.override_mesh_gateway.mode;
-        let mesh_gateway = if wanted.is_empty() || written["Mode"] == wanted.as_str() {
-            written
-        } else {
-            let what = format!("gateway={wanted}\n");
-            self.customise(what);
-            serde_json::json!({"Mode": self.asked.request.override_mesh_gateway.mode})
-        };
-        Target {
-            id: id.to_owned(),
-            service: meant.service.clone(),
-            service_subset: meant.subset.clone(),
+        let external_sni = defaults.map_or("", |defaults| &defaults.external_sni);
+
+        let compiled = Target {
+            id: target.id(),
+            service: target.service.clone(),
+            service_subset: target.subset.clone(),
             namespace: "default".to_owned(),
             partition: "default".to_owned(),
-            datacenter: meant.datacenter.clone(),
+            datacenter: target.datacenter.clone(),
             mesh_gateway,
-            subset: resolver
-                .and_then(|resolver| resolver.subsets.get(&meant.subset))
-                .cloned()
-                .unwrap_or_default(),
+            subset: subset.cloned().unwrap_or_default(),
             connect_timeout,
-            external: external.is_some(),
-            sni: external.unwrap_or_else(|| name.clone()),
+            external: !external_sni.is_empty(),
+            sni: non_empty_or(external_sni, &name).to_owned(),
             name,
+        };
+        self.targets.insert(target.id(), compiled);
+        Ok(connect_timeout)
+    }
+
+    /// Returns the caller's override, else the resolver's timeout, else the default. Records an
+    /// override that changes the result.
+    fn connect_timeout(&mut self, resolver: Option<&ServiceResolver>) -> GoDuration {
+        let configured = match resolver {
+            Some(resolver) if resolver.connect_timeout.0 > 0 => resolver.connect_timeout,
+            _ => CONNECT_TIMEOUT,
+        };
+        let requested = self.params.request.override_connect_timeout;
+        if requested.0 <= 0 || requested == configured {
+            return configured;
+        }
+
+        self.record_override(&format!("timeout={requested}\n"));
+        requested
+    }
+
+    /// Returns the caller's override, else the service's gateway settings. Records an override that
+    /// changes the result.
+    fn mesh_gateway(&mut self, defaults: Option<&ServiceDefaults>) -> Value {
+        let configured = match defaults.and_then(|defaults| defaults.mesh_gateway.as_ref()) {
+            None | Some(Value::Null) => Value::Object(serde_json::Map::new()),
+            Some(gateway) => gateway.clone(),
+        };
+        let requested = self.params.request.override_mesh_gateway.mode.as_str();
+        if requested.is_empty() || configured["Mode"] == requested {
+            return configured;
+        }
+
+        self.record_override(&format!("gateway={requested}\n"));
+        serde_json::json!({"Mode": requested})
+    }
+
+    fn record_override(&mut self, line: &str) {
+        if !self.overrides.contains(line) {
+            self.overrides.push_str(line);
         }
     }
 
-    /// Replaces a split that leads to another splitter by that splitter's splits.
-    fn multiply_out(&mut self) {
-        let splitters: Vec<String> = self
+    fn customization_hash(&self) -> String {
+        if self.overrides.is_empty() {
+            return String::new();
+        }
+        format!("{:08x}", fnv1a(&self.overrides))
+    }
+
+    /// Returns whether no entry applies, so that the name resolves directly to the service.
+    fn is_default_chain(&self, start_node: &str) -> bool {
+        let Some(resolver) = self
+            .nodes
+            .get(start_node)
+            .and_then(|node| node.resolver.as_ref())
+        else {
+            return false;
+        };
+
+        // A redirect may end at another service that has no entry.
+        let target = self.targets.get(&resolver.target);
+        resolver.default && target.is_some_and(|target| target.service == self.params.service)
+    }
+
+    /// Replaces each split that leads to another splitter by that splitter's splits.
+    fn flatten_splitters(&mut self) {
+        let splitter_keys: Vec<String> = self
             .nodes
             .keys()
             .filter(|key| key.starts_with("splitter:"))
             .cloned()
             .collect();
-        for key in splitters {
+
+        for key in splitter_keys {
             // Splitters form no cycle, so this terminates.
-            loop {
-                let splits = self
-                    .nodes
-                    .get(&key)
-                    .map(|node| node.splits.clone())
-                    .unwrap_or_default();
-                if !splits
-                    .iter()
-                    .any(|split| split.next_node.starts_with("splitter:"))
-                {
-                    break;
-                }
-                let mut flat: Vec<SplitNode> = Vec::new();
-                for split in splits {
-                    let Some(inner) = self
-                        .nodes
-                        .get(&split.next_node)
-                        .filter(|node| node.kind == NodeType::Splitter)
-                    else {
-                        flat.push(split);
-                        continue;
-                    };
-                    flat.extend(inner.splits.iter().map(|inner| SplitNode {
-                        definition: inner.definition.clone(),
-                        // Rounded to steps of 0.01.
-                        weight: (split.weight * inner.weight).round() / 100.0,
-                        next_node: inner.next_node.clone(),
-                    }));
-                }
+            while let Some(splits) = self.flatten_one_level(&key) {
                 if let Some(node) = self.nodes.get_mut(&key) {
-                    node.splits = flat;
+                    node.splits = splits;
                 }
             }
         }
     }
+
+    /// Returns the splits of a node with one level of nested splitters expanded; `None` if no split
+    /// leads to a splitter.
+    fn flatten_one_level(&self, key: &str) -> Option<Vec<SplitNode>> {
+        let splits = &self.nodes.get(key)?.splits;
+        let has_nested = splits
+            .iter()
+            .any(|split| split.next_node.starts_with("splitter:"));
+        if !has_nested {
+            return None;
+        }
+
+        let mut flat = Vec::new();
+        for outer in splits {
+            match self.nodes.get(&outer.next_node) {
+                Some(next) if next.kind == NodeType::Splitter => {
+                    flat.extend(next.splits.iter().map(|inner| SplitNode {
+                        definition: inner.definition.clone(),
+                        // Both weights are percentages. The result is rounded to steps of 0.01.
+                        weight: (outer.weight * inner.weight).round() / 100.0,
+                        next_node: inner.next_node.clone(),
+                    }));
+                }
+                _ => flat.push(outer.clone()),
+            }
+        }
+        Some(flat)
+    }
+}
+
+/// A route that matches every request.
+fn catch_all_route() -> Route {
+    let http = HttpMatch {
+        path_prefix: "/".to_owned(),
+        ..HttpMatch::default()
+    };
+    Route {
+        matches: Some(RouteMatch { http: Some(http) }),
+        destination: None,
+    }
 }
 
 /// Removes nodes and targets that no call can reach.
-fn drop_unreached(
+fn remove_unreachable(
     start: &str,
     nodes: &mut BTreeMap<String, Node>,
     targets: &mut BTreeMap<String, Target>,
 ) {
-    let mut reached = BTreeSet::new();
-    let mut ends = BTreeSet::new();
-    let mut left = vec![start.to_owned()];
-    while let Some(key) = left.pop() {
+    let mut reachable_nodes = BTreeSet::new();
+    let mut reachable_targets = BTreeSet::new();
+    let mut pending = vec![start.to_owned()];
+    while let Some(key) = pending.pop() {
         let Some(node) = nodes.get(&key) else {
             continue;
         };
-        if !reached.insert(key) {
+        if !reachable_nodes.insert(key) {
             continue;
         }
-        left.extend(node.routes.iter().map(|route| route.next_node.clone()));
-        left.extend(node.splits.iter().map(|split| split.next_node.clone()));
-        if let Some(end) = &node.resolver {
-            ends.insert(end.target.clone());
-            ends.extend(
-                end.failover
-                    .iter()
-                    .flat_map(|failover| failover.targets.iter().cloned()),
-            );
+
+        pending.extend(node.routes.iter().map(|route| route.next_node.clone()));
+        pending.extend(node.splits.iter().map(|split| split.next_node.clone()));
+        if let Some(resolver) = &node.resolver {
+            reachable_targets.insert(resolver.target.clone());
+            if let Some(failover) = &resolver.failover {
+                reachable_targets.extend(failover.targets.iter().cloned());
+            }
         }
     }
-    nodes.retain(|key, _| reached.contains(key));
-    targets.retain(|id, _| ends.contains(id));
+
+    nodes.retain(|key, _| reachable_nodes.contains(key));
+    targets.retain(|id, _| reachable_targets.contains(id));
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::chain::{self, Entries};
-use super::compile::{Asked, compile};
+use super::compile::{CompileRequest, compile};
 use super::{ConfigEntry, EntryKind, InvalidEntry};
 use crate::api::discovery_chain::{Chain, ChainRequest, NodeType};
 
@@ -40,7 +40,7 @@ impl Table {
     fn chain(&self, service: &str, request: &ChainRequest) -> Result<Chain, InvalidEntry> {
         compile(
             self,
-            Asked {
+            CompileRequest {
                 service,
                 datacenter: "dc1",
                 trust_domain: "t.consul",

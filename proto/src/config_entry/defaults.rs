@@ -171,20 +171,21 @@ impl ServiceDefaults {
         self.protocol.make_ascii_lowercase();
     }
 
+    /// Checks the typed fields. Those that are stored as written may have any value.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let rules = Rules("");
         rules.require(
             self.protocol.len() <= 64,
             "Protocol is longer than 64 bytes",
         )?;
-        let balance = matches!(
-            self.balance_inbound_connections.as_str(),
-            "" | "exact_balance"
-        );
         rules.require(
-            balance,
+            matches!(
+                self.balance_inbound_connections.as_str(),
+                "" | "exact_balance"
+            ),
             "BalanceInboundConnections is neither empty nor exact_balance",
         )?;
+
         let Some(upstreams) = &self.upstream_config else {
             return Ok(());
         };
@@ -194,20 +195,22 @@ impl ServiceDefaults {
             defaults.validate("UpstreamConfig.Defaults")?;
         }
         for (number, upstream) in upstreams.overrides.iter().enumerate() {
-            let place = format!("UpstreamConfig.Overrides[{number}]");
-            Rules(&place).require(!upstream.name.is_empty(), "Name is missing")?;
-            upstream.validate(&place)?;
+            let field_path = format!("UpstreamConfig.Overrides[{number}]");
+            Rules(&field_path).require(!upstream.name.is_empty(), "Name is missing")?;
+            upstream.validate(&field_path)?;
         }
         Ok(())
     }
 }
 
 impl UpstreamConfig {
-    fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
+    /// Checks that the upstream is in this cluster, and that its ejection settings are in range.
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
         rules.only_default("Namespace", &self.namespace)?;
         rules.only_default("Partition", &self.partition)?;
         rules.absent("Peer", &self.peer)?;
+
         if let Some(check) = &self.passive_health_check {
             rules.not_negative("PassiveHealthCheck.Interval", check.interval)?;
             rules.not_negative(

@@ -37,6 +37,23 @@ pub enum EntryError {
     Invalid(#[from] InvalidEntry),
 }
 
+/// Why a JSON value does not have the form of an entry.
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("expected a JSON object")]
+    NotAnObject,
+    #[error("Kind is missing; expected the kind of the entry")]
+    MissingKind,
+    #[error("{0}: expected a string")]
+    NotAString(&'static str),
+    #[error(transparent)]
+    UnknownKind(#[from] UnknownKind),
+    #[error("{}", .0.detail())]
+    TypedField(#[from] DecodeError),
+    #[error(transparent)]
+    OpaqueField(#[from] opaque::ShapeError),
+}
+
 /// An entry of a kind that is only stored, as written.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OpaqueEntry {
@@ -46,6 +63,28 @@ pub struct OpaqueEntry {
     pub name: String,
     /// All other fields.
     pub fields: Map<String, Value>,
+}
+
+impl OpaqueEntry {
+    /// Builds an entry from all its fields except `Kind` and the indexes.
+    fn read(
+        kind: EntryKind,
+        mut fields: Map<String, Value>,
+        unknown: Unknown,
+    ) -> Result<OpaqueEntry, ReadError> {
+        let name = match take(&mut fields, "Name") {
+            Some(Value::String(name)) => name,
+            Some(Value::Null) | None => kind.only_name().unwrap_or_default().to_owned(),
+            Some(_) => return Err(ReadError::NotAString("Name")),
+        };
+
+        // A client ignores fields of a newer server.
+        let fields = match unknown {
+            Unknown::Refuse => opaque::canonical(kind, fields)?,
+            Unknown::Ignore => fields,
+        };
+        Ok(OpaqueEntry { kind, name, fields })
+    }
 }
 
 /// A config entry.
@@ -82,67 +121,41 @@ impl ConfigEntry {
     /// # Errors
     /// [`EntryError::Decode`] names the field that cannot be parsed.
     pub fn decode(body: &[u8]) -> Result<ConfigEntry, EntryError> {
-        let value = json::parse(body).map_err(EntryError::Decode)?;
-        let mut entry =
-            ConfigEntry::read(loose::entry(value), Unknown::Refuse).map_err(EntryError::Decode)?;
+        let value = json::parse(body).map_err(|error| EntryError::Decode(error.to_string()))?;
+        let mut entry = ConfigEntry::read(loose::entry(value), Unknown::Refuse)
+            .map_err(|error| EntryError::Decode(error.to_string()))?;
         entry.normalise();
         Ok(entry)
     }
 
-    /// Parses an entry from a JSON object, without validation.
-    fn read(value: Value, unknown: Unknown) -> Result<ConfigEntry, String> {
+    /// Parses an entry from a JSON object, without validation. Its field `Kind` selects the type.
+    fn read(value: Value, unknown: Unknown) -> Result<ConfigEntry, ReadError> {
         let Value::Object(mut fields) = value else {
-            return Err("expected a JSON object".to_owned());
+            return Err(ReadError::NotAnObject);
         };
-        let kind = take(&mut fields, "Kind");
-        let kind: EntryKind = match &kind {
-            Some(Value::String(text)) => text
-                .parse()
-                .map_err(|error: UnknownKind| error.to_string())?,
-            Some(Value::Null) | None => {
-                return Err("Kind is missing; expected the kind of the entry".to_owned());
-            }
-            Some(_) => return Err("Kind: expected a string".to_owned()),
+        let kind: EntryKind = match take(&mut fields, "Kind") {
+            Some(Value::String(text)) => text.parse()?,
+            Some(Value::Null) | None => return Err(ReadError::MissingKind),
+            Some(_) => return Err(ReadError::NotAString("Kind")),
         };
+
         // Clients may write back an entry that they read; its indexes are ignored.
         take(&mut fields, "CreateIndex");
         take(&mut fields, "ModifyIndex");
-        let detail = |error: DecodeError| error.detail();
-        if !matches!(
-            kind,
-            EntryKind::ServiceDefaults
-                | EntryKind::ServiceResolver
-                | EntryKind::ServiceSplitter
-                | EntryKind::ServiceRouter
-                | EntryKind::ServiceIntentions
-        ) {
-            let name = match take(&mut fields, "Name") {
-                Some(Value::String(name)) => name,
-                Some(Value::Null) | None => kind.only_name().unwrap_or_default().to_owned(),
-                Some(_) => return Err("Name: expected a string".to_owned()),
-            };
-            // A client ignores fields of a newer server.
-            let fields = match unknown {
-                Unknown::Refuse => opaque::canonical(kind, fields)?,
-                Unknown::Ignore => fields,
-            };
-            return Ok(ConfigEntry::Opaque(OpaqueEntry { kind, name, fields }));
-        }
-        let value = Value::Object(fields);
+
         Ok(match kind {
             EntryKind::ServiceDefaults => {
-                ConfigEntry::Defaults(Box::new(from_value(value, unknown).map_err(detail)?))
+                Self::Defaults(Box::new(from_value(fields.into(), unknown)?))
             }
             EntryKind::ServiceResolver => {
-                ConfigEntry::Resolver(Box::new(from_value(value, unknown).map_err(detail)?))
+                Self::Resolver(Box::new(from_value(fields.into(), unknown)?))
             }
-            EntryKind::ServiceSplitter => {
-                ConfigEntry::Splitter(from_value(value, unknown).map_err(detail)?)
-            }
+            EntryKind::ServiceSplitter => Self::Splitter(from_value(fields.into(), unknown)?),
+            EntryKind::ServiceRouter => Self::Router(from_value(fields.into(), unknown)?),
             EntryKind::ServiceIntentions => {
-                ConfigEntry::Intentions(Box::new(from_value(value, unknown).map_err(detail)?))
+                Self::Intentions(Box::new(from_value(fields.into(), unknown)?))
             }
-            _ => ConfigEntry::Router(from_value(value, unknown).map_err(detail)?),
+            _ => Self::Opaque(OpaqueEntry::read(kind, fields, unknown)?),
         })
     }
 
@@ -164,34 +177,41 @@ impl ConfigEntry {
     /// Names the field and the rule.
     pub fn validate(&self) -> Result<(), InvalidEntry> {
         let rules = Rules("");
-        let kind = self.kind();
+
         rules.require(!self.name().is_empty(), "Name is required")?;
         if let Err(error) = ServiceName::parse(self.name()) {
             return rules.broken(format!("Name: {error}"));
         }
-        if let Some(only) = kind.only_name().filter(|only| *only != self.name()) {
+        if let Some(only) = self.kind().only_name()
+            && only != self.name()
+        {
             return rules.broken(format!(
                 "invalid name ({:?}), only {only:?} is supported",
                 self.name()
             ));
         }
-        let none = BTreeMap::new();
+
+        // An opaque entry has no typed fields; `opaque::validate` checks its namespace and
+        // partition.
+        let no_meta = BTreeMap::new();
         let (namespace, partition, meta) = match self {
             ConfigEntry::Defaults(entry) => (&*entry.namespace, &*entry.partition, &entry.meta),
             ConfigEntry::Resolver(entry) => (&*entry.namespace, &*entry.partition, &entry.meta),
             ConfigEntry::Splitter(entry) => (&*entry.namespace, &*entry.partition, &entry.meta),
             ConfigEntry::Router(entry) => (&*entry.namespace, &*entry.partition, &entry.meta),
             ConfigEntry::Intentions(entry) => (&*entry.namespace, &*entry.partition, &entry.meta),
-            ConfigEntry::Opaque(_) => ("", "", &none),
+            ConfigEntry::Opaque(_) => ("", "", &no_meta),
         };
         rules.only_default("Namespace", namespace)?;
         rules.only_default("Partition", partition)?;
         validate_meta("Meta", meta).map_err(|error| InvalidEntry(error.0))?;
+
         match self {
             ConfigEntry::Defaults(entry) => entry.validate(),
-            ConfigEntry::Resolver(entry) => entry
-                .validate()
-                .and_then(|()| crate::spill::validate(entry)),
+            ConfigEntry::Resolver(entry) => {
+                entry.validate()?;
+                crate::spill::validate(entry)
+            }
             ConfigEntry::Splitter(entry) => entry.validate(),
             ConfigEntry::Router(entry) => entry.validate(),
             ConfigEntry::Intentions(entry) => entry.validate(),
@@ -202,39 +222,34 @@ impl ConfigEntry {
     /// The other services that it sends callers to: redirects, failovers, splits and routes.
     #[must_use]
     pub fn destinations(&self) -> Vec<&str> {
-        let mut found: Vec<&str> = match self {
+        let mut services: Vec<&str> = Vec::new();
+        match self {
             ConfigEntry::Resolver(entry) => {
-                let failovers = entry.failover.values();
-                let targets = failovers
-                    .clone()
-                    .flat_map(|failover| &failover.targets)
-                    .map(|target| &*target.service);
-                let redirect = entry.redirect.iter().map(|redirect| &*redirect.service);
-                failovers
-                    .map(|failover| &*failover.service)
-                    .chain(targets)
-                    .chain(redirect)
-                    .collect()
+                services.extend(entry.failover.values().map(|failover| &*failover.service));
+                for failover in entry.failover.values() {
+                    services.extend(failover.targets.iter().map(|target| &*target.service));
+                }
+                if let Some(redirect) = &entry.redirect {
+                    services.push(&redirect.service);
+                }
             }
             ConfigEntry::Splitter(entry) => {
-                entry.splits.iter().map(|split| &*split.service).collect()
+                services.extend(entry.splits.iter().map(|split| &*split.service));
             }
             ConfigEntry::Router(entry) => {
-                let destinations = entry
-                    .routes
-                    .iter()
-                    .filter_map(|route| route.destination.as_ref());
-                destinations
-                    .map(|destination| &*destination.service)
-                    .collect()
+                for route in &entry.routes {
+                    if let Some(destination) = &route.destination {
+                        services.push(&destination.service);
+                    }
+                }
             }
-            ConfigEntry::Defaults(_) | ConfigEntry::Intentions(_) | ConfigEntry::Opaque(_) => {
-                Vec::new()
-            }
-        };
+            ConfigEntry::Defaults(_) | ConfigEntry::Intentions(_) | ConfigEntry::Opaque(_) => {}
+        }
+
         // An empty name means the service itself.
-        found.retain(|service| !service.is_empty() && !service.eq_ignore_ascii_case(self.name()));
-        found
+        services
+            .retain(|service| !service.is_empty() && !service.eq_ignore_ascii_case(self.name()));
+        services
     }
 
     /// Its kind.
@@ -267,44 +282,43 @@ impl ConfigEntry {
 /// Removes and returns a field in any spelling; the last one applies.
 fn take(fields: &mut Map<String, Value>, name: &str) -> Option<Value> {
     let mut taken = None;
-    fields.retain(|spelt, value| {
-        let same = is_same_field(spelt, name);
-        if same {
+    fields.retain(|spelling, value| {
+        let is_match = is_same_field(spelling, name);
+        if is_match {
             taken = Some(value.take());
         }
-        !same
+        !is_match
     });
     taken
 }
 
+/// Serializes the fields of a typed entry, preceded by `Kind`.
+fn serialize_with_kind<S: Serializer>(
+    kind: &'static str,
+    entry: &impl Serialize,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct WithKind<'a, T> {
+        kind: &'static str,
+        #[serde(flatten)]
+        entry: &'a T,
+    }
+
+    WithKind { kind, entry }.serialize(serializer)
+}
+
 impl Serialize for ConfigEntry {
+    /// Writes one flat object that begins with `Kind`, as Consul does.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Kinded<'a, T> {
-            kind: &'static str,
-            #[serde(flatten)]
-            entry: &'a T,
-        }
         let kind = self.kind().as_str();
         match self {
-            ConfigEntry::Defaults(entry) => Kinded {
-                kind,
-                entry: &**entry,
-            }
-            .serialize(serializer),
-            ConfigEntry::Resolver(entry) => Kinded {
-                kind,
-                entry: &**entry,
-            }
-            .serialize(serializer),
-            ConfigEntry::Splitter(entry) => Kinded { kind, entry }.serialize(serializer),
-            ConfigEntry::Router(entry) => Kinded { kind, entry }.serialize(serializer),
-            ConfigEntry::Intentions(entry) => Kinded {
-                kind,
-                entry: &**entry,
-            }
-            .serialize(serializer),
+            ConfigEntry::Defaults(entry) => serialize_with_kind(kind, entry, serializer),
+            ConfigEntry::Resolver(entry) => serialize_with_kind(kind, entry, serializer),
+            ConfigEntry::Splitter(entry) => serialize_with_kind(kind, entry, serializer),
+            ConfigEntry::Router(entry) => serialize_with_kind(kind, entry, serializer),
+            ConfigEntry::Intentions(entry) => serialize_with_kind(kind, entry, serializer),
             ConfigEntry::Opaque(entry) => {
                 let mut map = serializer.serialize_map(Some(entry.fields.len() + 2))?;
                 map.serialize_entry("Kind", kind)?;

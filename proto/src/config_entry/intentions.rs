@@ -9,7 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::rules::{InvalidEntry, Rules, is_default};
+use super::rules::{InvalidEntry, Rules, count_set, is_default};
 
 /// The name that matches every service.
 pub const ANY: &str = "*";
@@ -30,6 +30,11 @@ pub fn precedence(source: &str, destination: &str) -> u8 {
 pub(super) const SOURCES_MAX: usize = 1000;
 /// The maximum number of permissions for a caller.
 pub(super) const PERMISSIONS_MAX: usize = 100;
+
+/// The methods that a permission may name.
+const HTTP_METHODS: [&str; 9] = [
+    "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE",
+];
 
 /// The decision for a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -201,15 +206,17 @@ impl ServiceIntentions {
             if source.kind.is_empty() {
                 "consul".clone_into(&mut source.kind);
             }
-            for method in source
-                .permissions
-                .iter_mut()
-                .filter_map(|one| one.http.as_mut())
-                .flat_map(|one| &mut one.methods)
-            {
-                method.make_ascii_uppercase();
+            for permission in &mut source.permissions {
+                for method in permission
+                    .http
+                    .iter_mut()
+                    .flat_map(|http| &mut http.methods)
+                {
+                    method.make_ascii_uppercase();
+                }
             }
         }
+
         self.sources.sort_by(|a, b| {
             b.precedence
                 .cmp(&a.precedence)
@@ -244,12 +251,14 @@ impl ServiceIntentions {
                 "Permissions cannot be given for the wildcard service, whose protocol is not known",
             );
         }
+
         let mut names = BTreeSet::new();
         let mut ids = BTreeSet::new();
         for (number, source) in self.sources.iter().enumerate() {
-            let place = format!("Sources[{number}]");
-            source.validate(&place)?;
-            let rules = Rules(&place);
+            let field_path = format!("Sources[{number}]");
+            source.validate(&field_path)?;
+
+            let rules = Rules(&field_path);
             if !names.insert(&source.name) {
                 return rules.broken(format!(
                     "the source {:?} is listed more than once",
@@ -267,6 +276,7 @@ impl ServiceIntentions {
     }
 }
 
+/// Refuses a name of which `*` is only a part, such as `web-*`.
 fn whole_wildcard(rules: &Rules<'_>, field: &str, name: &str) -> Result<(), InvalidEntry> {
     if name != ANY && name.contains('*') {
         return rules.broken(format!(
@@ -277,8 +287,10 @@ fn whole_wildcard(rules: &Rules<'_>, field: &str, name: &str) -> Result<(), Inva
 }
 
 impl SourceIntention {
-    fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
+    /// Checks that the caller is a service of this cluster, and that it has either an action or
+    /// valid permissions.
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
         rules.require(!self.name.is_empty(), "Name is required")?;
         whole_wildcard(&rules, "Name", &self.name)?;
         rules.only_default("Namespace", &self.namespace)?;
@@ -293,14 +305,15 @@ impl SourceIntention {
             self.description.len() <= 512,
             "Description is longer than 512 characters",
         )?;
-        match (self.action, self.permissions.is_empty()) {
-            (None, true) => {
-                return rules
-                    .broken("Action must be set to 'allow' or 'deny', or Permissions given");
-            }
-            (Some(_), false) => return rules.broken("Action and Permissions exclude each other"),
-            _ => {}
+
+        let has_permissions = !self.permissions.is_empty();
+        if self.action.is_none() && !has_permissions {
+            return rules.broken("Action must be set to 'allow' or 'deny', or Permissions given");
         }
+        if self.action.is_some() && has_permissions {
+            return rules.broken("Action and Permissions exclude each other");
+        }
+
         if self.permissions.len() > PERMISSIONS_MAX {
             return rules.broken(format!(
                 "Permissions: {} are more than {PERMISSIONS_MAX}",
@@ -308,10 +321,10 @@ impl SourceIntention {
             ));
         }
         for (number, permission) in self.permissions.iter().enumerate() {
-            let place = format!("{place}.Permissions[{number}]");
+            let field_path = format!("{field_path}.Permissions[{number}]");
             match &permission.http {
-                Some(http) => http.validate(&place)?,
-                None => Rules(&place).require(permission.jwt.is_some(), "HTTP is required")?,
+                Some(http) => http.validate(&field_path)?,
+                None => Rules(&field_path).require(permission.jwt.is_some(), "HTTP is required")?,
             }
         }
         Ok(())
@@ -319,12 +332,13 @@ impl SourceIntention {
 }
 
 impl HttpPermission {
-    fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
-        let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
-        let given = paths.iter().filter(|path| !path.is_empty()).count();
+    /// Checks the conditions on path, methods and headers, of which there must be at least one.
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
+
+        let path_tests = count_set(&[&self.path_exact, &self.path_prefix, &self.path_regex]);
         rules.require(
-            given <= 1,
+            path_tests <= 1,
             "only one of PathExact, PathPrefix and PathRegex may be set",
         )?;
         for (field, path) in [
@@ -337,13 +351,10 @@ impl HttpPermission {
             )?;
         }
         rules.pattern("PathRegex", &self.path_regex)?;
+
         let mut seen = BTreeSet::new();
         for method in &self.methods {
-            let known = [
-                "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE",
-            ]
-            .contains(&method.as_str());
-            if !known {
+            if !HTTP_METHODS.contains(&method.as_str()) {
                 let method: String = method.chars().take(32).collect();
                 return rules.broken(format!(
                     "Methods holds {method:?}, which is not an HTTP method"
@@ -354,26 +365,32 @@ impl HttpPermission {
                 "Methods contains a method more than once",
             )?;
         }
+
         for (number, header) in self.header.iter().enumerate() {
-            let place = format!("{place}.Header[{number}]");
-            let rules = Rules(&place);
-            rules.require(!header.name.is_empty(), "Name is required")?;
-            let values = [
-                &header.exact,
-                &header.prefix,
-                &header.suffix,
-                &header.contains,
-                &header.regex,
-            ];
-            let given = values.iter().filter(|value| !value.is_empty()).count()
-                + usize::from(header.present);
-            rules.require(
-                given == 1,
-                "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex must be set",
-            )?;
-            rules.pattern("Regex", &header.regex)?;
+            header.validate(&format!("{field_path}.Header[{number}]"))?;
         }
-        let something = given > 0 || !self.methods.is_empty() || !self.header.is_empty();
-        rules.require(something, "the permission has no condition")
+
+        let has_condition = path_tests > 0 || !self.methods.is_empty() || !self.header.is_empty();
+        rules.require(has_condition, "the permission has no condition")
+    }
+}
+
+impl HeaderPermission {
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
+        rules.require(!self.name.is_empty(), "Name is required")?;
+
+        let value_tests = count_set(&[
+            &self.exact,
+            &self.prefix,
+            &self.suffix,
+            &self.contains,
+            &self.regex,
+        ]);
+        rules.require(
+            value_tests + usize::from(self.present) == 1,
+            "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex must be set",
+        )?;
+        rules.pattern("Regex", &self.regex)
     }
 }

@@ -96,6 +96,7 @@ pub struct CookieConfig {
 }
 
 impl LoadBalancer {
+    /// Checks that the policy is known, and that all other settings belong to that policy.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let rules = Rules("LoadBalancer");
         let policy = self.policy.as_str();
@@ -105,50 +106,61 @@ impl LoadBalancer {
                 POLICIES.join(", ")
             ));
         }
+
         if let Some(ring) = &self.ring_hash_config {
             rules.require(
                 policy == "ring_hash",
                 "RingHashConfig is for the Policy ring_hash only",
             )?;
-            let ordered =
-                ring.maximum_ring_size == 0 || ring.minimum_ring_size <= ring.maximum_ring_size;
-            rules.require(
-                ordered,
-                "RingHashConfig.MinimumRingSize must not be above MaximumRingSize",
-            )?;
-            const SIZE_MAX: u64 = 8 << 20;
-            let bounded = ring.minimum_ring_size <= SIZE_MAX && ring.maximum_ring_size <= SIZE_MAX;
-            rules.require(bounded, "RingHashConfig: a ring has at most 8388608 points")?;
+            ring.validate(&rules)?;
         }
-        let least = self.least_request_config.is_none() || policy == "least_request";
+
         rules.require(
-            least,
+            self.least_request_config.is_none() || policy == "least_request",
             "LeastRequestConfig is for the Policy least_request only",
         )?;
-        let hashes = self.hash_policies.is_empty() || matches!(policy, "ring_hash" | "maglev");
+
         rules.require(
-            hashes,
+            self.hash_policies.is_empty() || matches!(policy, "ring_hash" | "maglev"),
             "HashPolicies are for the Policies ring_hash and maglev only",
         )?;
-        for (place, hash) in self.hash_policies.iter().enumerate() {
-            hash.validate(&format!("HashPolicies[{place}]"))?;
+        for (index, hash_policy) in self.hash_policies.iter().enumerate() {
+            hash_policy.validate(&format!("HashPolicies[{index}]"))?;
         }
         Ok(())
     }
 }
 
+impl RingHashConfig {
+    fn validate(&self, rules: &Rules<'_>) -> Result<(), InvalidEntry> {
+        const SIZE_MAX: u64 = 8 << 20;
+
+        // A maximum of 0 stands for the default.
+        rules.require(
+            self.maximum_ring_size == 0 || self.minimum_ring_size <= self.maximum_ring_size,
+            "RingHashConfig.MinimumRingSize must not be above MaximumRingSize",
+        )?;
+        rules.require(
+            self.minimum_ring_size <= SIZE_MAX && self.maximum_ring_size <= SIZE_MAX,
+            "RingHashConfig: a ring has at most 8388608 points",
+        )
+    }
+}
+
 impl HashPolicy {
-    fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
+    /// Checks that there is exactly one source: the caller's address, or a field of the request.
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
         if self.source_ip {
-            let alone = self.field.is_empty()
+            let is_only_source = self.field.is_empty()
                 && self.field_value.is_empty()
                 && self.cookie_config.is_none();
             return rules.require(
-                alone,
+                is_only_source,
                 "SourceIP excludes Field, FieldValue and CookieConfig",
             );
         }
+
         match self.field.as_str() {
             "header" | "cookie" | "query_parameter" => {}
             "" => return rules.broken("Field or SourceIP is missing"),
@@ -159,6 +171,7 @@ impl HashPolicy {
             }
         }
         rules.require(!self.field_value.is_empty(), "FieldValue is missing")?;
+
         if let Some(cookie) = &self.cookie_config {
             rules.require(
                 self.field == "cookie",

@@ -154,8 +154,10 @@ pub struct FailoverPolicy {
 }
 
 impl ServiceResolver {
+    /// Checks every rule that does not depend on other entries.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let rules = Rules("");
+
         for (name, subset) in &self.subsets {
             rules.subset_name(name)?;
             if let Err(error) = Filter::<ServiceEntry>::parse(&subset.filter) {
@@ -170,20 +172,24 @@ impl ServiceResolver {
                 self.default_subset
             ));
         }
+
         if let Some(redirect) = &self.redirect {
             self.validate_redirect(redirect)?;
         }
         for (subset, failover) in &self.failover {
-            if subset != "*" && (subset.is_empty() || !self.has_subset(subset)) {
+            let is_defined = !subset.is_empty() && self.has_subset(subset);
+            if subset != "*" && !is_defined {
                 return rules.broken(format!("Failover {subset:?} is not a subset"));
             }
             self.validate_failover(&format!("Failover[{subset:?}]"), failover)?;
         }
+
         rules.not_negative("ConnectTimeout", self.connect_timeout)?;
         rules.not_negative("RequestTimeout", self.request_timeout)?;
-        self.load_balancer
-            .as_ref()
-            .map_or(Ok(()), LoadBalancer::validate)
+        if let Some(load_balancer) = &self.load_balancer {
+            load_balancer.validate()?;
+        }
+        Ok(())
     }
 
     /// Returns whether a subset is defined; the empty name means the whole service and always
@@ -197,6 +203,21 @@ impl ServiceResolver {
         service.is_empty() || service == self.name
     }
 
+    /// Checks that a subset of this service exists. Subsets of other services are defined in other
+    /// entries, so `chain` checks them.
+    fn validate_subset_reference(
+        &self,
+        rules: &Rules<'_>,
+        service: &str,
+        subset: &str,
+    ) -> Result<(), InvalidEntry> {
+        if self.is_self(service) && !self.has_subset(subset) {
+            return rules.broken(format!("ServiceSubset {subset:?} is not a subset"));
+        }
+        Ok(())
+    }
+
+    /// Checks that a redirect leads to another service, subset or datacenter of this cluster.
     fn validate_redirect(&self, redirect: &Redirect) -> Result<(), InvalidEntry> {
         let rules = Rules("Redirect");
         rules.require(
@@ -210,71 +231,62 @@ impl ServiceResolver {
         if is_default(redirect) {
             return rules.broken("Redirect is empty");
         }
-        let named = redirect.service_subset.is_empty() || !redirect.service.is_empty();
-        rules.require(named, "ServiceSubset is defined without Service")?;
-        if self.is_self(&redirect.service) && !self.has_subset(&redirect.service_subset) {
-            return rules.broken(format!(
-                "ServiceSubset {:?} is not a subset",
-                redirect.service_subset
-            ));
-        }
-        let elsewhere = !self.is_self(&redirect.service) || !redirect.datacenter.is_empty();
+
         rules.require(
-            elsewhere || !redirect.service_subset.is_empty(),
-            "a service cannot be redirected to itself",
-        )
+            redirect.service_subset.is_empty() || !redirect.service.is_empty(),
+            "ServiceSubset is defined without Service",
+        )?;
+        self.validate_subset_reference(&rules, &redirect.service, &redirect.service_subset)?;
+
+        let leads_elsewhere = !self.is_self(&redirect.service)
+            || !redirect.datacenter.is_empty()
+            || !redirect.service_subset.is_empty();
+        rules.require(leads_elsewhere, "a service cannot be redirected to itself")
     }
 
-    fn validate_failover(&self, place: &str, failover: &Failover) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
+    /// Checks the failover of one subset. It names its destinations either in its own fields or in
+    /// `Targets`.
+    fn validate_failover(&self, field_path: &str, failover: &Failover) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
         rules.only_default("Namespace", &failover.namespace)?;
         rules.absent("SamenessGroup", &failover.sameness_group)?;
-        let single = !failover.service.is_empty()
+
+        let has_inline_target = !failover.service.is_empty()
             || !failover.service_subset.is_empty()
             || !failover.datacenters.is_empty();
-        let some = single || !failover.targets.is_empty();
+        let has_targets = !failover.targets.is_empty();
         rules.require(
-            some,
+            has_inline_target || has_targets,
             "one of Service, ServiceSubset, Datacenters or Targets is required",
         )?;
-        let exclusive = !single || failover.targets.is_empty();
         rules.require(
-            exclusive,
+            !(has_inline_target && has_targets),
             "Targets excludes Service, ServiceSubset and Datacenters",
         )?;
-        if self.is_self(&failover.service) && !self.has_subset(&failover.service_subset) {
-            return rules.broken(format!(
-                "ServiceSubset {:?} is not a subset",
-                failover.service_subset
-            ));
-        }
+
+        self.validate_subset_reference(&rules, &failover.service, &failover.service_subset)?;
         rules.require(
             !failover.datacenters.iter().any(String::is_empty),
             "found an empty datacenter",
         )?;
         if let Some(policy) = &failover.policy {
-            let known = matches!(
-                policy.mode.as_str(),
-                "" | "sequential" | "order-by-locality"
-            );
             rules.require(
-                known,
+                matches!(
+                    policy.mode.as_str(),
+                    "" | "sequential" | "order-by-locality"
+                ),
                 "Policy.Mode is neither sequential nor order-by-locality",
             )?;
         }
+
         for (number, target) in failover.targets.iter().enumerate() {
-            let place = format!("{place}.Targets[{number}]");
-            let rules = Rules(&place);
+            let field_path = format!("{field_path}.Targets[{number}]");
+            let rules = Rules(&field_path);
             rules.only_default("Namespace", &target.namespace)?;
             rules.only_default("Partition", &target.partition)?;
             rules.absent("Peer", &target.peer)?;
             rules.require(!is_default(target), "the target is empty")?;
-            if self.is_self(&target.service) && !self.has_subset(&target.service_subset) {
-                return rules.broken(format!(
-                    "ServiceSubset {:?} is not a subset",
-                    target.service_subset
-                ));
-            }
+            self.validate_subset_reference(&rules, &target.service, &target.service_subset)?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::rules::{HeaderModifiers, InvalidEntry, Rules, is_default};
+use super::rules::{HeaderModifiers, InvalidEntry, Rules, count_set, is_default};
 use crate::duration::GoDuration;
 
 /// The conditions of [`RouteDestination::retry_on`].
@@ -199,35 +199,30 @@ impl ServiceRouter {
 
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         for (number, route) in self.routes.iter().enumerate() {
-            let place = format!("Routes[{number}]");
+            let field_path = format!("Routes[{number}]");
             let http = route
                 .matches
                 .as_ref()
                 .and_then(|matches| matches.http.as_ref());
             if let Some(http) = http {
-                http.validate(&place)?;
+                http.validate(&field_path)?;
             }
+
             if let Some(destination) = &route.destination {
-                let path = http.is_some_and(|http| {
-                    !http.path_exact.is_empty() || !http.path_prefix.is_empty()
-                });
-                destination.validate(&place, path)?;
+                destination.validate(&field_path, http)?;
             }
         }
         Ok(())
     }
 }
 
-fn given(texts: &[&str]) -> usize {
-    texts.iter().filter(|text| !text.is_empty()).count()
-}
-
 impl HttpMatch {
-    fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
-        let paths = given(&[&self.path_exact, &self.path_prefix, &self.path_regex]);
+    /// Checks the conditions on path, headers, query parameters and methods.
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
+
         rules.require(
-            paths <= 1,
+            count_set(&[&self.path_exact, &self.path_prefix, &self.path_regex]) <= 1,
             "only one of PathExact, PathPrefix and PathRegex may be given",
         )?;
         for (field, path) in [
@@ -239,20 +234,14 @@ impl HttpMatch {
             }
         }
         rules.pattern("PathRegex", &self.path_regex)?;
+
         for (number, header) in self.header.iter().enumerate() {
-            header.validate(&format!("{place}.Header[{number}]"))?;
+            header.validate(&format!("{field_path}.Header[{number}]"))?;
         }
         for (number, query) in self.query_param.iter().enumerate() {
-            let place = format!("{place}.QueryParam[{number}]");
-            let rules = Rules(&place);
-            rules.require(!query.name.is_empty(), "Name is missing")?;
-            let ways = given(&[&query.exact, &query.regex]) + usize::from(query.present);
-            rules.require(
-                ways == 1,
-                "exactly one of Present, Exact and Regex is required",
-            )?;
-            rules.pattern("Regex", &query.regex)?;
+            query.validate(&format!("{field_path}.QueryParam[{number}]"))?;
         }
+
         let mut seen = BTreeSet::new();
         for method in &self.methods {
             rules.require(!method.is_empty(), "Methods holds an empty one")?;
@@ -264,19 +253,33 @@ impl HttpMatch {
     }
 }
 
-impl HeaderMatch {
-    fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
+impl QueryMatch {
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
         rules.require(!self.name.is_empty(), "Name is missing")?;
-        let cased = given(&[&self.exact, &self.prefix, &self.suffix, &self.contains]);
-        let ways = cased + given(&[&self.regex]) + usize::from(self.present);
+
+        let tests = count_set(&[&self.exact, &self.regex]) + usize::from(self.present);
         rules.require(
-            ways == 1,
+            tests == 1,
+            "exactly one of Present, Exact and Regex is required",
+        )?;
+        rules.pattern("Regex", &self.regex)
+    }
+}
+
+impl HeaderMatch {
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
+        rules.require(!self.name.is_empty(), "Name is missing")?;
+
+        let literal_tests = count_set(&[&self.exact, &self.prefix, &self.suffix, &self.contains]);
+        let tests = literal_tests + count_set(&[&self.regex]) + usize::from(self.present);
+        rules.require(
+            tests == 1,
             "exactly one of Present, Exact, Prefix, Suffix, Contains and Regex is required",
         )?;
-        let ignorable = !self.ignore_case || cased == 1;
         rules.require(
-            ignorable,
+            !self.ignore_case || literal_tests == 1,
             "IgnoreCase is for Exact, Prefix, Suffix and Contains only",
         )?;
         rules.pattern("Regex", &self.regex)
@@ -284,18 +287,28 @@ impl HeaderMatch {
 }
 
 impl RouteDestination {
-    fn validate(&self, place: &str, path: bool) -> Result<(), InvalidEntry> {
-        let place = format!("{place}.Destination");
-        let rules = Rules(&place);
+    /// Checks the destination of a route whose condition is `http_match`.
+    fn validate(
+        &self,
+        field_path: &str,
+        http_match: Option<&HttpMatch>,
+    ) -> Result<(), InvalidEntry> {
+        let field_path = format!("{field_path}.Destination");
+        let rules = Rules(&field_path);
         rules.only_default("Namespace", &self.namespace)?;
         rules.only_default("Partition", &self.partition)?;
-        let rewritable = self.prefix_rewrite.is_empty() || path;
+
+        // A rewrite replaces the matched part of the path.
+        let matches_literal_path = http_match
+            .is_some_and(|http| !http.path_exact.is_empty() || !http.path_prefix.is_empty());
         rules.require(
-            rewritable,
+            self.prefix_rewrite.is_empty() || matches_literal_path,
             "PrefixRewrite needs a match by PathExact or PathPrefix",
         )?;
+
         rules.not_negative("RequestTimeout", self.request_timeout)?;
         rules.not_negative("IdleTimeout", self.idle_timeout)?;
+
         for condition in &self.retry_on {
             if !RETRY_ON.contains(&condition.as_str()) {
                 return rules.broken(format!(
@@ -310,13 +323,12 @@ impl RouteDestination {
                 ));
             }
         }
-        for (field, headers) in [
-            ("RequestHeaders", &self.request_headers),
-            ("ResponseHeaders", &self.response_headers),
-        ] {
-            headers.as_ref().map_or(Ok(()), |headers| {
-                headers.validate(&format!("{place}.{field}"))
-            })?;
+
+        if let Some(headers) = &self.request_headers {
+            headers.validate(&format!("{field_path}.RequestHeaders"))?;
+        }
+        if let Some(headers) = &self.response_headers {
+            headers.validate(&format!("{field_path}.ResponseHeaders"))?;
         }
         Ok(())
     }

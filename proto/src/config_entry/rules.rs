@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 
+use crate::api::valid::is_header_name;
 use crate::duration::GoDuration;
 
 /// The maximum size of a compiled pattern, in bytes.
@@ -17,10 +18,12 @@ pub const PATTERN_BYTES_MAX: usize = 512 * 1024;
 #[error("{0}")]
 pub struct InvalidEntry(pub String);
 
-/// Rules for a field, whose path begins every error.
+/// Checks rules for the object at a path, such as `Routes[0]`. The path begins every error; it is
+/// empty for the entry itself.
 pub(super) struct Rules<'a>(pub(super) &'a str);
 
 impl Rules<'_> {
+    /// Always returns an error with this text.
     pub(super) fn broken(&self, text: impl std::fmt::Display) -> Result<(), InvalidEntry> {
         Err(InvalidEntry(if self.0.is_empty() {
             text.to_string()
@@ -67,6 +70,7 @@ impl Rules<'_> {
         }
     }
 
+    /// Refuses any value in a field for an unsupported feature, such as cluster peering.
     pub(super) fn absent(&self, field: &str, value: &str) -> Result<(), InvalidEntry> {
         if value.is_empty() {
             Ok(())
@@ -77,11 +81,14 @@ impl Rules<'_> {
 
     /// A subset's name must be a DNS label, because it may be part of a host name.
     pub(super) fn subset_name(&self, name: &str) -> Result<(), InvalidEntry> {
-        let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        let plain = !name.is_empty() && name.len() <= 63 && name.bytes().all(inner);
-        if plain && !name.starts_with('-') && !name.ends_with('-') {
+        let has_valid_characters = name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
+        let has_outer_hyphen = name.starts_with('-') || name.ends_with('-');
+        if (1..=63).contains(&name.len()) && has_valid_characters && !has_outer_hyphen {
             return Ok(());
         }
+
         let name: String = name.chars().take(64).collect();
         self.broken(format!(
             "Subset name {name:?} must be 1 to 63 lower-case letters, digits and inner hyphens"
@@ -92,6 +99,11 @@ impl Rules<'_> {
 /// Returns whether a field has its zero value, which responses omit.
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Counts the fields that are not empty.
+pub(super) fn count_set(fields: &[&str]) -> usize {
+    fields.iter().filter(|text| !text.is_empty()).count()
 }
 
 /// Changes to the headers of a request or a response.
@@ -110,14 +122,12 @@ pub struct HeaderModifiers {
 }
 
 impl HeaderModifiers {
-    pub(super) fn validate(&self, place: &str) -> Result<(), InvalidEntry> {
-        let rules = Rules(place);
+    pub(super) fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
+        let rules = Rules(field_path);
+
         let mut seen = BTreeSet::new();
         for name in self.add.keys().chain(self.set.keys()).chain(&self.remove) {
-            // RFC 9110, section 5.6.2: the characters of a token.
-            let token =
-                |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-            if name.is_empty() || !name.bytes().all(token) {
+            if !is_header_name(name) {
                 let name: String = name.chars().take(64).collect();
                 return rules.broken(format!("{name:?} is not a header name"));
             }
@@ -125,6 +135,7 @@ impl HeaderModifiers {
                 return rules.broken(format!("the header {name:?} is changed more than once"));
             }
         }
+
         for (name, value) in self.add.iter().chain(&self.set) {
             if value.chars().any(|c| c.is_control() && c != '\t') {
                 return rules.broken(format!("the value of {name:?} holds a control character"));

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::rules::{HeaderModifiers, InvalidEntry, Rules, is_default};
+use crate::text::non_empty_or;
 
 /// The weighted splits of a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -59,40 +60,40 @@ impl ServiceSplitter {
         }
     }
 
+    /// Checks that the splits have distinct destinations, and that their weights add up to 100.
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let rules = Rules("");
         rules.require(!self.splits.is_empty(), "no splits configured")?;
-        let mut seen = BTreeSet::new();
+
+        let mut destinations = BTreeSet::new();
         for (number, split) in self.splits.iter().enumerate() {
-            let place = format!("Splits[{number}]");
-            let rules = Rules(&place);
+            let field_path = format!("Splits[{number}]");
+            let rules = Rules(&field_path);
             rules.only_default("Namespace", &split.namespace)?;
             rules.only_default("Partition", &split.partition)?;
             rules.require(
                 (0.0..=100.0).contains(&split.weight),
                 "Weight must be 0 to 100",
             )?;
-            let service = if split.service.is_empty() {
-                &self.name
-            } else {
-                &split.service
-            };
-            if !seen.insert((service, &split.service_subset)) {
-                let subset = &split.service_subset;
+
+            let service = non_empty_or(&split.service, &self.name);
+            let subset = &split.service_subset;
+            if !destinations.insert((service, subset)) {
                 return rules.broken(format!(
                     "split destination occurs more than once: service={service:?}, \
                      subset={subset:?}"
                 ));
             }
-            for (field, headers) in [
-                ("RequestHeaders", &split.request_headers),
-                ("ResponseHeaders", &split.response_headers),
-            ] {
-                headers.as_ref().map_or(Ok(()), |headers| {
-                    headers.validate(&format!("{place}.{field}"))
-                })?;
+
+            if let Some(headers) = &split.request_headers {
+                headers.validate(&format!("{field_path}.RequestHeaders"))?;
+            }
+            if let Some(headers) = &split.response_headers {
+                headers.validate(&format!("{field_path}.ResponseHeaders"))?;
             }
         }
+
+        // A sum of floating-point numbers is not exact. Weights come in steps of 0.01.
         let sum: f64 = self.splits.iter().map(|split| split.weight).sum();
         if (sum - 100.0).abs() >= 0.01 {
             return rules.broken(format!(

@@ -68,7 +68,7 @@ fn routes_splits_and_defaults_come_back_whole() {
 #[test]
 fn a_decode_error_names_the_field() {
     let check = |body: Value, text: &str| {
-        assert_eq!(refused(body), format!("Request decoding failed: {text}"))
+        assert_eq!(refused(body), format!("Request decoding failed: {text}"));
     };
     check(
         json!({"Kind": "odd", "Name": "x"}),
@@ -98,151 +98,158 @@ fn a_decode_error_names_the_field() {
     assert!(ConfigEntry::parse(b"{").is_err());
 }
 
+/// Asserts that an entry with these fields is refused with an error that contains `part`.
+#[track_caller]
+fn check_refusal(kind: &str, fields: Value, part: &str) {
+    let mut body = json!({"Kind": kind, "Name": "web"});
+    body.as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
+    let error = refused(body);
+    assert!(error.contains(part), "{error}");
+}
+
 #[test]
-fn a_validation_error_names_the_rule() {
-    let check = |kind: &str, fields: Value, part: &str| {
-        let mut body = json!({"Kind": kind, "Name": "web"});
-        body.as_object_mut()
-            .unwrap()
-            .extend(fields.as_object().unwrap().clone());
-        let said = refused(body);
-        assert!(said.contains(part), "{said}");
-    };
-    check("service-resolver", json!({"Name": ""}), "Name is required");
-    check(
+fn a_validation_error_names_the_rule_of_a_resolver() {
+    check_refusal("service-resolver", json!({"Name": ""}), "Name is required");
+    check_refusal(
         "service-resolver",
         json!({"DefaultSubset": "v1"}),
         "DefaultSubset \"v1\" is not a subset",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"Subsets": {"V1": {}}}),
         "Subset name \"V1\"",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"Subsets": {"v1": {"Filter": "Nope == 1"}}}),
         "Filter of the subset \"v1\"",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"Redirect": {}}),
         "Redirect is empty",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"Redirect": {"Service": "web"}}),
         "redirected to itself",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"Failover": {"v1": {"Service": "b"}}}),
         "Failover \"v1\" is not a subset",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"Failover": {"*": {}}}),
         "one of Service",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"Failover": {"*": {"Service": "b", "Targets": [{"Service": "c"}]}}}),
         "Targets excludes",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"ConnectTimeout": "-1s"}),
         "ConnectTimeout must not be negative, but is -1s",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"LoadBalancer": {"Policy": "best"}}),
         "unsupported Policy \"best\"",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"LoadBalancer": {"RingHashConfig": {}}}),
         "RingHashConfig is for",
     );
-    check(
+    check_refusal(
         "service-resolver",
         json!({"LoadBalancer": {"Policy": "maglev", "HashPolicies": [{"Field": "header"}]}}),
         "HashPolicies[0]: FieldValue is missing",
     );
-    check("service-splitter", json!({}), "no splits configured");
-    check(
+}
+
+#[test]
+fn a_validation_error_names_the_rule_of_other_kinds() {
+    check_refusal("service-splitter", json!({}), "no splits configured");
+    check_refusal(
         "service-splitter",
         json!({"Splits": [{"Weight": 50}]}),
         "the sum of all split weights must be 100, not 50.000000",
     );
-    check(
+    check_refusal(
         "service-splitter",
         json!({"Splits": [{"Weight": 50}, {"Weight": 50, "Service": "web"}]}),
         "split destination occurs more than once",
     );
-    check(
+    check_refusal(
         "service-splitter",
         json!({"Splits": [{"Weight": -1}, {"Weight": 101, "Service": "b"}]}),
         "Weight must be",
     );
     let route = |route: Value| json!({"Routes": [route]});
     let http = |http: Value| route(json!({"Match": {"HTTP": http}}));
-    check(
+    check_refusal(
         "service-router",
         http(json!({"PathExact": "/a", "PathPrefix": "/b"})),
         "only one of PathExact",
     );
-    check(
+    check_refusal(
         "service-router",
         http(json!({"PathPrefix": "b"})),
         "PathPrefix doesn't start with '/'",
     );
-    check(
+    check_refusal(
         "service-router",
         http(json!({"PathRegex": "("})),
         "PathRegex is not a valid regular expression",
     );
-    check(
+    check_refusal(
         "service-router",
         http(json!({"Header": [{"Name": "x"}]})),
         "Routes[0].Header[0]: exactly one of",
     );
-    check(
+    check_refusal(
         "service-router",
         http(json!({"Header": [{"Name": "x", "Exact": "a", "Prefix": "a"}]})),
         "Routes[0].Header[0]: exactly one of",
     );
-    check(
+    check_refusal(
         "service-router",
         http(json!({"QueryParam": [{"Name": "x"}]})),
         "QueryParam[0]: exactly one of",
     );
-    check(
+    check_refusal(
         "service-router",
         http(json!({"Methods": ["get", "GET"]})),
         "\"GET\" more than once",
     );
-    check(
+    check_refusal(
         "service-router",
         route(json!({"Destination": {"PrefixRewrite": "/"}})),
         "PrefixRewrite needs",
     );
-    check(
+    check_refusal(
         "service-router",
         route(json!({"Destination": {"RetryOn": ["rain"]}})),
         "\"rain\"",
     );
-    check(
+    check_refusal(
         "service-router",
         route(json!({"Destination": {"RetryOnStatusCodes": [99]}})),
         "99, which is not a status code",
     );
-    check(
+    check_refusal(
         "service-defaults",
         json!({"Namespace": "team"}),
         "Invalid Namespace: only \"default\" is accepted",
     );
-    check("proxy-defaults", json!({}), "only \"global\" is supported");
+    check_refusal("proxy-defaults", json!({}), "only \"global\" is supported");
 }
 
 /// Without this, a gateway of one team would route to the services of another.

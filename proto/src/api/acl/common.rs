@@ -12,8 +12,10 @@ pub const HIDDEN: &str = "<hidden>";
 /// Formats a time since 1970 for responses (RFC 3339).
 #[must_use]
 pub fn timestamp(since: Duration) -> String {
-    humantime::format_rfc3339_nanos(UNIX_EPOCH + since.min(Duration::from_secs(253_402_300_799)))
-        .to_string()
+    /// The last second that RFC 3339 can express.
+    const END_OF_YEAR_9999: Duration = Duration::from_secs(253_402_300_799);
+
+    humantime::format_rfc3339_nanos(UNIX_EPOCH + since.min(END_OF_YEAR_9999)).to_string()
 }
 
 /// Parses a time from a request as the time since 1970.
@@ -89,9 +91,13 @@ pub struct TemplatedPolicy {
     pub template_id: Ignored,
 }
 
-/// The sources of rights.
+/// The former name of [`PolicySources`].
+#[deprecated(since = "0.6.0", note = "renamed to `PolicySources`")]
+pub type Given = PolicySources;
+
+/// The sources of the rights of a token or a role, as requests and responses list them.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Given {
+pub struct PolicySources {
     /// Policies.
     pub policies: Vec<Link>,
     /// Services.

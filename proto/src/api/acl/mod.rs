@@ -9,8 +9,10 @@ mod login;
 mod policy;
 mod token;
 
+#[expect(deprecated, reason = "programs may still use the former name")]
+pub use common::Given;
 pub use common::{
-    Authorization, Given, HIDDEN, Link, NodeIdentity, ServiceIdentity, TemplateShown,
+    Authorization, HIDDEN, Link, NodeIdentity, PolicySources, ServiceIdentity, TemplateShown,
     TemplateVariables, TemplatedPolicy, parse_timestamp, timestamp,
 };
 pub use login::{AuthMethod, BindVars, BindingRule, LoginRequest};

@@ -10,9 +10,9 @@ pub const FAILURES_MAX: usize = 12;
 /// The maximum length of a cause or a route, in bytes.
 pub const FAILURE_TEXT_MAX: usize = 80;
 /// The number of rows that may have a route. The others are left for further causes.
-const WITH_ROUTE: usize = 8;
+const ROWS_WITH_ROUTE: usize = 8;
 /// The number of bytes of method and path that are kept.
-const KEPT: usize = 63;
+const ROUTE_BYTES: usize = 63;
 
 /// The calls that failed for one cause on one route.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,29 +47,49 @@ impl FailureCount {
         }
     }
 
-    /// Adds these calls to a table. If that is full, they lose their route, and then their cause.
+    /// Adds these calls to a table. If the table is full, they lose their route, and then their
+    /// cause.
     pub fn add_to(mut self, rows: &mut Vec<Self>) {
-        let find = |new: &Self| {
-            rows.iter()
-                .position(|row| row.cause == new.cause && row.route == new.route)
-        };
-        if rows.len() >= WITH_ROUTE && find(&self).is_none() {
+        if rows.len() >= ROWS_WITH_ROUTE && self.position_in(rows).is_none() {
             self.route.clear();
         }
-        if rows.len() >= FAILURES_MAX - 1 && find(&self).is_none() {
+        // The last row is left for `OTHER`.
+        if rows.len() >= FAILURES_MAX - 1 && self.position_in(rows).is_none() {
             Self::OTHER.clone_into(&mut self.cause);
         }
-        match find(&self) {
-            Some(at) => rows[at].calls = rows[at].calls.saturating_add(self.calls),
+
+        match self.position_in(rows) {
+            Some(index) => rows[index].calls = rows[index].calls.saturating_add(self.calls),
             None => rows.push(self),
         }
+    }
+
+    /// Finds the row with the same cause and route.
+    fn position_in(&self, rows: &[Self]) -> Option<usize> {
+        rows.iter()
+            .position(|row| row.cause == self.cause && row.route == self.route)
     }
 }
 
 /// The failures of a service since the last summary. Counting a call does not allocate while there
 /// are few causes.
 #[derive(Debug)]
-pub struct FailureLog<C>(Mutex<Vec<(C, CallRoute, u64)>>);
+pub struct FailureLog<C>(Mutex<Vec<LogRow<C>>>);
+
+/// A [`FailureCount`] whose texts have not been formatted yet.
+#[derive(Debug)]
+struct LogRow<C> {
+    cause: C,
+    route: CallRoute,
+    calls: u64,
+}
+
+impl<C: PartialEq> LogRow<C> {
+    #[inline]
+    fn is_for(&self, cause: &C, route: &CallRoute) -> bool {
+        self.cause == *cause && self.route == *route
+    }
+}
 
 impl<C> Default for FailureLog<C> {
     fn default() -> Self {
@@ -82,24 +102,26 @@ impl<C: PartialEq + fmt::Display> FailureLog<C> {
     pub fn add(&self, cause: C, route: &CallRoute) {
         let mut route = route.shortened();
         let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if rows.len() >= WITH_ROUTE && !rows.iter().any(|row| row.0 == cause && row.1 == route) {
+        if rows.len() >= ROWS_WITH_ROUTE && !rows.iter().any(|row| row.is_for(&cause, &route)) {
             route = CallRoute::default();
         }
-        match rows.iter_mut().find(|row| row.0 == cause && row.1 == route) {
-            Some(row) => row.2 += 1,
-            None => rows.push((cause, route, 1)),
+
+        match rows.iter_mut().find(|row| row.is_for(&cause, &route)) {
+            Some(row) => row.calls += 1,
+            None => rows.push(LogRow {
+                cause,
+                route,
+                calls: 1,
+            }),
         }
     }
 
     /// Moves the counted calls into the table of a summary.
     pub fn drain_into(&self, table: &mut Vec<FailureCount>) {
-        for (cause, route, calls) in self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .drain(..)
-        {
-            FailureCount::new(cause.to_string(), route.to_string(), calls).add_to(table);
+        let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for row in rows.drain(..) {
+            FailureCount::new(row.cause.to_string(), row.route.to_string(), row.calls)
+                .add_to(table);
         }
     }
 }
@@ -107,7 +129,7 @@ impl<C: PartialEq + fmt::Display> FailureLog<C> {
 /// The beginning of a request's method and path. Every call makes one, so it does not allocate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CallRoute {
-    bytes: [u8; KEPT],
+    bytes: [u8; ROUTE_BYTES],
     len: u8,
 }
 
@@ -117,9 +139,9 @@ impl CallRoute {
     #[must_use]
     pub fn new(method: &str, path: &str) -> Self {
         let mut route = Self::default();
-        [method, " ", path]
-            .iter()
-            .for_each(|part| route.push(part.as_bytes()));
+        for part in [method, " ", path] {
+            route.push(part.as_bytes());
+        }
         route
     }
 
@@ -149,7 +171,7 @@ impl CallRoute {
 impl Default for CallRoute {
     fn default() -> Self {
         Self {
-            bytes: [0; KEPT],
+            bytes: [0; ROUTE_BYTES],
             len: 0,
         }
     }
@@ -161,7 +183,8 @@ impl fmt::Display for CallRoute {
     }
 }
 
-/// Two digits are allowed for versions, as in `shop.v1beta1.Cart`.
+/// Returns whether a segment looks like a name, not like a value such as an id. Two digits are
+/// allowed for versions, as in `shop.v1beta1.Cart`.
 fn is_name(segment: &[u8]) -> bool {
     segment
         .iter()
@@ -194,19 +217,19 @@ mod tests {
     fn a_full_table_loses_no_call() {
         let log = FailureLog::default();
         let mut rows = Vec::new();
-        (0..500).for_each(|n| {
+        for n in 0..500 {
             log.add(
                 format!("status {}", n / 20),
                 &CallRoute::new("GET", &format!("/r{n}")),
-            )
-        });
+            );
+        }
         log.drain_into(&mut rows);
         assert_eq!(
             (rows.len(), rows.iter().map(|row| row.calls).sum::<u64>()),
             (FAILURES_MAX, 500)
         );
         assert_eq!(
-            rows[WITH_ROUTE + 1],
+            rows[ROWS_WITH_ROUTE + 1],
             FailureCount::new("status 1".into(), String::new(), 20)
         );
     }

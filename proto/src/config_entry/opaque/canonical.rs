@@ -5,8 +5,27 @@ use serde_json::{Map, Value};
 
 use super::super::kind::EntryKind;
 use super::fields::{COMMON, Field, Shape, fields};
-use crate::api::decode::{Unknown, check_tenancy, is_same_field};
+use crate::api::decode::{FieldError, Unknown, check_tenancy, is_same_field};
 use crate::duration::GoDuration;
+
+/// Why a field does not fit the kind of its entry. The texts in the variants are paths of fields.
+#[derive(Debug, thiserror::Error)]
+pub(in super::super) enum ShapeError {
+    #[error(transparent)]
+    Tenancy(FieldError),
+    #[error("{0}: {1}")]
+    NestedTenancy(String, #[source] FieldError),
+    #[error("unknown field {0:?}")]
+    UnknownField(String),
+    #[error("{0}: expected a string")]
+    NotAString(String),
+    #[error("{0}: expected an object")]
+    NotAnObject(String),
+    #[error("{0}: expected a list")]
+    NotAList(String),
+    #[error("{0}: {1}")]
+    NotADuration(String, #[source] serde_json::Error),
+}
 
 /// Converts the fields of an entry to the spelling of responses.
 ///
@@ -14,91 +33,95 @@ use crate::duration::GoDuration;
 /// Names the unknown field, or the one with the wrong type.
 pub(in super::super) fn canonical(
     kind: EntryKind,
-    given: Map<String, Value>,
-) -> Result<Map<String, Value>, String> {
-    object("", given, &[COMMON, fields(kind)], Unknown::Refuse)
+    input: Map<String, Value>,
+) -> Result<Map<String, Value>, ShapeError> {
+    convert_object("", input, &[COMMON, fields(kind)], Unknown::Refuse)
 }
 
-fn join(place: &str, name: &str) -> String {
-    if place.is_empty() {
+fn join(field_path: &str, name: &str) -> String {
+    if field_path.is_empty() {
         name.to_owned()
     } else {
-        format!("{place}.{name}")
+        format!("{field_path}.{name}")
     }
 }
 
-fn object(
-    place: &str,
-    given: Map<String, Value>,
-    known: &[&'static [Field]],
+/// Converts the object at a path, whose known fields are those in `field_lists`.
+fn convert_object(
+    field_path: &str,
+    input: Map<String, Value>,
+    field_lists: &[&'static [Field]],
     unknown: Unknown,
-) -> Result<Map<String, Value>, String> {
-    check_tenancy(&given).map_err(|error| {
-        if place.is_empty() {
-            error
-        } else {
-            format!("{place}: {error}")
-        }
+) -> Result<Map<String, Value>, ShapeError> {
+    check_tenancy(&input).map_err(|error| match field_path {
+        "" => ShapeError::Tenancy(error),
+        _ => ShapeError::NestedTenancy(field_path.to_owned(), error),
     })?;
-    let mut kept = Map::new();
-    for (spelt, value) in given {
-        let mut all = known.iter().copied().flatten();
-        let Some((name, shape)) = all.find(|(name, _)| is_same_field(&spelt, name)) else {
-            if unknown == Unknown::Ignore {
-                kept.insert(spelt, value);
-                continue;
-            }
-            let spelt: String = spelt.chars().take(64).collect();
-            return Err(format!("unknown field {:?}", join(place, &spelt)));
-        };
-        let place = join(place, name);
-        let value = match (shape, value) {
+
+    let mut output = Map::new();
+    for (spelling, value) in input {
+        let mut known_fields = field_lists.iter().copied().flatten();
+        match known_fields.find(|(name, _)| is_same_field(&spelling, name)) {
             // Null counts as absent.
-            (_, Value::Null) => continue,
-            (Shape::Any, value) => value,
-            (Shape::Text, value @ Value::String(_)) => value,
-            (Shape::Text, _) => return Err(format!("{place}: expected a string")),
-            (Shape::Nanos, value) => {
-                let duration =
-                    GoDuration::deserialize(value).map_err(|error| format!("{place}: {error}"))?;
-                duration.0.into()
+            Some(_) if value.is_null() => {}
+            Some((name, shape)) => {
+                let value = convert_value(join(field_path, name), value, shape)?;
+                output.insert((*name).to_owned(), value);
             }
-            (Shape::Object(fields), Value::Object(inner)) => {
-                Value::Object(object(&place, inner, &[*fields], Unknown::Refuse)?)
+            None if unknown == Unknown::Ignore => {
+                output.insert(spelling, value);
             }
-            (Shape::Open(fields), Value::Object(inner)) => {
-                Value::Object(object(&place, inner, &[*fields], Unknown::Ignore)?)
+            None => {
+                let spelling: String = spelling.chars().take(64).collect();
+                return Err(ShapeError::UnknownField(join(field_path, &spelling)));
             }
-            (Shape::Object(_) | Shape::Open(_), _) => {
-                return Err(format!("{place}: expected an object"));
-            }
-            (Shape::List(fields), Value::Array(list)) => {
-                objects(&place, list, fields, Unknown::Refuse)?
-            }
-            (Shape::OpenList(fields), Value::Array(list)) => {
-                objects(&place, list, fields, Unknown::Ignore)?
-            }
-            (Shape::List(_) | Shape::OpenList(_), _) => {
-                return Err(format!("{place}: expected a list"));
-            }
-        };
-        kept.insert((*name).to_owned(), value);
+        }
     }
-    Ok(kept)
+    Ok(output)
 }
 
-fn objects(
-    place: &str,
+/// Converts the value of a known field, or refuses a value of another shape.
+fn convert_value(field_path: String, value: Value, shape: &Shape) -> Result<Value, ShapeError> {
+    match (shape, value) {
+        (Shape::Any, value) | (Shape::Text, value @ Value::String(_)) => Ok(value),
+        (Shape::Text, _) => Err(ShapeError::NotAString(field_path)),
+
+        (Shape::Nanos, value) => match GoDuration::deserialize(value) {
+            Ok(duration) => Ok(duration.0.into()),
+            Err(error) => Err(ShapeError::NotADuration(field_path, error)),
+        },
+
+        (Shape::Object(fields), Value::Object(inner)) => {
+            convert_object(&field_path, inner, &[*fields], Unknown::Refuse).map(Value::Object)
+        }
+        (Shape::Open(fields), Value::Object(inner)) => {
+            convert_object(&field_path, inner, &[*fields], Unknown::Ignore).map(Value::Object)
+        }
+        (Shape::Object(_) | Shape::Open(_), _) => Err(ShapeError::NotAnObject(field_path)),
+
+        (Shape::List(fields), Value::Array(list)) => {
+            convert_list(&field_path, list, fields, Unknown::Refuse)
+        }
+        (Shape::OpenList(fields), Value::Array(list)) => {
+            convert_list(&field_path, list, fields, Unknown::Ignore)
+        }
+        (Shape::List(_) | Shape::OpenList(_), _) => Err(ShapeError::NotAList(field_path)),
+    }
+}
+
+/// Converts a list of objects.
+fn convert_list(
+    field_path: &str,
     list: Vec<Value>,
     fields: &'static [Field],
     unknown: Unknown,
-) -> Result<Value, String> {
+) -> Result<Value, ShapeError> {
     let items = list.into_iter().enumerate().map(|(number, item)| {
-        let place = format!("{place}[{number}]");
+        let field_path = format!("{field_path}[{number}]");
         let Value::Object(inner) = item else {
-            return Err(format!("{place}: expected an object"));
+            return Err(ShapeError::NotAnObject(field_path));
         };
-        Ok(Value::Object(object(&place, inner, &[fields], unknown)?))
+        convert_object(&field_path, inner, &[fields], unknown).map(Value::Object)
     });
     items.collect()
 }

@@ -11,7 +11,7 @@ mod valid;
 
 use serde_json::{Map, Value};
 
-pub(super) use canonical::canonical;
+pub(super) use canonical::{ShapeError, canonical};
 pub(super) use valid::validate;
 
 use super::kind::EntryKind;

@@ -14,8 +14,8 @@ fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     value.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn list<'a>(fields: &'a Map<String, Value>, field: &str) -> &'a [Value] {
-    fields
+fn list<'a>(value: &'a Value, field: &str) -> &'a [Value] {
+    value
         .get(field)
         .and_then(Value::as_array)
         .map(Vec::as_slice)
@@ -31,75 +31,28 @@ pub(in super::super) fn validate(
     fields: &Map<String, Value>,
 ) -> Result<(), InvalidEntry> {
     let rules = Rules("");
-    let given = Value::Object(fields.clone());
-    rules.only_default("Namespace", text(&given, "Namespace"))?;
-    rules.only_default("Partition", text(&given, "Partition"))?;
+    let entry = &Value::Object(fields.clone());
+
+    rules.only_default("Namespace", text(entry, "Namespace"))?;
+    rules.only_default("Partition", text(entry, "Partition"))?;
     for field in ["Listeners", "Services"] {
-        if list(fields, field).len() > ITEMS_MAX {
+        if list(entry, field).len() > ITEMS_MAX {
             return rules.broken(format!("{field} lists more than {ITEMS_MAX}"));
         }
     }
+
     match kind {
-        EntryKind::IngressGateway => ingress(fields),
-        EntryKind::TerminatingGateway => terminating(fields),
-        EntryKind::ExportedServices => exported(fields),
-        EntryKind::ProxyDefaults => {
-            let mode = fields
-                .get("MeshGateway")
-                .map_or("", |gateway| text(gateway, "Mode"));
-            rules.require(
-                matches!(mode, "" | "none" | "local" | "remote"),
-                "MeshGateway.Mode must be none, local or remote",
-            )?;
-            let mode = text(&given, "Mode");
-            rules.require(
-                matches!(mode, "" | "direct" | "transparent"),
-                "Mode must be direct or transparent",
-            )
-        }
-        EntryKind::ApiGateway => api_gateway(fields),
-        EntryKind::HttpRoute | EntryKind::TcpRoute => route(fields),
+        EntryKind::IngressGateway => validate_ingress_gateway(entry),
+        EntryKind::TerminatingGateway => validate_terminating_gateway(entry),
+        EntryKind::ExportedServices => validate_exported_services(entry),
+        EntryKind::ProxyDefaults => validate_proxy_defaults(entry),
+        EntryKind::ApiGateway => validate_api_gateway(entry),
+        EntryKind::HttpRoute | EntryKind::TcpRoute => validate_route(entry),
         EntryKind::InlineCertificate | EntryKind::FileSystemCertificate => {
-            rules.require(
-                !text(&given, "Certificate").is_empty(),
-                "Certificate must be given",
-            )?;
-            rules.require(
-                !text(&given, "PrivateKey").is_empty(),
-                "PrivateKey must be given",
-            )
+            validate_certificate(entry)
         }
-        EntryKind::JwtProvider => {
-            let keys = fields.get("JSONWebKeySet");
-            let set = |source| {
-                keys.and_then(|keys| keys.get(source))
-                    .is_some_and(|keys| !keys.is_null())
-            };
-            rules.require(
-                set("Local") != set("Remote"),
-                "JSONWebKeySet must have either Local or Remote",
-            )
-        }
-        EntryKind::ControlPlaneRequestLimit => {
-            let mode = text(&given, "Mode");
-            let known = matches!(mode, "" | "disabled" | "permissive" | "enforcing");
-            rules.require(known, "Mode must be disabled, permissive or enforcing")?;
-            let rates = fields.iter().flat_map(|(family, value)| match value {
-                Value::Object(rates) => rates
-                    .iter()
-                    .map(|(name, rate)| (format!("{family}.{name}"), rate))
-                    .collect(),
-                rate => vec![(family.clone(), rate)],
-            });
-            for (name, rate) in rates.filter(|(name, _)| name.ends_with("Rate")) {
-                let right = rate.as_f64().is_some_and(|rate| rate >= 0.0);
-                rules.require(
-                    right,
-                    &format!("{name} must be a number that is not negative"),
-                )?;
-            }
-            Ok(())
-        }
+        EntryKind::JwtProvider => validate_jwt_provider(entry),
+        EntryKind::ControlPlaneRequestLimit => validate_request_limit(entry),
         EntryKind::Mesh | EntryKind::BoundApiGateway => Ok(()),
         // These kinds have types of their own.
         EntryKind::ServiceDefaults
@@ -110,52 +63,125 @@ pub(in super::super) fn validate(
     }
 }
 
-fn ingress(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
+fn validate_proxy_defaults(entry: &Value) -> Result<(), InvalidEntry> {
+    let rules = Rules("");
+    rules.require(
+        matches!(
+            text(&entry["MeshGateway"], "Mode"),
+            "" | "none" | "local" | "remote"
+        ),
+        "MeshGateway.Mode must be none, local or remote",
+    )?;
+    rules.require(
+        matches!(text(entry, "Mode"), "" | "direct" | "transparent"),
+        "Mode must be direct or transparent",
+    )
+}
+
+fn validate_certificate(entry: &Value) -> Result<(), InvalidEntry> {
+    let rules = Rules("");
+    rules.require(
+        !text(entry, "Certificate").is_empty(),
+        "Certificate must be given",
+    )?;
+    rules.require(
+        !text(entry, "PrivateKey").is_empty(),
+        "PrivateKey must be given",
+    )
+}
+
+fn validate_jwt_provider(entry: &Value) -> Result<(), InvalidEntry> {
+    let keys = &entry["JSONWebKeySet"];
+    let has_local = !keys["Local"].is_null();
+    let has_remote = !keys["Remote"].is_null();
+    Rules("").require(
+        has_local != has_remote,
+        "JSONWebKeySet must have either Local or Remote",
+    )
+}
+
+fn validate_request_limit(entry: &Value) -> Result<(), InvalidEntry> {
+    Rules("").require(
+        matches!(
+            text(entry, "Mode"),
+            "" | "disabled" | "permissive" | "enforcing"
+        ),
+        "Mode must be disabled, permissive or enforcing",
+    )?;
+
+    // Rates stand at the top, and in an object for each family of requests, such as `KV`.
+    for (field, value) in entry.as_object().into_iter().flatten() {
+        if let Value::Object(rates) = value {
+            for (name, rate) in rates {
+                validate_if_rate(&format!("{field}.{name}"), rate)?;
+            }
+        } else {
+            validate_if_rate(field, value)?;
+        }
+    }
+    Ok(())
+}
+
+fn validate_if_rate(name: &str, value: &Value) -> Result<(), InvalidEntry> {
+    if !name.ends_with("Rate") {
+        return Ok(());
+    }
+    Rules("").require(
+        value.as_f64().is_some_and(|rate| rate >= 0.0),
+        &format!("{name} must be a number that is not negative"),
+    )
+}
+
+fn validate_ingress_gateway(entry: &Value) -> Result<(), InvalidEntry> {
     let mut ports = BTreeSet::new();
-    for (number, listener) in list(fields, "Listeners").iter().enumerate() {
-        let place = format!("Listeners[{number}]");
-        let rules = Rules(&place);
-        let port = listener
-            .get("Port")
-            .and_then(Value::as_u64)
-            .filter(|port| (1..=65_535).contains(port));
-        let Some(port) = port else {
+    for (number, listener) in list(entry, "Listeners").iter().enumerate() {
+        let field_path = format!("Listeners[{number}]");
+        let rules = Rules(&field_path);
+
+        let Some(port @ 1..=65_535) = listener.get("Port").and_then(Value::as_u64) else {
             return rules.broken("Port must be 1 to 65535");
         };
         rules.require(ports.insert(port), "port is listened on more than once")?;
-        let protocol = text(listener, "Protocol");
-        let known = matches!(protocol, "" | "tcp" | "http" | "http2" | "grpc");
-        rules.require(known, "Protocol must be tcp, http, http2 or grpc")?;
-        let services = listener
-            .get("Services")
-            .and_then(Value::as_array)
-            .map(Vec::as_slice)
-            .unwrap_or_default();
-        rules.require(!services.is_empty(), "no service declared for listener")?;
-        let plain = matches!(protocol, "" | "tcp");
+
+        validate_ingress_listener(&rules, listener)?;
+    }
+    Ok(())
+}
+
+/// Checks that the services of a listener fit its protocol.
+fn validate_ingress_listener(rules: &Rules<'_>, listener: &Value) -> Result<(), InvalidEntry> {
+    let protocol = text(listener, "Protocol");
+    rules.require(
+        matches!(protocol, "" | "tcp" | "http" | "http2" | "grpc"),
+        "Protocol must be tcp, http, http2 or grpc",
+    )?;
+
+    // A TCP connection has no host name by which to select a service.
+    let is_tcp = matches!(protocol, "" | "tcp");
+    let services = list(listener, "Services");
+    rules.require(!services.is_empty(), "no service declared for listener")?;
+    rules.require(
+        !is_tcp || services.len() == 1,
+        "a tcp listener has one service",
+    )?;
+
+    let mut names = BTreeSet::new();
+    for service in services {
+        let name = text(service, "Name");
+        rules.require(!name.is_empty(), "Service name cannot be blank")?;
         rules.require(
-            !plain || services.len() == 1,
-            "a tcp listener has one service",
+            !is_tcp || name != "*",
+            "Wildcard service name is only valid for protocol = 'http'",
         )?;
-        let mut names = BTreeSet::new();
-        for service in services {
-            let name = text(service, "Name");
-            rules.require(!name.is_empty(), "Service name cannot be blank")?;
+        rules.require(names.insert(name), "a service is declared more than once")?;
+
+        if !list(service, "Hosts").is_empty() {
             rules.require(
-                !plain || name != "*",
-                "Wildcard service name is only valid for protocol = 'http'",
-            )?;
-            rules.require(names.insert(name), "a service is declared more than once")?;
-            let hosts = service
-                .get("Hosts")
-                .and_then(Value::as_array)
-                .is_some_and(|hosts| !hosts.is_empty());
-            rules.require(
-                !hosts || !plain,
+                !is_tcp,
                 "Hosts are only valid for listeners that speak HTTP",
             )?;
             rules.require(
-                !hosts || name != "*",
+                name != "*",
                 "Hosts cannot be given with the wildcard service",
             )?;
         }
@@ -163,55 +189,62 @@ fn ingress(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
     Ok(())
 }
 
-fn terminating(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
+fn validate_terminating_gateway(entry: &Value) -> Result<(), InvalidEntry> {
     let mut names = BTreeSet::new();
-    for (number, service) in list(fields, "Services").iter().enumerate() {
-        let place = format!("Services[{number}]");
-        let rules = Rules(&place);
+    for (number, service) in list(entry, "Services").iter().enumerate() {
+        let field_path = format!("Services[{number}]");
+        let rules = Rules(&field_path);
         let name = text(service, "Name");
         rules.require(!name.is_empty(), "Service name cannot be blank")?;
         rules.require(names.insert(name), "a service is listed more than once")?;
-        let ca = !text(service, "CAFile").is_empty();
-        let cert = !text(service, "CertFile").is_empty();
-        let key = !text(service, "KeyFile").is_empty();
-        rules.require(cert == key, "CertFile and KeyFile must be given together")?;
-        rules.require(!cert || ca, "CertFile needs a CAFile")?;
+
+        let has_ca = !text(service, "CAFile").is_empty();
+        let has_cert = !text(service, "CertFile").is_empty();
+        let has_key = !text(service, "KeyFile").is_empty();
+        rules.require(
+            has_cert == has_key,
+            "CertFile and KeyFile must be given together",
+        )?;
+        rules.require(!has_cert || has_ca, "CertFile needs a CAFile")?;
     }
     Ok(())
 }
 
-fn exported(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
-    for (number, service) in list(fields, "Services").iter().enumerate() {
-        let place = format!("Services[{number}]");
-        let rules = Rules(&place);
+fn validate_exported_services(entry: &Value) -> Result<(), InvalidEntry> {
+    for (number, service) in list(entry, "Services").iter().enumerate() {
+        let field_path = format!("Services[{number}]");
+        let rules = Rules(&field_path);
         rules.require(
             !text(service, "Name").is_empty(),
             "Service name cannot be empty",
         )?;
-        let consumers = service
-            .get("Consumers")
-            .and_then(Value::as_array)
-            .is_some_and(|list| !list.is_empty());
-        rules.require(consumers, "must have at least one consumer")?;
+        rules.require(
+            !list(service, "Consumers").is_empty(),
+            "must have at least one consumer",
+        )?;
     }
     Ok(())
 }
 
-fn api_gateway(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
+/// Checks that each listener has a port, a protocol and a name of its own.
+fn validate_api_gateway(entry: &Value) -> Result<(), InvalidEntry> {
     let mut names = BTreeSet::new();
-    for (number, listener) in list(fields, "Listeners").iter().enumerate() {
-        let place = format!("Listeners[{number}]");
-        let rules = Rules(&place);
+    for (number, listener) in list(entry, "Listeners").iter().enumerate() {
+        let field_path = format!("Listeners[{number}]");
+        let rules = Rules(&field_path);
+
         let port = listener.get("Port").and_then(Value::as_u64);
         rules.require(
             port.is_some_and(|port| (1..=65_535).contains(&port)),
             "Port must be 1 to 65535",
         )?;
-        let known = matches!(
-            text(listener, "Protocol"),
-            "tcp" | "http" | "http2" | "grpc"
-        );
-        rules.require(known, "Protocol must be tcp, http, http2 or grpc")?;
+        rules.require(
+            matches!(
+                text(listener, "Protocol"),
+                "tcp" | "http" | "http2" | "grpc"
+            ),
+            "Protocol must be tcp, http, http2 or grpc",
+        )?;
         rules.require(
             names.insert(text(listener, "Name")),
             "a name is given to more than one listener",
@@ -221,10 +254,10 @@ fn api_gateway(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
 }
 
 /// Validates the parent gateways of a route.
-fn route(fields: &Map<String, Value>) -> Result<(), InvalidEntry> {
-    for (number, parent) in list(fields, "Parents").iter().enumerate() {
-        let place = format!("Parents[{number}]");
-        let rules = Rules(&place);
+fn validate_route(entry: &Value) -> Result<(), InvalidEntry> {
+    for (number, parent) in list(entry, "Parents").iter().enumerate() {
+        let field_path = format!("Parents[{number}]");
+        let rules = Rules(&field_path);
         rules.require(
             matches!(text(parent, "Kind"), "" | "api-gateway"),
             "Kind must be api-gateway",
