@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use super::message::{Extra, Record, RecordData, RecordType, Reply, ResponseCode, Transport};
 use super::name::{hex, is_encodable, is_host_label, qualified};
-use super::question::{Asked, Lookup, Zone};
+use super::question::{Lookup, ParsedName, Zone};
 use super::settings::Settings;
 use super::shuffle::shuffle;
 use super::txt::texts;
-use crate::text::{Meta, Text};
+use crate::text::{Meta, Text, non_empty_or};
 
 /// The maximum number of answers in a UDP reply without EDNS, whatever the settings.
 const PLAIN_UDP_ANSWERS_MAX: usize = 8;
@@ -80,7 +80,7 @@ pub enum Order {
 
 /// The result of a [`Lookup`].
 #[derive(Debug, Clone)]
-pub enum Found<'a> {
+pub enum LookupResult<'a> {
     /// It does not exist.
     Nothing,
     /// For [`Lookup::Node`].
@@ -119,33 +119,42 @@ pub fn answer(
     zone: &Zone,
     settings: &Settings,
     query: &Query<'_>,
-    asked: &Asked<'_>,
-    found: Found<'_>,
+    name: &ParsedName<'_>,
+    result: LookupResult<'_>,
 ) -> Reply {
-    let mut draft = Draft {
+    let mut builder = ReplyBuilder {
         zone,
         settings,
         query,
-        own: qualified(query.name),
-        domain: asked.domain,
+        owner: qualified(query.name),
+        domain: name.domain,
         reply: Reply::empty(ResponseCode::NoError, true),
     };
-    draft.reply.tells_truncation = settings.enable_truncate;
-    match (&asked.lookup, found) {
+    builder.reply.reports_truncation = settings.enable_truncate;
+
+    // The arms that return skip `finish`: their names are outside the zone, so they get no SOA
+    // record.
+    match (&name.lookup, result) {
+        // For these, the name alone determines the reply.
         (Lookup::OutsideDomain, _) => return Reply::empty(ResponseCode::Refused, false),
-        (Lookup::ForeignDatacenter { .. } | Lookup::Unknown, _) => draft.no_such_name(),
-        (Lookup::Address(address), _) => draft.address(*address),
-        (_, Found::Address(address)) => draft.address(address),
-        (Lookup::Apex, Found::Servers(servers)) => draft.apex(servers),
-        (Lookup::Apex, _) => draft.apex(Vec::new()),
-        (_, Found::Servers(servers)) => draft.name_servers(&servers),
-        (_, Found::Node(node)) => draft.node(node),
-        (_, Found::Instances { rows, order, ttl }) => draft.instances(rows, order, ttl),
-        (_, Found::Names { nodes, services }) => return draft.names(&nodes, &services),
+        (Lookup::ForeignDatacenter { .. } | Lookup::Unknown, _) => builder.no_such_name(),
+        (Lookup::Address(address), _) => builder.add_address(*address),
+
+        (_, LookupResult::Address(address)) => builder.add_address(address),
+        (Lookup::Apex, LookupResult::Servers(servers)) => builder.add_apex(servers),
+        (Lookup::Apex, _) => builder.add_apex(Vec::new()),
+        (_, LookupResult::Servers(servers)) => builder.add_name_servers(&servers),
+        (_, LookupResult::Node(node)) => builder.add_node(node),
+        (_, LookupResult::Instances { rows, order, ttl }) => {
+            builder.add_instances(rows, order, ttl);
+        }
+        (_, LookupResult::Names { nodes, services }) => {
+            return builder.finish_reverse(&nodes, &services);
+        }
         (Lookup::Reverse(_), _) => return Reply::empty(ResponseCode::NxDomain, true),
-        (_, Found::Nothing) => draft.no_such_name(),
+        (_, LookupResult::Nothing) => builder.no_such_name(),
     }
-    draft.finish()
+    builder.finish()
 }
 
 /// An IPv4 address in IPv6 notation counts as IPv4.
@@ -177,40 +186,46 @@ impl<T> Default for Seen<T> {
 }
 
 impl<T: Eq + std::hash::Hash> Seen<T> {
-    fn is_new(&mut self, thing: T) -> bool {
-        if self.few.contains(&thing) {
+    /// Adds an item, and returns whether it is new.
+    fn insert(&mut self, item: T) -> bool {
+        if self.few.contains(&item) {
             return false;
         }
         if self.few.len() < FEW_MAX {
-            self.few.push(thing);
+            self.few.push(item);
             return true;
         }
-        self.many.insert(thing)
+        self.many.insert(item)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.few.is_empty()
     }
 }
 
-struct Draft<'a> {
+/// A reply under construction, with what is needed to add its records.
+struct ReplyBuilder<'a> {
     zone: &'a Zone,
     settings: &'a Settings,
     query: &'a Query<'a>,
     /// The requested name, the owner of most records.
-    own: Text,
+    owner: Text,
     domain: &'a str,
     reply: Reply,
 }
 
-impl Draft<'_> {
-    /// Adds the final records and applies the limits on the number of answers.
+impl ReplyBuilder<'_> {
+    /// Adds the SOA record to a negative reply, and applies the limits on the number of answers.
     fn finish(mut self) -> Reply {
         if self.reply.answers.is_empty() {
             let soa = self.soa();
             self.reply.authority.push(soa);
         }
-        self.limit();
+        self.limit_plain_udp();
         self.reply
     }
 
-    fn limit(&mut self) {
+    fn limit_plain_udp(&mut self) {
         if self.query.transport == (Transport::Udp { edns: None }) {
             let limit = match self.settings.udp_answer_limit {
                 0 => PLAIN_UDP_ANSWERS_MAX,
@@ -224,268 +239,296 @@ impl Draft<'_> {
         self.reply.code = ResponseCode::NxDomain;
     }
 
-    fn address(&mut self, address: IpAddr) {
-        let record = self.own(self.settings.node_ttl, RecordData::address(address));
+    /// Answers with an address. If the question has another type, it is an additional record.
+    fn add_address(&mut self, address: IpAddr) {
+        let record = self.record(self.settings.node_ttl, RecordData::address(address));
         if self.query.record_type.takes(address) {
             self.reply.answers.push(record);
         } else {
-            self.extra(0, record);
+            self.push_extra(0, record);
         }
     }
 
-    fn node(&mut self, node: NodeRow<'_>) {
+    /// Answers with the address or host name of a node, and with its metadata.
+    fn add_node(&mut self, node: NodeRow<'_>) {
         let ttl = self.settings.node_ttl;
-        let asked = self.query.record_type;
+        let record_type = self.query.record_type;
         match parse_address(node.address) {
-            Ok(address) if asked.takes(address) => {
-                let record = self.own(ttl, RecordData::address(address));
-                self.reply.answers.push(record);
+            Ok(address) if record_type.takes(address) => {
+                self.push_answer(ttl, RecordData::address(address));
             }
             Ok(_) => {}
-            Err(_) => self.alias(ttl, node.address),
+            Err(_) => self.add_cname(ttl, node.address),
         }
+
         for text in texts(node.meta) {
-            let record = self.own(ttl, RecordData::Txt(text));
-            match asked {
+            let record = self.record(ttl, RecordData::Txt(text));
+            match record_type {
                 RecordType::Txt | RecordType::Any => self.reply.answers.push(record),
                 RecordType::A | RecordType::Aaaa if self.settings.node_meta_txt => {
-                    self.extra(0, record)
+                    self.push_extra(0, record);
                 }
                 _ => {}
             }
         }
     }
 
-    fn instances(&mut self, mut rows: Vec<InstanceRow<'_>>, order: Order, ttl: u32) {
+    fn add_instances(&mut self, mut rows: Vec<InstanceRow<'_>>, order: Order, ttl: u32) {
         if rows.is_empty() {
             return self.no_such_name();
         }
         if order == Order::Shuffled {
             shuffle(&mut rows, self.query.random, |row| row.weight);
         }
+
         match self.query.record_type {
             RecordType::A | RecordType::Aaaa | RecordType::Any | RecordType::Cname => {
-                self.addresses(&rows, ttl)
+                self.add_instance_addresses(&rows, ttl);
             }
-            RecordType::Srv => self.targets(&rows, ttl),
+            RecordType::Srv => self.add_srv_records(&rows, ttl),
             _ => {}
         }
     }
 
     /// Answers with the distinct addresses of instances, otherwise with the host name of one.
-    fn addresses(&mut self, rows: &[InstanceRow<'_>], ttl: u32) {
+    fn add_instance_addresses(&mut self, rows: &[InstanceRow<'_>], ttl: u32) {
         let limit = match self.settings.a_record_limit {
             0 => ADDRESS_ANSWERS_MAX,
             limit => limit.min(ADDRESS_ANSWERS_MAX),
         };
-        let mut seen = Seen::default();
-        let mut host = None;
+
+        let mut addresses = Seen::default();
+        let mut first_host_name = None;
         for row in rows {
-            let place = if row.address.is_empty() {
-                row.node.address
-            } else {
-                row.address
-            };
-            let Ok(address) = parse_address(place) else {
-                host = host.or(Some(place));
+            let host = non_empty_or(row.address, row.node.address);
+            let Ok(address) = parse_address(host) else {
+                first_host_name.get_or_insert(host);
                 continue;
             };
-            let fresh = seen.is_new(address);
-            if fresh && self.query.record_type.takes(address) && self.reply.answers.len() < limit {
-                let record = self.own(ttl, RecordData::address(address));
-                self.reply.answers.push(record);
+            let is_new = addresses.insert(address);
+            if is_new && self.query.record_type.takes(address) && self.reply.answers.len() < limit {
+                self.push_answer(ttl, RecordData::address(address));
             }
         }
+
         // A name with a CNAME can have no other records (RFC 1034 section 3.6.2), not even of
         // another type.
-        if let Some(host) = host.filter(|_| seen.few.is_empty()) {
-            self.alias(ttl, host);
+        if let Some(host) = first_host_name
+            && addresses.is_empty()
+        {
+            self.add_cname(ttl, host);
         }
     }
 
-    /// Answers with a CNAME record.
-    fn alias(&mut self, ttl: u32, host: &str) {
+    /// Answers with a CNAME record, whose target must still be resolved.
+    fn add_cname(&mut self, ttl: u32, host: &str) {
         use RecordType::{A, Aaaa, Any, Cname};
         if matches!(self.query.record_type, A | Aaaa | Any | Cname) && is_encodable(host) {
             let target = qualified(host);
-            let record = self.own(ttl, RecordData::Cname(target.clone()));
-            self.reply.answers.push(record);
+            self.push_answer(ttl, RecordData::Cname(target.clone()));
             self.reply.hosts.push(target);
         }
     }
 
     /// Answers with SRV records, and adds the address of each target and the metadata of its node.
-    fn targets(&mut self, rows: &[InstanceRow<'_>], ttl: u32) {
-        let mut seen = Seen::default();
-        let mut addressed = Seen::default();
-        let mut described = Seen::default();
+    fn add_srv_records(&mut self, rows: &[InstanceRow<'_>], ttl: u32) {
+        let mut endpoints = Seen::default();
+        let mut targets = Seen::default();
+        let mut nodes_with_meta = Seen::default();
         for row in rows {
             if self.reply.answers.len() == SRV_ANSWERS_MAX {
                 break;
             }
-            let (target, place) = match parse_address(row.address) {
-                Ok(address) => (self.place_name(&hex(address), "addr"), row.address),
-                Err(_) if !row.address.is_empty() => (qualified(row.address), ""),
-                // The target must not be an alias (RFC 2782).
-                Err(_) if is_host_name(row.node.address) => (qualified(row.node.address), ""),
-                Err(_) => (self.node_name(row.node.name), row.node.address),
-            };
-            if !is_encodable(&target) || !seen.is_new((target.clone(), row.port)) {
+            let (target, address) = self.srv_target(row);
+            if !is_encodable(&target) {
                 continue;
             }
-            let data = RecordData::Srv {
+            if !endpoints.insert((target.clone(), row.port)) {
+                continue;
+            }
+
+            let srv = RecordData::Srv {
                 priority: 1,
                 weight: row.weight,
                 port: row.port,
                 target: target.clone(),
             };
-            let record = self.own(ttl, data);
-            self.reply.answers.push(record);
-            let is_repeated = !addressed.is_new(target.clone());
-            self.beside(&target, place, ttl, is_repeated);
-            if !self.settings.node_meta_txt
-                || row.node.meta.is_empty()
-                || !described.is_new(row.node.name)
-            {
-                continue;
-            }
-            let name = self.node_name(row.node.name);
-            if is_encodable(&name) {
-                for text in texts(row.node.meta) {
-                    let record = Record {
-                        name: name.clone(),
-                        ttl,
-                        data: RecordData::Txt(text),
-                    };
-                    self.extra(self.reply.answers.len(), record);
+            self.push_answer(ttl, srv);
+
+            // Instances on different ports may share a target.
+            let is_repeated = !targets.insert(target.clone());
+            self.add_target_address(&target, address, ttl, is_repeated);
+
+            if self.settings.node_meta_txt && !row.node.meta.is_empty() {
+                let is_new_node = nodes_with_meta.insert(row.node.name);
+                if is_new_node {
+                    self.add_node_meta(row.node, ttl);
                 }
             }
         }
     }
 
+    /// Returns the target for an instance's SRV record, and the target's address. The address is
+    /// empty for a host name that must still be resolved.
+    fn srv_target<'r>(&self, row: &InstanceRow<'r>) -> (Text, &'r str) {
+        match parse_address(row.address) {
+            // A target must be a name, so the address is encoded in one.
+            Ok(address) => (self.zone_name(&hex(address), "addr"), row.address),
+            Err(_) if !row.address.is_empty() => (qualified(row.address), ""),
+            // The target must not be an alias (RFC 2782), which the name of this node would be.
+            Err(_) if is_host_name(row.node.address) => (qualified(row.node.address), ""),
+            Err(_) => (self.node_name(row.node.name), row.node.address),
+        }
+    }
+
     /// Adds the address of the last answer's target, or records that it must be resolved.
-    fn beside(&mut self, target: &Text, place: &str, ttl: u32, is_repeated: bool) {
-        let answers_min = self.reply.answers.len();
-        if place.is_empty() {
+    fn add_target_address(&mut self, target: &Text, address: &str, ttl: u32, is_repeated: bool) {
+        if address.is_empty() {
             if !is_repeated {
                 self.reply.hosts.push(target.clone());
             }
             return;
         }
-        let Ok(data) = parse_address(place).map(RecordData::address) else {
+        let Ok(address) = parse_address(address) else {
             return;
         };
+
         self.reply.extras.push(Extra {
-            answers_min,
+            answers_min: self.reply.answers.len(),
             is_repeated,
             record: Record {
                 name: target.clone(),
                 ttl,
-                data,
+                data: RecordData::address(address),
             },
         });
     }
 
-    fn apex(&mut self, mut servers: Vec<NodeRow<'_>>) {
+    /// Adds the metadata of the last answer's node as additional TXT records.
+    fn add_node_meta(&mut self, node: NodeRow<'_>, ttl: u32) {
+        let name = self.node_name(node.name);
+        if !is_encodable(&name) {
+            return;
+        }
+
+        for text in texts(node.meta) {
+            let record = Record {
+                name: name.clone(),
+                ttl,
+                data: RecordData::Txt(text),
+            };
+            self.push_extra(self.reply.answers.len(), record);
+        }
+    }
+
+    /// Answers a question about the domain itself with its SOA record, or with NS records for a few
+    /// random servers.
+    fn add_apex(&mut self, mut servers: Vec<NodeRow<'_>>) {
         shuffle(&mut servers, self.query.random, |_| 1);
         servers.retain(|server| is_host_label(server.name));
         servers.truncate(NAME_SERVERS_MAX);
-        let ttl = self.settings.node_ttl;
-        let name = qualified(self.domain);
-        let server_record = |draft: &Self, server: &NodeRow<'_>| {
-            let data = RecordData::Ns(draft.node_name(server.name));
-            Record {
-                name: name.clone(),
-                ttl,
-                data,
-            }
-        };
-        let servers_at: Vec<Record> = servers
-            .iter()
-            .map(|server| server_record(self, server))
-            .collect();
+
+        let ns_records = self.ns_records(&servers);
         match self.query.record_type {
             RecordType::Soa => {
-                let soa = self.soa();
-                self.reply.answers.push(soa);
-                self.reply.authority = servers_at;
+                self.reply.answers.push(self.soa());
+                self.reply.authority = ns_records;
             }
-            RecordType::Ns => self.reply.answers = servers_at,
+            RecordType::Ns => self.reply.answers = ns_records,
             RecordType::Any => {
-                let soa = self.soa();
-                self.reply.answers.push(soa);
-                self.reply.answers.extend(servers_at);
+                self.reply.answers.push(self.soa());
+                self.reply.answers.extend(ns_records);
             }
             // Consul returns NXDOMAIN here although the name exists.
             _ => return self.no_such_name(),
         }
+
+        // Glue records: the servers' names are inside the zone that they serve.
         for server in &servers {
             if let Ok(address) = parse_address(server.address) {
-                let name = self.node_name(server.name);
-                self.extra(
-                    0,
-                    Record {
-                        name,
-                        ttl,
-                        data: RecordData::address(address),
-                    },
-                );
+                let record = Record {
+                    name: self.node_name(server.name),
+                    ttl: self.settings.node_ttl,
+                    data: RecordData::address(address),
+                };
+                self.push_extra(0, record);
             }
         }
     }
 
-    fn name_servers(&mut self, servers: &[NodeRow<'_>]) {
+    fn ns_records(&self, servers: &[NodeRow<'_>]) -> Vec<Record> {
+        let domain = qualified(self.domain);
+        let records = servers.iter().map(|server| Record {
+            name: domain.clone(),
+            ttl: self.settings.node_ttl,
+            data: RecordData::Ns(self.node_name(server.name)),
+        });
+        records.collect()
+    }
+
+    /// Answers `ns.<domain>` with the addresses of a few random servers.
+    fn add_name_servers(&mut self, servers: &[NodeRow<'_>]) {
         if servers.is_empty() {
             return self.no_such_name();
         }
-        let asked = self.query.record_type;
+
         let mut addresses: Vec<IpAddr> = servers
             .iter()
             .filter_map(|server| parse_address(server.address).ok())
+            .filter(|address| self.query.record_type.takes(*address))
             .collect();
-        addresses.retain(|address| asked.takes(*address));
         shuffle(&mut addresses, self.query.random, |_| 1);
         for address in addresses.into_iter().take(NAME_SERVERS_MAX) {
-            let record = self.own(self.settings.node_ttl, RecordData::address(address));
-            self.reply.answers.push(record);
+            self.push_answer(self.settings.node_ttl, RecordData::address(address));
         }
     }
 
     /// Answers with the names of an address. The reverse zone belongs to another authority, so
     /// there is no SOA record.
-    fn names(mut self, nodes: &[&str], services: &[&str]) -> Reply {
+    fn finish_reverse(mut self, nodes: &[&str], services: &[&str]) -> Reply {
         if nodes.is_empty() && services.is_empty() {
-            self.reply.code = ResponseCode::NxDomain;
+            self.no_such_name();
             return self.reply;
         }
+
         if matches!(self.query.record_type, RecordType::Ptr | RecordType::Any) {
-            let mut names: Vec<Text> = nodes.iter().map(|node| self.node_name(node)).collect();
-            if names.is_empty() {
-                let name =
-                    |service: &&str| format!("{service}.service.{}.", self.zone.domain()).into();
-                names = services.iter().map(name).collect();
-            }
+            let mut names: Vec<Text> = if nodes.is_empty() {
+                services
+                    .iter()
+                    .map(|service| self.service_name(service))
+                    .collect()
+            } else {
+                nodes.iter().map(|node| self.node_name(node)).collect()
+            };
             let mut seen = HashSet::new();
-            names.retain(|name| is_encodable(name) && seen.insert(name.clone()));
+            names.retain(|name| is_encodable(name));
+            names.retain(|name| seen.insert(name.clone()));
             for name in names.into_iter().take(SRV_ANSWERS_MAX) {
-                let record = self.own(0, RecordData::Ptr(name));
-                self.reply.answers.push(record);
+                self.push_answer(0, RecordData::Ptr(name));
             }
         }
-        self.limit();
+
+        self.limit_plain_udp();
         self.reply
     }
 
     /// Creates a record of the requested name.
-    fn own(&self, ttl: u32, data: RecordData) -> Record {
+    fn record(&self, ttl: u32, data: RecordData) -> Record {
         Record {
-            name: self.own.clone(),
+            name: self.owner.clone(),
             ttl,
             data,
         }
     }
 
-    fn extra(&mut self, answers_min: usize, record: Record) {
+    /// Adds an answer for the requested name.
+    fn push_answer(&mut self, ttl: u32, data: RecordData) {
+        let record = self.record(ttl, data);
+        self.reply.answers.push(record);
+    }
+
+    /// Adds an additional record, which stays while the reply has at least `answers_min` answers.
+    fn push_extra(&mut self, answers_min: usize, record: Record) {
         self.reply.extras.push(Extra {
             answers_min,
             is_repeated: false,
@@ -493,21 +536,18 @@ impl Draft<'_> {
         });
     }
 
-    fn node_name(&self, node: &str) -> Text {
-        self.place_name(node, "node")
+    fn service_name(&self, service: &str) -> Text {
+        format!("{service}.service.{}.", self.zone.domain()).into()
     }
 
-    fn place_name(&self, thing: &str, kind: &str) -> Text {
-        let parts = [
-            thing,
-            ".",
-            kind,
-            ".",
-            self.zone.datacenter(),
-            ".",
-            self.domain,
-            ".",
-        ];
+    fn node_name(&self, node: &str) -> Text {
+        self.zone_name(node, "node")
+    }
+
+    /// Returns `<object>.<kind>.<datacenter>.<domain>.`
+    fn zone_name(&self, object: &str, kind: &str) -> Text {
+        let datacenter = self.zone.datacenter();
+        let parts = [object, ".", kind, ".", datacenter, ".", self.domain, "."];
         parts.concat().into()
     }
 

@@ -213,7 +213,7 @@ pub struct Reply {
     /// Host names in the answers that must still be resolved.
     pub(super) hosts: Vec<Text>,
     /// Whether omitted answers are reported.
-    pub(super) tells_truncation: bool,
+    pub(super) reports_truncation: bool,
 }
 
 /// An additional record that is kept only while the reply has this many answers.
@@ -230,7 +230,7 @@ pub(super) struct Extra {
 pub struct View<'a> {
     reply: &'a Reply,
     answers: usize,
-    extras: bool,
+    with_extras: bool,
 }
 
 impl<'a> View<'a> {
@@ -249,11 +249,11 @@ impl<'a> View<'a> {
     /// Returns the records of the additional section, without OPT.
     pub fn additional(&self) -> impl Iterator<Item = &'a Record> + use<'a> {
         let answers = self.answers;
-        let wanted = self.extras;
+        let with_extras = self.with_extras;
         self.reply
             .extras
             .iter()
-            .filter(move |extra| wanted && extra.answers_min <= answers)
+            .filter(move |extra| with_extras && extra.answers_min <= answers)
             .map(|extra| &extra.record)
     }
 }
@@ -270,7 +270,7 @@ impl Reply {
             authority: Vec::new(),
             extras: Vec::new(),
             hosts: Vec::new(),
-            tells_truncation: false,
+            reports_truncation: false,
         }
     }
 
@@ -280,7 +280,7 @@ impl Reply {
         View {
             reply: self,
             answers: self.answers.len(),
-            extras: true,
+            with_extras: true,
         }
     }
 
@@ -294,21 +294,24 @@ impl Reply {
     /// Adds the records of one of [`Reply::hosts`]: as answers after a CNAME, as additional records
     /// for an SRV.
     pub fn resolve(&mut self, host: &str, records: Vec<Record>) {
-        self.hosts.retain(|known| **known != *host);
-        let is_target = |record: &Record| matches!(&record.data, RecordData::Srv { target, .. } if **target == *host);
-        let places: Vec<usize> = (0..self.answers.len())
-            .filter(|nth| is_target(&self.answers[*nth]))
-            .collect();
-        if places.is_empty() {
-            return self.answers.extend(records);
+        self.hosts.retain(|unresolved| **unresolved != *host);
+
+        let mut is_srv_target = false;
+        for (index, answer) in self.answers.iter().enumerate() {
+            if !matches!(&answer.data, RecordData::Srv { target, .. } if **target == *host) {
+                continue;
+            }
+            // Each SRV record gets its own copies, which are dropped together with it.
+            self.extras.extend(records.iter().map(|record| Extra {
+                answers_min: index + 1,
+                is_repeated: is_srv_target,
+                record: record.clone(),
+            }));
+            is_srv_target = true;
         }
-        for (nth, place) in places.into_iter().enumerate() {
-            let extra = |record| Extra {
-                answers_min: place + 1,
-                is_repeated: nth > 0,
-                record,
-            };
-            self.extras.extend(records.iter().cloned().map(extra));
+
+        if !is_srv_target {
+            self.answers.extend(records);
         }
     }
 
@@ -322,37 +325,43 @@ impl Reply {
         if measure(self.view()) <= size_max {
             return;
         }
-        let extras = self.extras.len();
+
+        let extras_before = self.extras.len();
         self.extras.retain(|extra| !extra.is_repeated);
-        if self.extras.len() < extras && measure(self.view()) <= size_max {
+        if self.extras.len() < extras_before && measure(self.view()) <= size_max {
             return;
         }
-        let mut fits = |answers, extras| {
-            measure(View {
-                reply: self,
+
+        // Invariant of this binary search: `too_many` answers do not fit, and `fitting` answers do
+        // unless `fitting` is 0.
+        let mut fitting = 0;
+        let mut too_many = self.answers.len();
+        while too_many - fitting > 1 {
+            let answers = fitting + (too_many - fitting) / 2;
+            if measure(View {
                 answers,
-                extras,
+                ..self.view()
             }) <= size_max
-        };
-        // Invariant: `most` answers do not fit; fewer than `least` do, or nothing does.
-        let mut least = 0;
-        let mut most = self.answers.len();
-        while most - least > 1 {
-            let middle = least + (most - least) / 2;
-            if fits(middle, true) {
-                least = middle;
+            {
+                fitting = answers;
             } else {
-                most = middle;
+                too_many = answers;
             }
         }
-        let bare = least == 0;
-        if bare && !self.answers.is_empty() && fits(1, false) {
-            least = 1;
-        }
-        if bare {
+
+        // Not even one answer fits with its additional records, so try it without them.
+        if fitting == 0 {
+            let first_alone = View {
+                reply: self,
+                answers: 1,
+                with_extras: false,
+            };
+            if !self.answers.is_empty() && measure(first_alone) <= size_max {
+                fitting = 1;
+            }
             self.extras.clear();
         }
-        self.keep(least);
+        self.keep(fitting);
     }
 
     /// Removes all but the first answers.
@@ -361,7 +370,7 @@ impl Reply {
             self.answers.truncate(answers);
             self.extras.retain(|extra| extra.answers_min <= answers);
             // Omitted additional records are not reported (RFC 2181 section 9).
-            self.truncated |= self.tells_truncation;
+            self.truncated |= self.reports_truncation;
         }
     }
 }

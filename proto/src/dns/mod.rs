@@ -1,9 +1,9 @@
 //! The rules of the DNS interface: the meaning of a name, and the records that answer it.
 //!
 //! A question is answered in three steps. [`Zone::lookup`] parses the name; the caller selects the
-//! healthy rows and passes them as [`Found`]; [`answer`] converts them to a [`Reply`]. Before it is
-//! sent, [`Reply::trim`] removes answers from the end until the encoded message fits. Random
-//! numbers, time and settings are arguments.
+//! healthy rows and passes them as a [`LookupResult`]; [`answer`] converts them to a [`Reply`].
+//! Before it is sent, [`Reply::trim`] removes answers from the end until the encoded message fits.
+//! Random numbers, time and settings are arguments.
 //!
 //! There is no I/O here; the control node's `dns` directory does that. Names are text with labels
 //! separated by dots; those of records are fully qualified and end with a dot.
@@ -19,7 +19,15 @@ mod txt;
 #[cfg(test)]
 mod tests;
 
-pub use answer::{Found, InstanceRow, NodeRow, Order, Query, answer};
+pub use answer::{InstanceRow, LookupResult, NodeRow, Order, Query, answer};
 pub use message::{Record, RecordData, RecordType, Reply, ResponseCode, Transport, View};
-pub use question::{Asked, Lookup, Zone};
+pub use question::{Lookup, ParsedName, Zone};
 pub use settings::{ServiceTtl, Settings, Soa};
+
+// The former name. An alias could not be used to import the variants.
+#[doc(hidden)]
+pub use LookupResult as Found;
+
+/// The former name of [`ParsedName`].
+#[deprecated(since = "0.6.0", note = "renamed to `ParsedName`")]
+pub type Asked<'z> = ParsedName<'z>;

@@ -65,24 +65,13 @@ pub(super) fn from_hex(text: &str) -> Option<IpAddr> {
 /// Parses the labels before `in-addr.arpa` or `ip6.arpa` (RFC 1035 section 3.5, RFC 3596 section
 /// 2.5).
 pub(super) fn reverse(labels: &[&str]) -> Option<IpAddr> {
-    let (arpa, rest) = labels.split_last()?;
-    let (family, digits) = rest.split_last()?;
-    match (*family, *arpa) {
-        ("in-addr", "arpa") => {
-            let octets: [&str; 4] = digits.try_into().ok()?;
+    match labels {
+        [d, c, b, a, "in-addr", "arpa"] => {
             // The standard parser refuses signs, leading zeroes and numbers above 255.
-            octets
-                .iter()
-                .rev()
-                .copied()
-                .collect::<Vec<_>>()
-                .join(".")
-                .parse()
-                .ok()
-                .map(IpAddr::V4)
+            let dotted = [*a, *b, *c, *d].join(".");
+            dotted.parse().ok().map(IpAddr::V4)
         }
-        ("ip6", "arpa") => {
-            let nibbles: [&str; 32] = digits.try_into().ok()?;
+        [nibbles @ .., "ip6", "arpa"] if nibbles.len() == 32 => {
             if nibbles.iter().any(|nibble| nibble.len() != 1) {
                 return None;
             }

@@ -23,7 +23,7 @@ pub struct Zone {
 
 /// A parsed name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked<'z> {
+pub struct ParsedName<'z> {
     /// Its meaning.
     pub lookup: Lookup,
     /// The domain used in the question, without leading or trailing dots; answers use it too. The
@@ -120,78 +120,88 @@ impl Zone {
 
     /// Parses a name: labels joined by dots, the last dot optional.
     #[must_use]
-    pub fn lookup(&self, name: &str) -> Asked<'_> {
-        let outside = Asked {
-            lookup: Lookup::OutsideDomain,
-            domain: &self.domain,
-        };
+    pub fn lookup(&self, name: &str) -> ParsedName<'_> {
         let name = name.strip_suffix('.').unwrap_or(name);
         if name.len() > name::NAME_BYTES_MAX {
-            return outside;
+            return self.outside(Lookup::OutsideDomain);
         }
         let name = name.to_ascii_lowercase();
-        let domains = [Some(self.domain.as_str()), self.alt_domain.as_deref()];
-        // One domain may be a suffix of the other; the longer one then applies.
-        let found = domains
-            .into_iter()
-            .flatten()
-            .filter_map(|domain| before(&name, domain).map(|rest| (domain, rest)))
-            .max_by_key(|(domain, _)| domain.len());
-        match found {
-            Some((domain, _)) if name == domain => Asked {
-                lookup: Lookup::Apex,
-                domain,
-            },
-            Some((domain, rest)) => {
-                let labels: Vec<&str> = rest.split('.').collect();
-                Asked {
-                    lookup: self.within(&labels).unwrap_or(Lookup::Unknown),
-                    domain,
-                }
-            }
-            None => {
-                let labels: Vec<&str> = name.split('.').collect();
-                match name::reverse(&labels) {
-                    Some(address) => Asked {
-                        lookup: Lookup::Reverse(address),
-                        ..outside
-                    },
-                    None => outside,
-                }
-            }
+
+        // Outside the domains, only the reverse names of addresses have a meaning.
+        let Some((domain, prefix)) = self.split_domain(&name) else {
+            let labels: Vec<&str> = name.split('.').collect();
+            return self
+                .outside(name::reverse(&labels).map_or(Lookup::OutsideDomain, Lookup::Reverse));
+        };
+
+        let lookup = if name == domain {
+            Lookup::Apex
+        } else {
+            let labels: Vec<&str> = prefix.split('.').collect();
+            self.parse_labels(&labels).unwrap_or(Lookup::Unknown)
+        };
+        ParsedName { lookup, domain }
+    }
+
+    /// The result for a name that is in neither domain.
+    fn outside(&self, lookup: Lookup) -> ParsedName<'_> {
+        ParsedName {
+            lookup,
+            domain: &self.domain,
         }
     }
 
-    /// Parses the labels before the domain.
-    fn within(&self, labels: &[&str]) -> Option<Lookup> {
+    /// Returns the domain that a name is in, and the part of the name before it.
+    fn split_domain<'n>(&self, name: &'n str) -> Option<(&str, &'n str)> {
+        // One domain may be a suffix of the other; the longer one then applies.
+        [Some(self.domain.as_str()), self.alt_domain.as_deref()]
+            .into_iter()
+            .flatten()
+            .filter_map(|domain| Some((domain, before(name, domain)?)))
+            .max_by_key(|(domain, _)| domain.len())
+    }
+
+    /// Parses the labels before the domain; `None` if the name cannot exist.
+    fn parse_labels(&self, labels: &[&str]) -> Option<Lookup> {
         if labels.iter().any(|label| label.is_empty()) {
             return None;
         }
         if labels == ["ns"] {
             return Some(Lookup::NameServers);
         }
-        let (parts, kind, place) = split(labels)?;
-        let (lookup, place) = match (thing(parts, kind)?, place) {
-            (
-                Lookup::Service { service, tag },
-                [port, "port", place @ ..] | [place @ .., port, "port"],
-            ) => (
-                Lookup::Service {
-                    service: crate::ports::at_port(&service, port),
-                    tag,
-                },
-                place,
-            ),
-            other => other,
-        };
-        let datacenter = datacenter(place)?;
-        match datacenter {
-            Some(other) if other != self.datacenter => Some(Lookup::ForeignDatacenter {
-                datacenter: other.to_owned(),
+
+        let Labels {
+            object,
+            kind,
+            mut scope,
+        } = split_at_kind(labels)?;
+        let mut lookup = parse_object(object, kind)?;
+
+        // `<name>.port` selects a named port of a service. It may precede or follow the datacenter.
+        if let Lookup::Service { service, .. } = &mut lookup
+            && let [port, "port", rest @ ..] | [rest @ .., port, "port"] = scope
+        {
+            *service = crate::ports::at_port(service, port);
+            scope = rest;
+        }
+
+        match parse_datacenter(scope)? {
+            Some(datacenter) if datacenter != self.datacenter => Some(Lookup::ForeignDatacenter {
+                datacenter: datacenter.to_owned(),
             }),
             _ => Some(lookup),
         }
     }
+}
+
+/// The labels before the domain, as in `v1.web` `service` `dc1`.
+struct Labels<'l, 'n> {
+    /// The name of the object, perhaps with a tag.
+    object: &'l [&'n str],
+    /// `service`, `node`, …
+    kind: &'n str,
+    /// The datacenter, namespace, partition and port, as far as the name has them.
+    scope: &'l [&'n str],
 }
 
 /// Returns the part before a domain, without the dot; `None` if the name is not in the domain.
@@ -207,23 +217,36 @@ fn before<'n>(name: &'n str, domain: &str) -> Option<&'n str> {
     }
 }
 
-/// Finds the label with the kind of object, and returns the labels before it, the kind, and the
-/// labels after it.
-fn split<'l, 'n>(labels: &'l [&'n str]) -> Option<(&'l [&'n str], &'n str, &'l [&'n str])> {
-    for (place, label) in labels.iter().enumerate().rev() {
+/// Splits labels at the kind of object. The search begins at the right, because an object may be
+/// named like a kind.
+fn split_at_kind<'l, 'n>(labels: &'l [&'n str]) -> Option<Labels<'l, 'n>> {
+    for (index, &label) in labels.iter().enumerate().rev() {
+        let preceding = &labels[..index];
+        let scope = &labels[index + 1..];
+
         // A port may be named like a kind.
-        if labels.get(place + 1) == Some(&"port") && labels[..place].ends_with(&["service"]) {
+        if scope.first() == Some(&"port") && preceding.ends_with(&["service"]) {
             continue;
         }
         if matches!(
-            *label,
+            label,
             "service" | "node" | "query" | "addr" | "connect" | "ingress" | "virtual"
         ) {
-            return Some((&labels[..place], label, &labels[place + 1..]));
+            return Some(Labels {
+                object: preceding,
+                kind: label,
+                scope,
+            });
         }
+
         // In `_web._tcp.dc1` the kind "service" is implied. `_all` stands for all datacenters.
-        if place > 0 && label.starts_with('_') && (*label != "_all" || place == 1) {
-            return Some((&labels[..=place], "service", &labels[place + 1..]));
+        let is_protocol = index > 0 && label.starts_with('_') && (label != "_all" || index == 1);
+        if is_protocol {
+            return Some(Labels {
+                object: &labels[..=index],
+                kind: "service",
+                scope,
+            });
         }
     }
     None
@@ -231,52 +254,52 @@ fn split<'l, 'n>(labels: &'l [&'n str]) -> Option<(&'l [&'n str], &'n str, &'l [
 
 /// Parses the labels after the kind: none, a datacenter, or pairs of a value and its kind. The
 /// outer `None` means that the name cannot exist.
-fn datacenter<'n>(labels: &[&'n str]) -> Option<Option<&'n str>> {
-    match labels {
-        [] => Some(None),
-        [datacenter] => Some(Some(datacenter)),
-        _ => {
-            let (pairs, rest) = labels.as_chunks::<2>();
-            let mut found = None;
-            for [value, what] in pairs {
-                match *what {
-                    "dc" if found.is_none() => found = Some(*value),
-                    "ns" | "ap" if *value == DEFAULT_TENANT => {}
-                    // Peers and sameness groups are not supported.
-                    _ => return None,
-                }
-            }
-            rest.is_empty().then_some(found)
+fn parse_datacenter<'n>(labels: &[&'n str]) -> Option<Option<&'n str>> {
+    if let [datacenter] = labels {
+        return Some(Some(datacenter));
+    }
+    let (pairs, []) = labels.as_chunks::<2>() else {
+        return None;
+    };
+
+    let mut datacenter = None;
+    for [value, kind] in pairs {
+        match *kind {
+            "dc" if datacenter.is_none() => datacenter = Some(*value),
+            "ns" | "ap" if *value == DEFAULT_TENANT => {}
+            // Peers and sameness groups are not supported.
+            _ => return None,
         }
     }
+    Some(datacenter)
 }
 
-/// Parses the labels before the kind.
-fn thing(parts: &[&str], kind: &str) -> Option<Lookup> {
-    let (last, front) = parts.split_last()?;
+/// Parses the labels before the kind; `None` if they cannot name an object of that kind.
+fn parse_object(labels: &[&str], kind: &str) -> Option<Lookup> {
+    let (last, front) = labels.split_last()?;
     let service = (*last).to_owned();
+
     Some(match kind {
-        "service" => match underscored(parts) {
+        "service" => match underscored(labels) {
             Some((service, protocol)) => Lookup::Service {
                 service: service.to_owned(),
                 // RFC 2782 puts the transport protocol here; like Consul, only `_tcp` is treated as
                 // one.
                 tag: (protocol != "tcp").then(|| protocol.to_owned()),
             },
+            // A tag may contain dots, as in `v1.2.web`.
             None => Lookup::Service {
                 service,
                 tag: (!front.is_empty()).then(|| front.join(".")),
             },
         },
         "node" => Lookup::Node {
-            name: parts.join("."),
+            name: labels.join("."),
         },
-        "query" => match underscored(parts) {
-            Some((query, _)) => Lookup::Query {
-                query: query.to_owned(),
-            },
-            None => Lookup::Query {
-                query: parts.join("."),
+        "query" => Lookup::Query {
+            query: match underscored(labels) {
+                Some((query, _protocol)) => query.to_owned(),
+                None => labels.join("."),
             },
         },
         "addr" if front.is_empty() => Lookup::Address(name::from_hex(last)?),

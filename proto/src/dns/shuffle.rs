@@ -27,19 +27,31 @@ impl Random {
 /// Sorts items in a random order determined by the seed; those of weight 0 come last.
 pub(super) fn shuffle<T>(items: &mut Vec<T>, seed: u64, weight: impl Fn(&T) -> u16) {
     let mut random = Random(seed);
-    let mut keyed: Vec<(bool, f64, T)> = items
-        .drain(..)
-        .map(|item| {
-            let weight = weight(&item);
-            (
-                weight == 0,
-                -random.unit().ln() / f64::from(weight.max(1)),
-                item,
-            )
-        })
-        .collect();
-    keyed.sort_by(|one, two| one.0.cmp(&two.0).then_with(|| one.1.total_cmp(&two.1)));
-    items.extend(keyed.into_iter().map(|(_, _, item)| item));
+    let mut keyed = Vec::with_capacity(items.len());
+    for item in items.drain(..) {
+        let weight = weight(&item);
+        // Items of weight 0 get a key, too, so that their order among themselves is random.
+        let key = -random.unit().ln() / f64::from(weight.max(1));
+        keyed.push(Keyed {
+            is_last: weight == 0,
+            key,
+            item,
+        });
+    }
+
+    keyed.sort_by(|a, b| {
+        a.is_last
+            .cmp(&b.is_last)
+            .then_with(|| a.key.total_cmp(&b.key))
+    });
+    items.extend(keyed.into_iter().map(|keyed| keyed.item));
+}
+
+/// An item with its position in the random order.
+struct Keyed<T> {
+    is_last: bool,
+    key: f64,
+    item: T,
 }
 
 #[cfg(test)]

@@ -50,15 +50,15 @@ impl World {
         }
     }
 
-    fn found(&self, lookup: &Lookup) -> Found<'_> {
-        let rows = |rows| Found::Instances {
+    fn found(&self, lookup: &Lookup) -> LookupResult<'_> {
+        let rows = |rows| LookupResult::Instances {
             rows,
             order: Order::Shuffled,
             ttl: 0,
         };
         match lookup {
-            Lookup::Apex | Lookup::NameServers => Found::Servers(vec![self.node()]),
-            Lookup::Node { name } if name == "n1" => Found::Node(self.node()),
+            Lookup::Apex | Lookup::NameServers => LookupResult::Servers(vec![self.node()]),
+            Lookup::Node { name } if name == "n1" => LookupResult::Node(self.node()),
             Lookup::Service { service, tag }
                 if service == "web" && matches!(tag.as_deref(), None | Some("v1")) =>
             {
@@ -77,24 +77,28 @@ impl World {
             Lookup::Service { service, tag: None } if service == "down" => rows(Vec::new()),
             Lookup::Query { query } if query == "tpl-web" => {
                 let rows = vec![self.row("", 8083, 5), self.row("10.0.0.1", 8080, 10)];
-                Found::Instances {
+                LookupResult::Instances {
                     rows,
                     order: Order::Given,
                     ttl: 7,
                 }
             }
             Lookup::Virtual { service } if service == "web" => {
-                Found::Address(IpAddr::from([240, 0, 0, 1]))
+                LookupResult::Address(IpAddr::from([240, 0, 0, 1]))
             }
-            Lookup::Reverse(address) if *address == IpAddr::from([127, 0, 0, 1]) => Found::Names {
-                nodes: vec!["n1"],
-                services: vec!["web"],
-            },
-            Lookup::Reverse(address) if *address == IpAddr::from([10, 0, 0, 1]) => Found::Names {
-                nodes: vec![],
-                services: vec!["web", "web"],
-            },
-            _ => Found::Nothing,
+            Lookup::Reverse(address) if *address == IpAddr::from([127, 0, 0, 1]) => {
+                LookupResult::Names {
+                    nodes: vec!["n1"],
+                    services: vec!["web"],
+                }
+            }
+            Lookup::Reverse(address) if *address == IpAddr::from([10, 0, 0, 1]) => {
+                LookupResult::Names {
+                    nodes: vec![],
+                    services: vec!["web", "web"],
+                }
+            }
+            _ => LookupResult::Nothing,
         }
     }
 
@@ -452,7 +456,7 @@ fn many(count: usize, settings: Settings, record_type: RecordType, transport: Tr
         random: 3,
         serial: 1,
     };
-    let found = Found::Instances {
+    let found = LookupResult::Instances {
         rows,
         order: Order::Shuffled,
         ttl: 0,
@@ -523,7 +527,7 @@ fn each_instance_at_one_address_has_it_beside_its_answer() {
         random: 1,
         serial: 17,
     };
-    let found = Found::Instances {
+    let found = LookupResult::Instances {
         rows,
         order: Order::Shuffled,
         ttl: 0,
@@ -636,7 +640,7 @@ fn names_that_do_not_fit_are_left_out() {
         random: 0,
         serial: 0,
     };
-    let found = Found::Instances {
+    let found = LookupResult::Instances {
         rows,
         order: Order::Given,
         ttl: 0,
@@ -687,7 +691,7 @@ proptest! {
             places.iter().map(|(place, port, weight)| world.row(place, *port, *weight)).collect();
         let asked = world.zone.lookup("web.service.consul");
         let query = Query { name: "web.service.consul", record_type, transport: EDNS, random, serial: 1 };
-        let found = Found::Instances { rows: given.clone(), order: Order::Shuffled, ttl: 0 };
+        let found = LookupResult::Instances { rows: given.clone(), order: Order::Shuffled, ttl: 0 };
         let reply = answer(&world.zone, &world.settings, &query, &asked, found);
 
         prop_assert_eq!(reply.code == ResponseCode::NxDomain, given.is_empty());

@@ -21,9 +21,11 @@ pub(super) fn texts(meta: &Meta) -> impl Iterator<Item = String> {
 fn attribute(key: &str) -> String {
     let begin = key.len() - key.trim_start_matches([' ', '\t']).len();
     let end = key.trim_end_matches([' ', '\t']).len();
+
     let mut quoted = String::with_capacity(key.len());
-    for (place, c) in key.char_indices() {
-        if matches!(c, '=' | '`') || place < begin || place >= end {
+    for (offset, c) in key.char_indices() {
+        let is_outer_space = offset < begin || offset >= end;
+        if matches!(c, '=' | '`') || is_outer_space {
             quoted.push('`');
         }
         quoted.push(c);
