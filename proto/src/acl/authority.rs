@@ -40,11 +40,12 @@ pub struct Authority {
     fallback: Fallback,
 }
 
+/// The grants for one kind of resource.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Table {
     exact: BTreeMap<Box<str>, Grant>,
     prefixes: BTreeMap<Box<str>, Grant>,
-    /// The lengths of the prefixes.
+    /// The lengths of the prefixes. A search for the longest prefix tries only these.
     lengths: BTreeSet<usize>,
 }
 
@@ -75,8 +76,9 @@ impl Authority {
                 (&mut table.prefixes, prefix)
             }
         };
-        let known = names.entry(folded(resource, name).into()).or_insert(grant);
-        *known = known.over(grant);
+
+        let combined = names.entry(folded(resource, name).into()).or_insert(grant);
+        *combined = combined.over(grant);
     }
 
     /// Without a rule of their own, a service's intentions may be read with the service but not
@@ -85,20 +87,21 @@ impl Authority {
         let Some(services) = self.tables.get(&Resource::Service).cloned() else {
             return;
         };
+
+        // `Deny` is the lowest grant, so it stays; all others become `Read`.
         let intentions = self.tables.entry(Resource::Intention).or_default();
-        let derived = |grant| {
-            if grant == Grant::Deny {
-                Grant::Deny
-            } else {
-                Grant::Read
-            }
-        };
         for (name, grant) in services.exact {
-            intentions.exact.entry(name).or_insert(derived(grant));
+            intentions
+                .exact
+                .entry(name)
+                .or_insert(grant.min(Grant::Read));
         }
         for (prefix, grant) in services.prefixes {
             intentions.lengths.insert(prefix.len());
-            intentions.prefixes.entry(prefix).or_insert(derived(grant));
+            intentions
+                .prefixes
+                .entry(prefix)
+                .or_insert(grant.min(Grant::Read));
         }
     }
 
@@ -106,33 +109,32 @@ impl Authority {
     /// without names.
     #[must_use]
     pub fn allows(&self, resource: Resource, name: &str, level: Level) -> bool {
-        let granted = self
-            .tables
-            .get(&resource)
-            .and_then(|table| table.grant(&folded(resource, name)));
+        let mut grant = self.grant(resource, name);
         // Operator rights include the mesh and peerings, unless those have rules of their own.
-        let granted = granted.or_else(|| match resource {
-            Resource::Mesh | Resource::Peering => self.tables.get(&Resource::Operator)?.grant(""),
-            _ => None,
-        });
-        granted.map_or_else(|| self.falls_back(resource), |grant| reaches(grant, level))
+        if grant.is_none() && matches!(resource, Resource::Mesh | Resource::Peering) {
+            grant = self.grant(Resource::Operator, "");
+        }
+        self.decide(resource, grant, level)
     }
 
     /// Returns whether the action is allowed on every possible name with a prefix.
     #[must_use]
     pub fn allows_all_under(&self, resource: Resource, prefix: &str, level: Level) -> bool {
         let Some(table) = self.tables.get(&resource) else {
-            return self.falls_back(resource);
+            return self.allows_by_default(resource);
         };
         let prefix = folded(resource, prefix);
-        let above = table
-            .longest_prefix(&prefix)
-            .map_or_else(|| self.falls_back(resource), |grant| reaches(grant, level));
-        above
-            && [&table.exact, &table.prefixes]
-                .into_iter()
-                .flat_map(|names| under(names, &prefix))
-                .all(|grant| reaches(grant, level))
+
+        // The rule on the prefix itself, or on a shorter one, applies to names without their own.
+        if !self.decide(resource, table.longest_prefix(&prefix), level) {
+            return false;
+        }
+
+        // Every more specific rule must allow the action, too.
+        [&table.exact, &table.prefixes]
+            .into_iter()
+            .flat_map(|names| under(names, &prefix))
+            .all(|grant| reaches(grant, level))
     }
 
     /// Returns whether the action is allowed on at least one name.
@@ -148,7 +150,20 @@ impl Authority {
         granted || self.allows(resource, "", level)
     }
 
-    fn falls_back(&self, resource: Resource) -> bool {
+    /// Returns the grant of the rule that applies to a name, if any does.
+    fn grant(&self, resource: Resource, name: &str) -> Option<Grant> {
+        self.tables.get(&resource)?.grant(&folded(resource, name))
+    }
+
+    /// Decides by a grant or, without one, by the fallback.
+    fn decide(&self, resource: Resource, grant: Option<Grant>, level: Level) -> bool {
+        match grant {
+            Some(grant) => reaches(grant, level),
+            None => self.allows_by_default(resource),
+        }
+    }
+
+    fn allows_by_default(&self, resource: Resource) -> bool {
         self.fallback == Fallback::Allow && resource != Resource::Acl
     }
 
@@ -159,8 +174,7 @@ impl Authority {
         for (resource, table) in &self.tables {
             for (kind, names) in [("", &table.exact), ("_prefix", &table.prefixes)] {
                 for (name, grant) in names {
-                    // Writing to a String cannot fail.
-                    let _ = writeln!(text, "{resource}{kind} {name:?} {}", grant.as_str());
+                    _ = writeln!(text, "{resource}{kind} {name:?} {}", grant.as_str());
                 }
             }
         }
@@ -196,6 +210,7 @@ fn under<'a>(
         .map(|(_, grant)| *grant)
 }
 
+/// Returns whether a grant includes a level of access.
 fn reaches(grant: Grant, level: Level) -> bool {
     match level {
         Level::Read => grant >= Grant::Read,
@@ -206,9 +221,10 @@ fn reaches(grant: Grant, level: Level) -> bool {
 
 /// The form in which rules compare names.
 fn folded(resource: Resource, name: &str) -> Cow<'_, str> {
-    match resource.folds() && name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        true => name.to_ascii_lowercase().into(),
-        false => name.into(),
+    if resource.folds() && name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        name.to_ascii_lowercase().into()
+    } else {
+        name.into()
     }
 }
 
@@ -358,13 +374,14 @@ mod tests {
             });
         let prefixes: Vec<(usize, Grant)> = prefixes.collect();
         let longest = prefixes.iter().map(|(length, _)| *length).max();
-        let nearest: Vec<Grant> = match exact.is_empty() {
-            false => exact,
-            true => prefixes
+        let nearest: Vec<Grant> = if exact.is_empty() {
+            prefixes
                 .iter()
                 .filter(|(length, _)| Some(*length) == longest)
                 .map(|(_, grant)| *grant)
-                .collect(),
+                .collect()
+        } else {
+            exact
         };
         if nearest.is_empty() {
             return fallback == Fallback::Allow;

@@ -139,9 +139,7 @@ impl Level {
             Level::Write => "write",
         }
     }
-}
 
-impl Level {
     /// Parses the name used in rules and error messages.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Level> {

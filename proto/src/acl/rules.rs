@@ -87,7 +87,9 @@ pub struct RuleSet {
 #[error("{0}")]
 pub struct InvalidRules(pub String);
 
-const KINDS: [Resource; 9] = [
+/// The resources whose rules are blocks with a label. Intentions have names, too, but their rules
+/// are a field in the block of a service.
+const LABELLED_KINDS: [Resource; 8] = [
     Resource::Agent,
     Resource::Event,
     Resource::Identity,
@@ -96,7 +98,6 @@ const KINDS: [Resource; 9] = [
     Resource::Query,
     Resource::Service,
     Resource::Session,
-    Resource::Intention,
 ];
 const PREFIX: &str = "_prefix";
 
@@ -117,37 +118,35 @@ impl RuleSet {
     /// # Errors
     /// What is invalid, and where; see [`parse`](Self::parse).
     pub fn read(text: &str) -> Result<RuleSet, InvalidRules> {
-        RuleSet::parse(
-            &hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?,
-        )
+        RuleSet::parse(&parse_text(text)?)
     }
 
     /// Parses rules as Consul does, which ignores unknown and Enterprise blocks; also returns their
     /// names.
     ///
-    /// Such blocks grant nothing, and what they take away holds: denials in the namespace or
+    /// Such blocks grant nothing, but their restrictions hold: denials in the namespace or
     /// partition `default` apply, and a rule with Sentinel code does not allow writing.
     ///
     /// # Errors
     /// For an invalid rule of a known kind, or an unknown one that denies.
     pub fn read_known(text: &str) -> Result<(RuleSet, Vec<String>), InvalidRules> {
-        let mut value =
-            hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?;
+        let mut value = parse_text(text)?;
         let mut ignored = Vec::new();
-        Ok((RuleSet::parse_known(&mut value, &mut ignored)?, ignored))
+        let set = RuleSet::parse_known(&mut value, &mut ignored)?;
+        Ok((set, ignored))
     }
 
     fn parse_known(value: &mut Value, ignored: &mut Vec<String>) -> Result<RuleSet, InvalidRules> {
-        let scopes = foreign::remove(value, ignored);
+        let default_scopes = foreign::remove(value, ignored);
         let mut set = RuleSet::parse(value)?;
-        for mut scope in scopes {
+
+        // Of the rules in a namespace or partition, only the denials count.
+        for mut scope in default_scopes {
             let inner = RuleSet::parse_known(&mut scope, &mut Vec::new())?;
-            for rule in inner
-                .rules
-                .into_iter()
-                .filter(|rule| rule.grant == Grant::Deny)
-            {
-                set.add(rule.resource, rule.label, rule.grant)?;
+            for rule in inner.rules {
+                if rule.grant == Grant::Deny {
+                    set.add(rule.resource, rule.label, rule.grant)?;
+                }
             }
         }
         Ok(set)
@@ -172,14 +171,20 @@ impl RuleSet {
         Ok(set)
     }
 
+    /// Adds the rules under one key of a policy: `operator = "read"`, or blocks such as
+    /// `key_prefix "a/" { … }`.
     fn read_kind(&mut self, kind: &str, value: &Value) -> Result<(), InvalidRules> {
-        if let Some(resource) = Resource::from_word(kind).filter(|resource| !resource.is_named()) {
-            let grant = grant(kind, "", value, false)?;
+        if let Some(resource) = Resource::from_word(kind)
+            && !resource.is_named()
+        {
+            let grant = parse_grant(kind, resource, "", value)?;
             return self.add(resource, Label::Exact("".into()), grant);
         }
+
+        let is_prefix = kind.ends_with(PREFIX);
         let word = kind.strip_suffix(PREFIX).unwrap_or(kind);
-        let resource = Resource::from_word(word)
-            .filter(|one| KINDS.contains(one) && *one != Resource::Intention);
+        let resource =
+            Resource::from_word(word).filter(|resource| LABELLED_KINDS.contains(resource));
         let Some(resource) = resource else {
             return Err(InvalidRules(format!(
                 "Invalid rules: unknown resource {:?}; accepted are acl, keyring, mesh, operator, \
@@ -193,18 +198,22 @@ impl RuleSet {
                 "Invalid {kind} rule: a name is expected, as in {kind} \"x\" {{ … }}"
             )));
         };
-        for (name, block) in labels {
-            let label = match word == kind {
-                true => Label::Exact(name.as_str().into()),
-                false => Label::Prefix(name.as_str().into()),
+
+        for (name, blocks) in labels {
+            let label = if is_prefix {
+                Label::Prefix(name.as_str().into())
+            } else {
+                Label::Exact(name.as_str().into())
             };
-            for block in each(block) {
+            for block in each(blocks) {
                 self.read_block(kind, resource, name, &label, block)?;
             }
         }
         Ok(())
     }
 
+    /// Adds the rules of one block: its `policy` and, for a service, its `intentions`. `kind` and
+    /// `name` are the words before the block, for error messages.
     fn read_block(
         &mut self,
         kind: &str,
@@ -219,42 +228,40 @@ impl RuleSet {
                 clip(name)
             )));
         };
-        let mut stated = false;
+
         for (field, value) in fields {
-            match (field.as_str(), resource) {
-                ("policy", _) => {
-                    stated = true;
-                    self.add(
-                        resource,
-                        label.clone(),
-                        grant(kind, name, value, resource == Resource::Key)?,
-                    )?;
+            match field.as_str() {
+                "policy" => {
+                    let grant = parse_grant(kind, resource, name, value)?;
+                    self.add(resource, label.clone(), grant)?;
                 }
-                ("intentions", Resource::Service) => {
-                    let grant = grant("service intentions", name, value, false)?;
+                "intentions" if resource == Resource::Service => {
+                    let grant =
+                        parse_grant("service intentions", Resource::Intention, name, value)?;
                     self.add(Resource::Intention, label.clone(), grant)?;
                 }
                 _ => {
-                    let known = if resource == Resource::Service {
+                    let accepted = if resource == Resource::Service {
                         "policy, intentions"
                     } else {
                         "policy"
                     };
                     return Err(InvalidRules(format!(
-                        "Invalid {kind} rule on {:?}: unknown field {:?}; accepted: {known}",
+                        "Invalid {kind} rule on {:?}: unknown field {:?}; accepted: {accepted}",
                         clip(name),
                         clip(field)
                     )));
                 }
             }
         }
-        match stated {
-            true => Ok(()),
-            false => Err(InvalidRules(format!(
+
+        if !fields.contains_key("policy") {
+            return Err(InvalidRules(format!(
                 "Invalid {kind} rule on {:?}: policy is missing",
                 clip(name)
-            ))),
+            )));
         }
+        Ok(())
     }
 
     fn add(&mut self, resource: Resource, label: Label, grant: Grant) -> Result<(), InvalidRules> {
@@ -280,27 +287,41 @@ fn each(value: &Value) -> &[Value] {
     }
 }
 
-fn grant(kind: &str, name: &str, value: &Value, lists: bool) -> Result<Grant, InvalidRules> {
-    let word = value.as_str().unwrap_or_default();
-    let grant = Grant::from_word(word).filter(|grant| lists || *grant != Grant::List);
-    grant.ok_or_else(|| {
-        let place = if name.is_empty() {
-            String::new()
-        } else {
-            format!(" on {:?}", clip(name))
-        };
-        let accepted = if lists {
-            "deny, read, list, write"
-        } else {
-            "deny, read, write"
-        };
-        InvalidRules(format!(
-            "Invalid {kind} policy: {:?}{place}; accepted: {accepted}",
-            clip(&value.to_string())
-        ))
-    })
+fn parse_text(text: &str) -> Result<Value, InvalidRules> {
+    hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))
 }
 
+/// Parses the access that a rule grants on a resource. `kind` and `name` are for error messages.
+fn parse_grant(
+    kind: &str,
+    resource: Resource,
+    name: &str,
+    value: &Value,
+) -> Result<Grant, InvalidRules> {
+    let can_list = resource == Resource::Key;
+    if let Some(grant) = value.as_str().and_then(Grant::from_word)
+        && (can_list || grant != Grant::List)
+    {
+        return Ok(grant);
+    }
+
+    let on_name = if name.is_empty() {
+        String::new()
+    } else {
+        format!(" on {:?}", clip(name))
+    };
+    let accepted = if can_list {
+        "deny, read, list, write"
+    } else {
+        "deny, read, write"
+    };
+    Err(InvalidRules(format!(
+        "Invalid {kind} policy: {:?}{on_name}; accepted: {accepted}",
+        clip(&value.to_string())
+    )))
+}
+
+/// Shortens a client's text for an error message, which puts its own quotes around it.
 fn clip(text: &str) -> String {
     text.trim_matches('"').chars().take(64).collect()
 }

@@ -90,56 +90,56 @@ impl Template {
     /// The JSON schema of its variables; empty if it has none.
     #[must_use]
     pub fn schema(self) -> &'static str {
-        match self.takes_name() {
-            true => {
-                r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}"#
-            }
-            false => "",
+        if !self.takes_name() {
+            return "";
         }
+        concat!(
+            r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"#,
+            r#""required":["name"]}"#
+        )
     }
 
-    /// The rules for a given name.
+    /// The rules, with `name` as the value of the variable. A template that
+    /// [takes no name](Self::takes_name) ignores it.
     #[must_use]
     pub fn rules(self, name: &str) -> RuleSet {
+        use Grant::{Read, Write};
         use Resource::{Acl, Agent, Identity, Mesh, Node, Query, Service};
-        let rule = |resource, label, grant| Rule {
-            resource,
-            label,
-            grant,
-        };
-        let one = |resource, name: &str, grant| rule(resource, Label::Exact(name.into()), grant);
-        let all = |resource, grant| rule(resource, Label::Prefix("".into()), grant);
-        let plain = |resource, grant| rule(resource, Label::Exact("".into()), grant);
-        let read = Grant::Read;
-        let write = Grant::Write;
+
+        // Templates that discover services read all nodes, too: an instance is shown only to a
+        // caller that may read both its service and its node.
         RuleSet::of(match self {
-            Template::ApiGateway => {
-                vec![
-                    plain(Mesh, read),
-                    all(Node, read),
-                    all(Service, read),
-                    one(Service, name, write),
-                ]
-            }
-            Template::Dns => vec![all(Node, read), all(Service, read), all(Query, read)],
-            Template::Node => vec![one(Node, name, write), all(Service, read)],
-            Template::NomadClient => vec![all(Agent, read), all(Node, write), all(Service, write)],
-            Template::NomadServer => {
-                vec![
-                    plain(Acl, write),
-                    plain(Mesh, write),
-                    all(Agent, read),
-                    all(Node, write),
-                    all(Service, write),
-                ]
-            }
-            Template::Service => vec![
-                one(Service, name, write),
-                one(Service, &format!("{name}-sidecar-proxy"), write),
-                all(Service, read),
-                all(Node, read),
+            Template::ApiGateway => vec![
+                on_all(Mesh, Read),
+                on_all(Node, Read),
+                on_all(Service, Read),
+                on_name(Service, name, Write),
             ],
-            Template::WorkloadIdentity => vec![one(Identity, name, write)],
+            Template::Dns => vec![
+                on_all(Node, Read),
+                on_all(Service, Read),
+                on_all(Query, Read),
+            ],
+            Template::Node => vec![on_name(Node, name, Write), on_all(Service, Read)],
+            Template::NomadClient => vec![
+                on_all(Agent, Read),
+                on_all(Node, Write),
+                on_all(Service, Write),
+            ],
+            Template::NomadServer => vec![
+                on_all(Acl, Write),
+                on_all(Mesh, Write),
+                on_all(Agent, Read),
+                on_all(Node, Write),
+                on_all(Service, Write),
+            ],
+            Template::Service => vec![
+                on_name(Service, name, Write),
+                on_name(Service, &format!("{name}-sidecar-proxy"), Write),
+                on_all(Service, Read),
+                on_all(Node, Read),
+            ],
+            Template::WorkloadIdentity => vec![on_name(Identity, name, Write)],
         })
     }
 
@@ -164,24 +164,38 @@ pub fn reading_everything() -> RuleSet {
 
 fn all_with(grant: Grant) -> RuleSet {
     let rules = Resource::ALL.into_iter().map(|resource| {
-        let label = if resource.is_named() {
-            Label::Prefix("".into())
-        } else {
-            Label::Exact("".into())
-        };
         // Reading all keys includes listing them.
         let grant = if resource == Resource::Key {
             grant.max(Grant::List)
         } else {
             grant
         };
-        Rule {
-            resource,
-            label,
-            grant,
-        }
+        on_all(resource, grant)
     });
     RuleSet::of(rules.collect())
+}
+
+/// A rule on the resource with one name.
+fn on_name(resource: Resource, name: &str, grant: Grant) -> Rule {
+    Rule {
+        resource,
+        label: Label::Exact(name.into()),
+        grant,
+    }
+}
+
+/// A rule on all resources of a kind, whether or not they have names.
+fn on_all(resource: Resource, grant: Grant) -> Rule {
+    let label = if resource.is_named() {
+        Label::Prefix("".into())
+    } else {
+        Label::Exact("".into())
+    };
+    Rule {
+        resource,
+        label,
+        grant,
+    }
 }
 
 /// Formats rules as HCL, one per line.
@@ -191,31 +205,29 @@ pub fn hcl(rules: &RuleSet) -> String {
     for rule in rules.iter() {
         let resource = rule.resource;
         let grant = rule.grant.as_str();
-        // Writing to a String cannot fail.
-        let _ = match &rule.label {
-            _ if !resource.is_named() => writeln!(text, "{resource} = \"{grant}\""),
-            // A separate rule for intentions is part of the service's block.
-            Label::Exact(name) if resource == Resource::Intention => {
-                writeln!(
-                    text,
-                    "service \"{name}\" {{\n  policy = \"{grant}\"\n  intentions = \"{grant}\"\n}}"
-                )
-            }
-            Label::Prefix(name) if resource == Resource::Intention => {
-                writeln!(
-                    text,
-                    "service_prefix \"{name}\" {{\n  policy = \"{grant}\"\n  intentions = \
-                     \"{grant}\"\n}}"
-                )
-            }
-            Label::Exact(name) => {
-                writeln!(text, "{resource} \"{name}\" {{\n  policy = \"{grant}\"\n}}")
-            }
-            Label::Prefix(name) => writeln!(
-                text,
-                "{resource}_prefix \"{name}\" {{\n  policy = \"{grant}\"\n}}"
-            ),
+        if !resource.is_named() {
+            _ = writeln!(text, "{resource} = \"{grant}\"");
+            continue;
+        }
+
+        let (suffix, name) = match &rule.label {
+            Label::Exact(name) => ("", name),
+            Label::Prefix(prefix) => ("_prefix", prefix),
         };
+        // A separate rule for intentions is part of the service's block.
+        let is_intention = resource == Resource::Intention;
+        let kind = if is_intention {
+            Resource::Service
+        } else {
+            resource
+        };
+
+        _ = writeln!(text, "{kind}{suffix} \"{name}\" {{");
+        _ = writeln!(text, "  policy = \"{grant}\"");
+        if is_intention {
+            _ = writeln!(text, "  intentions = \"{grant}\"");
+        }
+        text.push_str("}\n");
     }
     text
 }
@@ -255,9 +267,10 @@ mod tests {
     fn management_reaches_everything() {
         let authority = Authority::of([&everything()], Fallback::Deny);
         for resource in Resource::ALL {
-            let all = match resource.is_named() {
-                true => authority.allows_all_under(resource, "", Level::Write),
-                false => authority.allows(resource, "", Level::Write),
+            let all = if resource.is_named() {
+                authority.allows_all_under(resource, "", Level::Write)
+            } else {
+                authority.allows(resource, "", Level::Write)
             };
             assert!(all, "{resource}");
         }

@@ -1,6 +1,10 @@
 //! The condition of a permission. Where applications differ in how they read a request, a
 //! permission that denies also matches the other readings.
 
+use std::ops::Range;
+
+use regex_syntax::ast::{self, Ast};
+
 use super::path::{is_unreserved, normal_path};
 use crate::config_entry::{Action, HeaderPermission, HttpPermission, check_pattern};
 
@@ -8,7 +12,7 @@ use crate::config_entry::{Action, HeaderPermission, HttpPermission, check_patter
 /// engine.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// A path that some servers split into other segments than it has: at escaped slashes, empty
+/// A path that servers split into segments in different ways, because it has escaped slashes, empty
 /// segments or parameters.
 const UNUSUAL_PATH: &str = ".*(?://|;|%2[fF]|%5[cC]).*";
 /// What such a server may read as one slash.
@@ -83,21 +87,22 @@ fn not(condition: Condition) -> Condition {
     Condition::Not(Box::new(condition))
 }
 
-/// Matches the paths whose meaning no permission can know.
+/// Matches the paths in which only some servers find a dot segment. No permission can know which
+/// resource such a path names.
 pub(super) fn hidden_dots() -> Condition {
     Part::Path.is(Regex, HIDDEN_DOTS)
 }
 
 /// Returns the path of a permission, if it has one.
 pub(super) fn path_of(http: &HttpPermission) -> Option<(Comparison, &str)> {
-    first_given([
+    first_set([
         (Exact, &http.path_exact),
         (Prefix, &http.path_prefix),
         (Regex, &http.path_regex),
     ])
 }
 
-fn first_given<const N: usize>(fields: [(Comparison, &String); N]) -> Option<(Comparison, &str)> {
+fn first_set<const N: usize>(fields: [(Comparison, &String); N]) -> Option<(Comparison, &str)> {
     fields
         .into_iter()
         .find(|(_, text)| !text.is_empty())
@@ -109,56 +114,65 @@ fn first_given<const N: usize>(fields: [(Comparison, &String); N]) -> Option<(Co
 /// # Errors
 /// Says what permissions may contain.
 pub fn check_permission(http: &HttpPermission) -> Result<(), String> {
-    let reason = || {
-        format!(
+    match condition(http, Action::Allow) {
+        Some(_) => Ok(()),
+        None => Err(format!(
             "paths and values have at most {TEXT_BYTES_MAX} bytes, and the only pseudo-headers \
              are :authority, :method and :path"
-        )
-    };
-    condition(http, Action::Allow).map(drop).ok_or_else(reason)
+        )),
+    }
 }
 
-/// Returns the condition of a permission; none if it cannot be evaluated.
+/// Returns the condition of a permission with this action; `None` if it cannot be evaluated.
 pub(super) fn condition(http: &HttpPermission, action: Action) -> Option<Condition> {
-    let mut all = Vec::new();
+    let mut conditions = Vec::new();
     if let Some((comparison, text)) = path_of(http) {
-        all.push(path(comparison, text, action));
+        conditions.push(path_condition(comparison, text, action));
     }
     if !http.methods.is_empty() {
-        let part = Part::Header(":method".to_owned());
-        let ignore_case = action == Action::Deny;
-        let method = |text: &String| Condition::Text {
-            part: part.clone(),
-            comparison: Exact,
-            text: text.clone(),
-            ignore_case,
-        };
-        all.push(Any(http.methods.iter().map(method).collect()));
+        conditions.push(method_condition(&http.methods, action));
     }
-    for given in &http.header {
-        all.push(header(given, action)?);
+    for header in &http.header {
+        conditions.push(header_condition(header, action)?);
     }
-    let texts = http
-        .header
-        .iter()
-        .flat_map(|header| [&header.exact, &header.prefix, &header.suffix]);
-    if texts
-        .chain([&http.path_exact, &http.path_prefix])
-        .any(|text| text.len() > TEXT_BYTES_MAX)
-    {
+
+    if has_oversized_text(http) || has_unsupported_pattern(http) {
         return None;
     }
-    let mut patterns = http
-        .header
-        .iter()
-        .map(|header| &header.regex)
-        .chain([&http.path_regex]);
-    patterns
-        .all(|pattern| pattern.is_empty() || check_pattern(pattern).is_ok())
-        .then_some(All(all))
+    Some(All(conditions))
 }
 
-fn path(comparison: Comparison, text: &str, action: Action) -> Condition {
+fn has_oversized_text(http: &HttpPermission) -> bool {
+    http.header
+        .iter()
+        .flat_map(|header| [&header.exact, &header.prefix, &header.suffix])
+        .chain([&http.path_exact, &http.path_prefix])
+        .any(|text| text.len() > TEXT_BYTES_MAX)
+}
+
+fn has_unsupported_pattern(http: &HttpPermission) -> bool {
+    http.header
+        .iter()
+        .map(|header| &header.regex)
+        .chain([&http.path_regex])
+        .any(|pattern| !pattern.is_empty() && check_pattern(pattern).is_err())
+}
+
+fn method_condition(methods: &[String], action: Action) -> Condition {
+    let alternatives = methods.iter().map(|method| Condition::Text {
+        part: Part::Header(":method".to_owned()),
+        comparison: Exact,
+        text: method.clone(),
+        // An application may read `get` as `GET`.
+        ignore_case: action == Action::Deny,
+    });
+    Any(alternatives.collect())
+}
+
+/// Returns the condition on the path. It allows only the normal form of `text`, but denies every
+/// spelling of it.
+fn path_condition(comparison: Comparison, text: &str, action: Action) -> Condition {
+    // The path of a request is normalized before it is compared.
     let normal = match comparison {
         Exact => normal_path(text, false).into_owned(),
         Prefix => {
@@ -169,154 +183,185 @@ fn path(comparison: Comparison, text: &str, action: Action) -> Condition {
         }
         _ => text.to_owned(),
     };
+
     match (action, comparison) {
         (Action::Allow, _) => Part::Path.is(comparison, &normal),
+        // The last segment may have parameters, as in `/admin;a=b`.
         (Action::Deny, Exact) => {
             Part::Path.is(Regex, &format!("{}(?:;[^/]*)?", spellings(&normal)))
         }
         (Action::Deny, Prefix) => Part::Path.is(Regex, &format!("{}.*", spellings(&normal))),
-        (Action::Deny, _) => {
-            let mut unusual = vec![Part::Path.is(Regex, UNUSUAL_PATH)];
-            // Reserved characters have two spellings, and escape sequences two cases.
-            if !text.is_ascii()
-                || text
-                    .replace("(?:", "")
-                    .contains([':', '@', '!', '&', '=', '\'', ' ', '%'])
-            {
-                unusual.push(Part::Path.is(Contains, "%"));
-            }
-            let start = Part::Path.is(Regex, &format!("{}.*", spellings(literal_start(text))));
-            Any(vec![
-                Part::Path.is(Regex, text),
-                All(vec![Any(unusual), start]),
-            ])
-        }
+        (Action::Deny, _) => denied_path_pattern(text),
     }
+}
+
+/// Returns the condition for a denied pattern. A pattern cannot be rewritten for other spellings,
+/// so every path with an unusual spelling is denied if it begins as the pattern does.
+fn denied_path_pattern(pattern: &str) -> Condition {
+    let mut unusual = vec![Part::Path.is(Regex, UNUSUAL_PATH)];
+
+    // Reserved characters have two spellings, and escape sequences two cases.
+    let has_reserved_character = pattern
+        .replace("(?:", "")
+        .contains([':', '@', '!', '&', '=', '\'', ' ', '%']);
+    if has_reserved_character || !pattern.is_ascii() {
+        unusual.push(Part::Path.is(Contains, "%"));
+    }
+
+    let same_start = Part::Path.is(Regex, &format!("{}.*", spellings(literal_start(pattern))));
+    Any(vec![
+        Part::Path.is(Regex, pattern),
+        All(vec![Any(unusual), same_start]),
+    ])
 }
 
 /// Returns a pattern for the normal paths that a server may read as this one.
 fn spellings(path: &str) -> String {
-    let spelled = |byte: u8| match byte {
+    percent_encoding::percent_decode_str(path)
+        .map(byte_spellings)
+        .collect()
+}
+
+/// Returns a pattern for one byte of a path, literal or escaped.
+fn byte_spellings(byte: u8) -> String {
+    match byte {
         b'/' => SLASH.to_owned(),
         _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
         _ if byte.is_ascii() => format!(r"(?:\x{byte:02X}|(?i:%{byte:02X}))"),
         _ => format!("(?i:%{byte:02X})"),
-    };
-    percent_encoding::percent_decode_str(path)
-        .map(spelled)
-        .collect()
+    }
 }
 
 /// Returns a text with which every match of a pattern begins.
 fn literal_start(pattern: &str) -> &str {
+    // Alternatives may begin differently.
+    if pattern.contains('|') {
+        return "";
+    }
+
     let pattern = pattern.strip_prefix('^').unwrap_or(pattern);
     let end = pattern
         .find(|sign: char| !sign.is_ascii_alphanumeric() && sign != '/')
         .unwrap_or(pattern.len());
     // The last character may be optional.
-    if pattern.contains('|') {
-        ""
-    } else {
-        &pattern[..end.saturating_sub(1)]
-    }
+    &pattern[..end.saturating_sub(1)]
 }
 
-fn header(given: &HeaderPermission, action: Action) -> Option<Condition> {
-    let name = match given.name.to_ascii_lowercase().as_str() {
-        "host" | ":authority" => ":authority".to_owned(),
-        name @ (":method" | ":path") => name.to_owned(),
-        name if name
-            .bytes()
-            .all(|byte| is_unreserved(byte) || b"!#$%&'*+^`|".contains(&byte)) =>
-        {
-            name.to_owned()
-        }
-        _ => return None,
-    };
-    let HeaderPermission {
-        exact,
-        prefix,
-        suffix,
-        contains,
-        regex,
-        ..
-    } = given;
-    let fields = [
-        (Exact, exact),
-        (Prefix, prefix),
-        (Suffix, suffix),
-        (Contains, contains),
-        (Regex, regex),
-    ];
+/// Returns the condition on a header; `None` if its name is not supported.
+fn header_condition(header: &HeaderPermission, action: Action) -> Option<Condition> {
+    let name = header_name(&header.name)?;
     let present = Condition::Present(name.clone());
-    let Some((comparison, text)) = first_given(fields) else {
-        return Some(if given.invert { not(present) } else { present });
+    let Some((comparison, text)) = value_test_of(header) else {
+        return Some(if header.invert { not(present) } else { present });
     };
-    let ignore_case = given.ignore_case || name == ":authority";
+
+    // Host names have no case.
+    let ignore_case = header.ignore_case || name == ":authority";
     let part = Part::Header(name);
-    let pattern = |text: &str| {
-        part.is(
-            Regex,
-            &format!("{}{text}", if ignore_case { "(?i)" } else { "" }),
-        )
-    };
-    let in_list = |element: &str| pattern(&format!("(?:.*,)?[ \t]*(?:{element})[ \t]*(?:,.*)?"));
+
     // The value is forbidden by a permission that denies it, or by one that allows all others.
-    let matches = match ((action == Action::Deny) != given.invert, comparison) {
-        (true, Exact) => in_list(&regex::escape(text)),
-        (true, Prefix) => in_list(&format!("{}.*", regex::escape(text))),
-        (true, Suffix) => in_list(&format!(".*{}", regex::escape(text))),
-        (true, Regex) => in_list(&without_anchors(text)),
-        (false, Regex) => pattern(text),
-        _ => Condition::Text {
+    let is_forbidden = (action == Action::Deny) != header.invert;
+    let matches = match value_pattern(comparison, text, is_forbidden) {
+        Some(pattern) if ignore_case => part.is(Regex, &format!("(?i){pattern}")),
+        Some(pattern) => part.is(Regex, &pattern),
+        None => Condition::Text {
             part,
             comparison,
             text: text.to_owned(),
             ignore_case,
         },
     };
-    Some(if given.invert {
+
+    // An inverted test of the value still needs the header.
+    Some(if header.invert {
         All(vec![present, not(matches)])
     } else {
         matches
     })
 }
 
+/// Returns the name as [`Part::Header`] needs it; `None` for an invalid name or an unsupported
+/// pseudo-header.
+fn header_name(name: &str) -> Option<String> {
+    let name = name.to_ascii_lowercase();
+    let is_token = name
+        .bytes()
+        .all(|byte| is_unreserved(byte) || b"!#$%&'*+^`|".contains(&byte));
+    match name.as_str() {
+        "host" => Some(":authority".to_owned()),
+        ":authority" | ":method" | ":path" => Some(name),
+        _ if is_token => Some(name),
+        _ => None,
+    }
+}
+
+/// Returns the test of a header's value; `None` if the header only has to be present.
+fn value_test_of(header: &HeaderPermission) -> Option<(Comparison, &str)> {
+    first_set([
+        (Exact, &header.exact),
+        (Prefix, &header.prefix),
+        (Suffix, &header.suffix),
+        (Contains, &header.contains),
+        (Regex, &header.regex),
+    ])
+}
+
+/// Returns the pattern for a test of a header's value; `None` if a plain comparison is enough.
+///
+/// The values of a repeated header are joined with commas, and an application may read any one of
+/// them. So a forbidden value is searched in each element of that list.
+fn value_pattern(comparison: Comparison, text: &str, is_forbidden: bool) -> Option<String> {
+    if !is_forbidden {
+        return (comparison == Regex).then(|| text.to_owned());
+    }
+
+    let element = match comparison {
+        Exact => regex::escape(text),
+        Prefix => format!("{}.*", regex::escape(text)),
+        Suffix => format!(".*{}", regex::escape(text)),
+        Regex => without_anchors(text),
+        // This comparison finds the text in any element already.
+        Contains => return None,
+    };
+    Some(format!("(?:.*,)?[ \t]*(?:{element})[ \t]*(?:,.*)?"))
+}
+
 /// Returns a pattern that also matches in the middle of a text.
 fn without_anchors(pattern: &str) -> String {
-    use regex_syntax::ast::{
-        self,
-        AssertionKind::{EndLine, EndText, StartLine, StartText},
-        Ast,
-    };
-
-    struct Anchors(Vec<std::ops::Range<usize>>);
-    impl ast::Visitor for Anchors {
-        type Output = Vec<std::ops::Range<usize>>;
-        type Err = std::convert::Infallible;
-
-        fn visit_pre(&mut self, ast: &Ast) -> Result<(), Self::Err> {
-            if let Ast::Assertion(found) = ast
-                && matches!(found.kind, StartLine | EndLine | StartText | EndText)
-            {
-                self.0.push(found.span.start.offset..found.span.end.offset);
-            }
-            Ok(())
-        }
-
-        fn finish(self) -> Result<Self::Output, Self::Err> {
-            Ok(self.0)
-        }
-    }
-
     let mut text = pattern.to_owned();
     // An invalid pattern is refused by the caller.
-    if let Ok(ast) = ast::parse::Parser::new().parse(pattern) {
-        let Ok(anchors) = ast::visit(&ast, Anchors(Vec::new()));
-        anchors
-            .into_iter()
-            .rev()
-            .for_each(|anchor| text.replace_range(anchor, "(?:)"));
+    let Ok(ast) = ast::parse::Parser::new().parse(pattern) else {
+        return text;
+    };
+
+    // From the end, so that a replacement does not move the anchors that are still to come.
+    let Ok(anchors) = ast::visit(&ast, AnchorFinder(Vec::new()));
+    for anchor in anchors.into_iter().rev() {
+        text.replace_range(anchor, "(?:)");
     }
     text
+}
+
+/// Collects the byte ranges of the anchors in a pattern, such as `^` and `$`.
+struct AnchorFinder(Vec<Range<usize>>);
+
+impl ast::Visitor for AnchorFinder {
+    type Output = Vec<Range<usize>>;
+    type Err = std::convert::Infallible;
+
+    fn visit_pre(&mut self, node: &Ast) -> Result<(), Self::Err> {
+        use ast::AssertionKind::{EndLine, EndText, StartLine, StartText};
+
+        if let Ast::Assertion(assertion) = node
+            && matches!(assertion.kind, StartLine | EndLine | StartText | EndText)
+        {
+            self.0
+                .push(assertion.span.start.offset..assertion.span.end.offset);
+        }
+        Ok(())
+    }
+
+    fn finish(self) -> Result<Self::Output, Self::Err> {
+        Ok(self.0)
+    }
 }

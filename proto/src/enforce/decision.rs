@@ -36,48 +36,58 @@ pub fn decisions<'a>(
     intentions: impl IntoIterator<Item = Intention<'a>>,
     needs_token: impl Fn(&Intention<'a>) -> bool,
 ) -> Vec<(&'a str, Decision)> {
-    let mut found: Vec<(&str, Decision)> = Vec::new();
+    let mut callers: Vec<(&str, Decision)> = Vec::new();
     for intention in sorted(intentions) {
+        // An intention of higher precedence, for this caller or for `*`, has decided already.
         let source = intention.source;
-        if found
+        let is_shadowed = callers
             .iter()
-            .any(|(earlier, _)| *earlier == ANY || earlier.eq_ignore_ascii_case(&source.name))
-        {
+            .any(|(earlier, _)| *earlier == ANY || earlier.eq_ignore_ascii_case(&source.name));
+        if is_shadowed {
             continue;
         }
+
         let decision = match source.permissions.as_slice() {
             _ if needs_token(&intention) => Decision::Every(Action::Deny),
             [] => Decision::Every(source.action.unwrap_or(Action::Deny)),
             permissions => Decision::ByRequest(by_request(permissions)),
         };
-        found.push((&source.name, decision));
+        callers.push((&source.name, decision));
     }
-    found
+    callers
 }
 
+/// Converts permissions to conditions with their actions; the first match applies.
 fn by_request(permissions: &[Permission]) -> Vec<(Action, Condition)> {
-    let names_path = permissions
+    let mut rules = Vec::new();
+
+    // A hidden dot segment could lead past any condition on the path, so it is denied first.
+    let has_path_condition = permissions
         .iter()
         .any(|permission| permission.http.as_ref().and_then(path_of).is_some());
-    let converted = permissions.iter().filter_map(|permission| {
-        let action = if permission.jwt.as_ref().is_some_and(requires_jwt) {
+    if has_path_condition {
+        rules.push((Action::Deny, hidden_dots()));
+    }
+
+    for permission in permissions {
+        // Tokens are not verified, so a permission that requires one denies.
+        let needs_token = permission.jwt.as_ref().is_some_and(requires_jwt);
+        let action = if needs_token {
             Action::Deny
         } else {
             permission.action
         };
+
         match permission
             .http
             .as_ref()
             .and_then(|http| condition(http, action))
         {
-            Some(condition) => Some((action, condition)),
-            // A permission that cannot be evaluated allows no request, or denies all.
-            None => (action == Action::Deny).then_some((action, Condition::All(Vec::new()))),
+            Some(condition) => rules.push((action, condition)),
+            // A permission that cannot be evaluated denies all requests, or allows none.
+            None if action == Action::Deny => rules.push((action, Condition::All(Vec::new()))),
+            None => {}
         }
-    });
-    names_path
-        .then(|| (Action::Deny, hidden_dots()))
-        .into_iter()
-        .chain(converted)
-        .collect()
+    }
+    rules
 }

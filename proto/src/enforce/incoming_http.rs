@@ -60,12 +60,49 @@ struct Incoming {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Normalization {
-    /// Paths are always normalized.
+    /// Accepted and ignored: paths are always normalized.
     #[serde(rename = "InsecureDisablePathNormalization")]
     _disabled: bool,
     merge_slashes: bool,
     path_with_escaped_slashes_action: String,
     headers_with_underscores_action: String,
+}
+
+/// A field of `RequestNormalization` has an unknown value.
+#[derive(Debug, thiserror::Error)]
+#[error("HTTP.Incoming.RequestNormalization.{field} is {value:?}; expected {expected}")]
+struct UnknownAction {
+    field: &'static str,
+    value: String,
+    expected: &'static str,
+}
+
+impl Normalization {
+    fn escaped_slashes(&self) -> Result<EscapedSlashes, UnknownAction> {
+        match self.path_with_escaped_slashes_action.as_str() {
+            "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" | "KEEP_UNCHANGED" => Ok(EscapedSlashes::Keep),
+            "REJECT_REQUEST" | "UNESCAPE_AND_REDIRECT" => Ok(EscapedSlashes::Reject),
+            "UNESCAPE_AND_FORWARD" => Ok(EscapedSlashes::Unescape),
+            other => Err(UnknownAction {
+                field: "PathWithEscapedSlashesAction",
+                value: other.to_owned(),
+                expected: "KEEP_UNCHANGED, REJECT_REQUEST or UNESCAPE_AND_FORWARD",
+            }),
+        }
+    }
+
+    fn underscores(&self) -> Result<Underscores, UnknownAction> {
+        match self.headers_with_underscores_action.as_str() {
+            "" | "ALLOW" => Ok(Underscores::Allow),
+            "REJECT_REQUEST" => Ok(Underscores::Reject),
+            "DROP_HEADER" => Ok(Underscores::Drop),
+            other => Err(UnknownAction {
+                field: "HeadersWithUnderscoresAction",
+                value: other.to_owned(),
+                expected: "ALLOW, REJECT_REQUEST or DROP_HEADER",
+            }),
+        }
+    }
 }
 
 impl IncomingHttp {
@@ -80,7 +117,7 @@ impl IncomingHttp {
         })
     }
 
-    /// Reads the block.
+    /// Reads the block. Without one, the defaults apply.
     ///
     /// # Errors
     /// Names the invalid field.
@@ -90,43 +127,17 @@ impl IncomingHttp {
         };
         let http: Http = from_value(block.clone(), unknown)
             .map_err(|error| format!("HTTP: {}", error.detail()))?;
-        let given = http.incoming.request_normalization;
-        let invalid = |field: &str, value: &str, known: &str| {
-            Err(format!(
-                "HTTP.Incoming.RequestNormalization.{field} is {value:?}; expected {known}"
-            ))
-        };
-        let escaped_slashes = match given.path_with_escaped_slashes_action.as_str() {
-            "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" | "KEEP_UNCHANGED" => EscapedSlashes::Keep,
-            "REJECT_REQUEST" | "UNESCAPE_AND_REDIRECT" => EscapedSlashes::Reject,
-            "UNESCAPE_AND_FORWARD" => EscapedSlashes::Unescape,
-            other => {
-                return invalid(
-                    "PathWithEscapedSlashesAction",
-                    other,
-                    "KEEP_UNCHANGED, REJECT_REQUEST or UNESCAPE_AND_FORWARD",
-                );
-            }
-        };
-        let underscores = match given.headers_with_underscores_action.as_str() {
-            "" | "ALLOW" => Underscores::Allow,
-            "REJECT_REQUEST" => Underscores::Reject,
-            "DROP_HEADER" => Underscores::Drop,
-            other => {
-                return invalid(
-                    "HeadersWithUnderscoresAction",
-                    other,
-                    "ALLOW, REJECT_REQUEST or DROP_HEADER",
-                );
-            }
-        };
-        let hides_caller = http.sanitize_x_forwarded_client_cert;
-        let merges_slashes = given.merge_slashes;
+
+        let normalization = http.incoming.request_normalization;
         Ok(Self {
-            hides_caller,
-            merges_slashes,
-            escaped_slashes,
-            underscores,
+            hides_caller: http.sanitize_x_forwarded_client_cert,
+            merges_slashes: normalization.merge_slashes,
+            escaped_slashes: normalization
+                .escaped_slashes()
+                .map_err(|error| error.to_string())?,
+            underscores: normalization
+                .underscores()
+                .map_err(|error| error.to_string())?,
         })
     }
 }

@@ -8,13 +8,16 @@ use std::fmt::Write as _;
 /// afterwards.
 #[must_use]
 pub fn normal_path(path: &str, merge_slashes: bool) -> Cow<'_, str> {
-    let is_plain = !["%", "//", "/.", "\\"]
+    // Most paths are normal already, and need no allocation.
+    let may_change = ["%", "//", "/.", "\\"]
         .iter()
         .any(|sign| path.contains(sign))
-        && !path.bytes().any(needs_escape);
-    let Some(rest) = path.strip_prefix('/').filter(|_| !is_plain) else {
-        return Cow::Borrowed(path);
+        || path.bytes().any(needs_escape);
+    let rest = match path.strip_prefix('/') {
+        Some(rest) if may_change => rest,
+        _ => return Cow::Borrowed(path),
     };
+
     let mut segments = Vec::new();
     let mut ends_with_dots = false;
     for segment in rest.split(['/', '\\']).map(normal_segment) {
@@ -25,12 +28,17 @@ pub fn normal_path(path: &str, merge_slashes: bool) -> Cow<'_, str> {
             _ => segments.push(segment),
         }
     }
+
+    // An empty last segment is a trailing slash, which merging must keep. A dot segment at the end
+    // leaves one, too: `/a/b/..` becomes `/a/`.
     let last = if ends_with_dots {
         String::new()
     } else {
         segments.pop().unwrap_or_default()
     };
-    segments.retain(|segment| !(merge_slashes && segment.is_empty()));
+    if merge_slashes {
+        segments.retain(|segment| !segment.is_empty());
+    }
     segments.push(last);
     Cow::Owned(format!("/{}", segments.join("/")))
 }
@@ -51,25 +59,34 @@ fn escaped(bytes: &[u8]) -> Option<u8> {
     u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?).ok()
 }
 
+/// Decodes the unreserved characters of a segment, and escapes those that a path must not contain.
 fn normal_segment(segment: &str) -> String {
     let mut text = String::with_capacity(segment.len());
     let mut rest = segment.as_bytes();
     while let Some(&first) = rest.first() {
-        let decoded = escaped(rest).filter(|byte| is_unreserved(*byte));
-        // After a stray percent sign, a decoded digit would form a new escape sequence, which the
-        // application would decode.
-        let decoded = decoded.filter(|byte| {
-            !byte.is_ascii_hexdigit() || !text.bytes().rev().take(2).any(|b| b == b'%')
-        });
-        match decoded {
-            Some(byte) => text.push(char::from(byte)),
-            // Writing to a String cannot fail.
-            None if needs_escape(first) => _ = write!(text, "%{first:02X}"),
-            None => text.push(char::from(first)),
+        if let Some(decoded) = escaped(rest)
+            && is_unreserved(decoded)
+            && !would_form_escape(&text, decoded)
+        {
+            text.push(char::from(decoded));
+            rest = &rest["%XX".len()..];
+            continue;
         }
-        rest = &rest[if decoded.is_some() { 3 } else { 1 }..];
+
+        if needs_escape(first) {
+            _ = write!(text, "%{first:02X}");
+        } else {
+            text.push(char::from(first));
+        }
+        rest = &rest[1..];
     }
     text
+}
+
+/// After a stray percent sign, a decoded digit would form a new escape sequence, which the
+/// application would decode.
+fn would_form_escape(text: &str, decoded: u8) -> bool {
+    decoded.is_ascii_hexdigit() && text.bytes().rev().take(2).any(|byte| byte == b'%')
 }
 
 #[cfg(test)]

@@ -40,6 +40,7 @@ impl Pattern {
                 "Bad Regexp: {length} bytes given; at most {REGEXP_MAX} are accepted"
             )));
         }
+
         let compiled = RegexBuilder::new(text)
             .size_limit(COMPILED_MAX)
             .dfa_size_limit(COMPILED_MAX)
@@ -77,8 +78,10 @@ impl Pattern {
                 .map(|group| group.map_or("", |group| group.as_str()))
                 .collect(),
         };
+
         let mut service = fill(&template.service, &names)?;
         if template.template.remove_empty_tags {
+            // `!` alone is the negation of an empty tag.
             service.tags.retain(|tag| !tag.is_empty() && tag != "!");
         }
         Ok(QueryDefinition {
@@ -90,59 +93,72 @@ impl Pattern {
 
 /// Renders every text below the service.
 fn fill(service: &QueryService, names: &Names<'_>) -> Result<QueryService, InvalidQuery> {
-    let broken = |error: serde_json::Error| InvalidQuery(format!("Bad template: {error}"));
-    let mut value = serde_json::to_value(service).map_err(broken)?;
+    // In the JSON form, one walk reaches the texts of all fields.
+    let mut value = serde_json::to_value(service).map_err(bad_template)?;
     fill_value(&mut value, names)?;
-    serde_json::from_value(value).map_err(broken)
+    serde_json::from_value(value).map_err(bad_template)
+}
+
+fn bad_template(reason: impl std::fmt::Display) -> InvalidQuery {
+    InvalidQuery(format!("Bad template: {reason}"))
 }
 
 fn fill_value(value: &mut Value, names: &Names<'_>) -> Result<(), InvalidQuery> {
     match value {
         Value::String(text) => *text = fill_text(text, names)?,
-        Value::Array(items) => items
-            .iter_mut()
-            .try_for_each(|item| fill_value(item, names))?,
-        Value::Object(map) => map
-            .values_mut()
-            .try_for_each(|item| fill_value(item, names))?,
+        Value::Array(items) => {
+            for item in items {
+                fill_value(item, names)?;
+            }
+        }
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                fill_value(field, names)?;
+            }
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
     Ok(())
 }
 
+/// Replaces each `${variable}` in a text by its value.
 fn fill_text(text: &str, names: &Names<'_>) -> Result<String, InvalidQuery> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(place) = rest.find("${") {
-        let before = &rest[..place];
-        let after = &rest[place + 2..];
+    while let Some((before, after)) = rest.split_once("${") {
+        // `$${` is a literal `${`.
         if let Some(before) = before.strip_suffix('$') {
             filled.push_str(before);
             filled.push_str("${");
             rest = after;
             continue;
         }
-        let Some(end) = after.find('}') else {
+
+        let Some((variable, after_variable)) = after.split_once('}') else {
             return Err(InvalidQuery(format!(
                 "Bad template {:?}: ${{ without its }}",
                 clip(text)
             )));
         };
+        let Some(value) = names.value_of(variable.trim()) else {
+            return Err(bad_template(format_args!(
+                "unknown {:?}; name.full, name.prefix, name.suffix, match(N) and agent.segment \
+                 are accepted",
+                clip(variable)
+            )));
+        };
+
         filled.push_str(before);
-        filled.push_str(names.of(after[..end].trim()).ok_or_else(|| {
-            let word = clip(&after[..end]);
-            InvalidQuery(format!(
-                "Bad template: unknown {word:?}; name.full, name.prefix, name.suffix, match(N) \
-                 and agent.segment are accepted"
-            ))
-        })?);
-        rest = &after[end + 1..];
+        filled.push_str(value);
+        rest = after_variable;
+        // Many variables could multiply a long name, so the length is checked after each.
         if filled.len() > TEXT_MAX {
-            return Err(InvalidQuery(format!(
-                "Bad template: a text becomes longer than {TEXT_MAX} bytes"
+            return Err(bad_template(format_args!(
+                "a text becomes longer than {TEXT_MAX} bytes"
             )));
         }
     }
+
     filled.push_str(rest);
     Ok(filled)
 }
@@ -152,22 +168,20 @@ fn clip(text: &str) -> String {
 }
 
 impl<'a> Names<'a> {
-    fn of(&self, word: &str) -> Option<&'a str> {
-        match word {
+    /// Returns the value of a variable; `None` for an unknown one. A group that did not match is
+    /// empty.
+    fn value_of(&self, variable: &str) -> Option<&'a str> {
+        match variable {
             "name.full" => Some(self.full),
             // Taken from the requested name, whose case may differ from the template's.
             "name.prefix" => Some(self.full.get(..self.prefix.len()).unwrap_or_default()),
             "name.suffix" => Some(self.full.get(self.prefix.len()..).unwrap_or_default()),
             // Only the default network segment exists, which has no name.
             "agent.segment" => Some(""),
-            word => {
-                let group = word
-                    .strip_prefix("match(")?
-                    .strip_suffix(')')?
-                    .trim()
-                    .parse()
-                    .ok()?;
-                Some(self.groups.get::<usize>(group).copied().unwrap_or_default())
+            _ => {
+                let argument = variable.strip_prefix("match(")?.strip_suffix(')')?;
+                let group: usize = argument.trim().parse().ok()?;
+                Some(self.groups.get(group).copied().unwrap_or_default())
             }
         }
     }

@@ -27,63 +27,74 @@ impl QueryDefinition {
     /// # Errors
     /// Names the field and what is wrong.
     pub fn validate(&self) -> Result<(), InvalidQuery> {
-        let fail = |text: String| Err(InvalidQuery(text));
+        self.validate_names()?;
+        self.validate_destinations()?;
+        self.validate_dns_ttl()?;
+        self.validate_template()
+    }
+
+    fn validate_names(&self) -> Result<(), InvalidQuery> {
         if self.service.service.is_empty() {
-            return fail("Must provide a Service name to query".to_owned());
+            return invalid("Must provide a Service name to query");
         }
+
         for (field, text) in [
             ("Name", &self.name),
             ("Service", &self.service.service),
             ("Near", &self.service.near),
         ] {
             if text.len() > NAME_MAX || text.chars().any(char::is_control) {
-                return fail(format!(
+                return invalid(format!(
                     "Bad {field}: at most {NAME_MAX} bytes without control characters are accepted"
                 ));
             }
         }
-        let service = &self.service;
-        if !service.sameness_group.is_empty() || !service.peer.is_empty() {
-            return fail(
-                "Bad Peer or SamenessGroup: there are no peers of this cluster".to_owned(),
-            );
+        Ok(())
+    }
+
+    /// Checks the fields that send the query to other clusters or datacenters.
+    fn validate_destinations(&self) -> Result<(), InvalidQuery> {
+        if !self.service.sameness_group.is_empty() || !self.service.peer.is_empty() {
+            return invalid("Bad Peer or SamenessGroup: there are no peers of this cluster");
         }
-        if service.failover.nearest_n < 0 {
-            return fail(format!(
+
+        let failover = &self.service.failover;
+        if failover.nearest_n < 0 {
+            return invalid(format!(
                 "Bad NearestN '{}', must be >= 0",
-                service.failover.nearest_n
+                failover.nearest_n
             ));
         }
-        if !service.failover.targets.is_empty()
-            && (service.failover.nearest_n != 0 || !service.failover.datacenters.is_empty())
-        {
-            return fail("Targets cannot be populated with NearestN or Datacenters".to_owned());
-        }
-        if !self.dns.ttl.is_empty() {
-            match GoDuration::parse(&self.dns.ttl) {
-                Err(error) => return fail(format!("Bad DNS TTL '{}': {error}", self.dns.ttl)),
-                Ok(ttl) if ttl.0 < 0 => {
-                    return fail(format!("DNS TTL '{}', must be >=0", self.dns.ttl));
-                }
-                Ok(_) => {}
-            }
-        }
-        match self.template.kind.as_str() {
-            "" if !self.template.regexp.is_empty() => {
-                return fail(format!(
-                    "Bad Template.Regexp: it needs Template.Type '{NAME_PREFIX_MATCH}'"
-                ));
-            }
-            "" => {}
-            NAME_PREFIX_MATCH => self.pattern()?.check(service)?,
-            other => {
-                let other: String = other.chars().take(64).collect();
-                return fail(format!(
-                    "Bad Template.Type '{other}': only '{NAME_PREFIX_MATCH}' is accepted"
-                ));
-            }
+        let selects_datacenters = failover.nearest_n != 0 || !failover.datacenters.is_empty();
+        if selects_datacenters && !failover.targets.is_empty() {
+            return invalid("Targets cannot be populated with NearestN or Datacenters");
         }
         Ok(())
+    }
+
+    fn validate_dns_ttl(&self) -> Result<(), InvalidQuery> {
+        let text = &self.dns.ttl;
+        if text.is_empty() {
+            return Ok(());
+        }
+        match GoDuration::parse(text) {
+            Err(error) => invalid(format!("Bad DNS TTL '{text}': {error}")),
+            Ok(ttl) if ttl.0 < 0 => invalid(format!("DNS TTL '{text}', must be >=0")),
+            Ok(_) => Ok(()),
+        }
+    }
+
+    fn validate_template(&self) -> Result<(), InvalidQuery> {
+        match self.template.kind.as_str() {
+            "" if self.template.regexp.is_empty() => Ok(()),
+            "" => invalid(format!(
+                "Bad Template.Regexp: it needs Template.Type '{NAME_PREFIX_MATCH}'"
+            )),
+            NAME_PREFIX_MATCH => self.pattern()?.check(&self.service),
+            other => invalid(format!(
+                "Bad Template.Type '{other:.64}': only '{NAME_PREFIX_MATCH}' is accepted"
+            )),
+        }
     }
 
     /// The compiled regular expression of a template.
@@ -95,18 +106,19 @@ impl QueryDefinition {
     }
 }
 
+fn invalid(message: impl Into<String>) -> Result<(), InvalidQuery> {
+    Err(InvalidQuery(message.into()))
+}
+
 /// Returns the id in its stored form, if the text is a UUID.
 #[must_use]
 pub fn uuid_form(text: &str) -> Option<String> {
-    let is_dash = |place: usize| matches!(place, 8 | 13 | 18 | 23);
-    let fits = |(place, byte): (usize, u8)| {
-        if is_dash(place) {
-            byte == b'-'
-        } else {
-            byte.is_ascii_hexdigit()
-        }
-    };
-    (text.len() == 36 && text.bytes().enumerate().all(fits)).then(|| text.to_ascii_lowercase())
+    let is_uuid = text.len() == 36
+        && text.bytes().enumerate().all(|(index, byte)| match index {
+            8 | 13 | 18 | 23 => byte == b'-',
+            _ => byte.is_ascii_hexdigit(),
+        });
+    is_uuid.then(|| text.to_ascii_lowercase())
 }
 
 #[cfg(test)]
